@@ -84,8 +84,9 @@ var table = map[string]Rule{
 	apiv1connect.CheckpointServiceUpdateCheckpointProcedure: {Kinds: users.Kinds, Finer: "owner of the job or operator: Apply"},
 	apiv1connect.GoodputServiceGetGoodputProcedure:          anybody,
 
-	nodev1connect.AgentServiceJoinProcedure: nodes,
-	nodev1connect.AgentServiceSyncProcedure: nodes,
+	nodev1connect.AgentServiceJoinProcedure:  nodes,
+	nodev1connect.AgentServiceSyncProcedure:  nodes,
+	nodev1connect.AgentServiceSyncsProcedure: nodes,
 
 	nodev1connect.NodeServiceReadOutputProcedure:     {Kinds: users.Kinds, Finer: "owner of the job or operator: the agent"},
 	nodev1connect.NodeServiceWriteInputProcedure:     {Kinds: users.Kinds, Finer: "owner of the job or operator: the agent"},

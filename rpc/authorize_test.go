@@ -82,7 +82,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.api.v1.CheckpointService/ListCheckpoints": people, "/muster.api.v1.CheckpointService/CommitCheckpoint": people,
 		"/muster.api.v1.CheckpointService/UpdateCheckpoint": people, "/muster.api.v1.GoodputService/GetGoodput": everybody,
 		"/muster.node.v1.ProgressService/Heartbeat": {}, "/muster.node.v1.PeerService/Lease": {"node"},
-		"/muster.node.v1.AgentService/Join": {"node"}, "/muster.node.v1.AgentService/Sync": {"node"},
+		"/muster.node.v1.AgentService/Join": {"node"}, "/muster.node.v1.AgentService/Sync": {"node"}, "/muster.node.v1.AgentService/Syncs": {"node"},
 		HealthCheckProcedure:                     {"nobody", "root", "operator", "alice", "node", "member"},
 		"/muster.node.v1.NodeService/ReadOutput": people, "/muster.node.v1.NodeService/WriteInput": people,
 		"/muster.node.v1.NodeService/ResizeTerminal": people, "/muster.node.v1.NodeService/PutFile": people,

@@ -185,10 +185,6 @@ func (c controllers) Join(ctx context.Context, address string, req *nodev1.JoinR
 	return c.Agents(address).Join(ctx, req)
 }
 
-func (c controllers) Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
-	return c.Agents(address).Sync(ctx, req)
-}
-
 func (c controllers) GetBlob(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error) {
 	return c.Cluster().GetBlob(ctx, req)
 }

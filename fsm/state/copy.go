@@ -58,6 +58,7 @@ func CopyJobStatus(from *apiv1.JobStatus) *apiv1.JobStatus {
 		PreemptedGpuS:     from.PreemptedGpuS,
 		OutputsBlob:       from.OutputsBlob,
 		Inputs:            from.Inputs,
+		Suspension:        from.Suspension,
 	}
 }
 
@@ -140,6 +141,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		OutputsBlob:  from.OutputsBlob,
 		Reservation:  from.Reservation,
 		PreemptedBy:  from.PreemptedBy,
+		Suspension:   from.Suspension,
 	}
 }
 
@@ -207,6 +209,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Suspect:             from.Suspect,
 		Faults:              from.Faults,
 		Untested:            from.Untested,
+		CpusLentMask:        from.CpusLentMask,
 	}
 }
 

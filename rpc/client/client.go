@@ -82,6 +82,7 @@ type Client struct {
 	nodeScheme   string
 	clusterName  string
 	nodeName     string
+	line         syncLine
 }
 
 // socket is the local agent's.
@@ -213,6 +214,10 @@ func (c *Client) Controllers() []string { return c.balance.addresses() }
 
 // Close closes idle connections. Calls in flight go on.
 func (c *Client) Close() {
+	if c.line.mu.TryLock() {
+		c.line.close()
+		c.line.mu.Unlock()
+	}
 	c.controllers.CloseIdleConnections()
 	c.nodes.CloseIdleConnections()
 }

@@ -54,7 +54,7 @@ func newTransport(config *tls.Config, dial DialFunc) (string, *http.Transport) {
 
 // newWire returns a connect transport to one address. Nothing is compressed: inside a cluster the processor is dearer
 // than the network.
-func newWire(transport *http.Transport, url string) connect.Transport {
+func newWire(transport http.RoundTripper, url string) connect.Transport {
 	return connecthttp.NewTransport(&http.Client{Transport: transport}, url,
 		connecthttp.WithCodecs(codec{BinaryCodec: connectproto.NewBinaryCodec()}),
 		connecthttp.WithCompressors(),

@@ -19,7 +19,7 @@ import (
 // unready says why this controller should not be sent calls, or "".
 func (s *Server) unready() string {
 	select {
-	case <-s.draining:
+	case <-s.serving.Done():
 		return "leaving"
 	default:
 	}

@@ -280,7 +280,7 @@ func (s *Server) waitStep(ctx context.Context, job, ms uint32, view *fsm.View, a
 		case <-waiter.wake:
 		case <-timer.C:
 			return view, nil
-		case <-s.draining:
+		case <-s.serving.Done():
 			return nil, s.leaving()
 		case <-ctx.Done():
 			return nil, ctx.Err()

@@ -8,6 +8,8 @@ const (
 	readHeaderTimeout    = 10 * time.Second
 	idleTimeout          = 3 * time.Minute
 	maxConcurrentStreams = 10_000
+	// maxFrameBytes is what a client keeps as a buffer for each stream on which it sends.
+	maxFrameBytes = 16 << 10
 
 	// retryPause is the wait before a command is offered again while the leader has not changed.
 	retryPause = 20 * time.Millisecond
@@ -67,6 +69,8 @@ const (
 	mostAsked    = 1024
 	// maxCandidates bounds the checkpoints that an attempt may resume from, and those that are removed at a time, as the protocol says.
 	maxCandidates = 8
+	// scatterAbove is from how many nodes on Syncs that were answered together are held for different times.
+	scatterAbove = 256
 	// beatBatch bounds the beats of one message to the leader.
 	beatBatch = 4096
 	// announcePause and joinPause are the waits between tries.

@@ -119,6 +119,10 @@ func (b *neighbours) bookFor(view *fsm.View, number uint32, has uint64, now time
 	if b.book == nil || b.book.version == has {
 		return nil
 	}
+	// Of a large cluster one node after the other gets it, over half of the time to the next: all at once would take the processor from their Syncs.
+	if turn := time.Duration(b.book.places[number]) * bookSpacing / 2; has != 0 && !view.Forgets() && now.Sub(b.made) < turn {
+		return nil
+	}
 	return b.book.of(number)
 }
 

@@ -54,7 +54,7 @@ func (s *Server) viewAt(ctx context.Context, after *apiv1.Revision) (*fsm.View, 
 		case <-changed:
 		case <-ctx.Done():
 			return nil, s.behind(ctx.Err(), "revision "+formatRevision(after))
-		case <-s.draining:
+		case <-s.serving.Done():
 			return nil, s.leaving()
 		}
 	}

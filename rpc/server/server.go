@@ -108,6 +108,7 @@ type Server struct {
 	goodputs   *goodputs
 
 	caughtUp atomic.Bool // a read has been linearizable since the start
+	roster   atomic.Pointer[roster]
 	blocked  atomic.Pointer[string]
 	noQuorum atomic.Pointer[string] // why there is no leader, if too few controllers are there
 
@@ -115,8 +116,9 @@ type Server struct {
 	background sync.WaitGroup
 	lifetime   context.Context
 	end        context.CancelFunc
-	draining   chan struct{}
-	drainOnce  sync.Once
+	// serving ends with Drain.
+	serving context.Context
+	drain   context.CancelFunc
 }
 
 // New makes a server. Nothing runs until Run.
@@ -139,9 +141,9 @@ func New(config Config) *Server {
 		neighbours:    newNeighbours(),
 		hooks:         make(chan struct{}, maxHooks),
 		goodputs:      &goodputs{turns: make(chan struct{}, maxGoodputs)},
-		draining:      make(chan struct{}),
 	}
 	s.lifetime, s.end = context.WithCancel(context.Background())
+	s.serving, s.drain = context.WithCancel(context.Background())
 	s.reads = &readBatcher{server: s}
 	s.liveness = &livenessBatcher{server: s}
 	s.guard = &rpc.Guard{
@@ -176,7 +178,7 @@ func (s *Server) routes() http.Handler {
 		connecthttp.WithCompressMinBytes(compressMinBytes))
 	mux.HandleFunc("GET /healthz", s.healthz)
 	mux.HandleFunc("GET /readyz", s.readyz)
-	return mux
+	return s.endingStreams(mux)
 }
 
 // Run does what goes on besides calls: it wakes long polls, and announces this controller once it belongs to a cluster.
@@ -196,7 +198,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 // Drain ends long polls and streams, so that their callers turn to other controllers. Other calls go on being answered.
 // It is called before the controller leaves.
-func (s *Server) Drain() { s.drainOnce.Do(func() { close(s.draining) }) }
+func (s *Server) Drain() { s.drain() }
 
 // Block makes this controller, while it leads, propose nothing that others ask for; an empty sentence ends that. The
 // scheduler calls it when the controllers' states differ and no majority agrees.
@@ -267,7 +269,7 @@ func NewHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 		Protocols:         protocols,
 		ReadHeaderTimeout: readHeaderTimeout,
 		IdleTimeout:       idleTimeout,
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxConcurrentStreams},
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxConcurrentStreams, MaxReadFrameSize: maxFrameBytes},
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 }

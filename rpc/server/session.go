@@ -2,6 +2,7 @@ package server
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -18,6 +19,8 @@ type sessions struct {
 type session struct {
 	bootID, nonce string
 	epoch         uint32
+	// hurried: its last Sync was answered because it waited for a grant.
+	hurried atomic.Bool
 
 	mu          sync.Mutex
 	sequence    uint64        // highest Sync that began

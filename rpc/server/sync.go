@@ -2,7 +2,11 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
 	"strings"
 	"time"
 
@@ -14,6 +18,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -97,11 +102,48 @@ func (s agentService) Sync(ctx context.Context, request *nodev1.SyncRequest) (*n
 	return h.wait(ctx)
 }
 
+// Syncs answers one Sync after the other.
+func (s agentService) Syncs(ctx context.Context, stream nodev1connect.AgentServiceSyncsServerStream) error {
+	for {
+		request, err := stream.Receive()
+		switch {
+		case s.serving.Err() != nil:
+			return s.leaving()
+		case errors.Is(err, io.EOF) || ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return err
+		case request.Sync == nil:
+			return malformed("sync", "a message of the stream has no Sync")
+		}
+		if err := s.refuse(""); err != nil {
+			return err
+		}
+		response, err := s.Sync(ctx, request.Sync)
+		if err != nil {
+			return err
+		}
+		if err := stream.Send(&nodev1.SyncsResponse{Sync: response}); err != nil {
+			return err
+		}
+	}
+}
+
+// endingStreams makes Drain end the streams of agents also while they wait for the next Sync.
+func (s *Server) endingStreams(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body := r.Body; r.URL.Path == nodev1connect.AgentServiceSyncsProcedure {
+			defer context.AfterFunc(s.serving, func() { body.Close() })()
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // seen returns a view at or above what the agent has seen. A controller that lags says so: an answer from an older state
 // could order what is over.
 func (s *Server) seen(ctx context.Context, seen *apiv1.Revision) (*fsm.View, error) {
-	if s.faults.AnswerBelowSeen {
-		return s.replica.View(), nil
+	if view := s.replica.View(); s.faults.AnswerBelowSeen || fsm.CompareRevisions(view.Revision(), seen) >= 0 {
+		return view, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, behindWait)
 	defer cancel()
@@ -203,7 +245,12 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 	waiter, done := h.server.hub.node(h.request.Node)
 	defer done()
 	view := h.server.replica.View() // after the registration; never older than what the caller has checked
-	timer := time.NewTimer(h.limit(view))
+	limit := h.limit(view)
+	if h.session.hurried.Swap(false) && view.NodeCount() > scatterAbove {
+		// Agents that waited for a lease got it at the same moment, and would come back together for ever.
+		limit -= rand.N(limit*3/4 + 1)
+	}
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	third := time.Duration(view.Settings().GetLeaseMs()) * time.Millisecond / 3
 	for {
@@ -212,6 +259,7 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 		}
 		sequence, since := h.session.undelivered(time.Now())
 		if sequence > 0 && (since >= third || h.request.LastGrant == 0) {
+			h.session.hurried.Store(true)
 			return h.answer(view), nil // the agent has no lease, or waits for the next one already
 		}
 		select {
@@ -221,7 +269,7 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 			return h.answer(h.server.replica.View()), nil
 		case <-h.superseded:
 			return &nodev1.SyncResponse{Revision: view.Revision(), Unchanged: true}, nil
-		case <-h.server.draining:
+		case <-h.server.serving.Done():
 			return nil, h.server.leaving()
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -263,11 +311,29 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	}
 	// The book is as new as the grant: the view may be from before its commit.
 	response.PeerBook = h.server.neighbours.bookFor(h.server.replica.View(), h.request.Node, h.request.PeerBook, time.Now())
-	members := h.server.members(view)
-	if h.session.tell(fingerprint(members)) {
-		response.Members = members
+	if r := h.server.rosterAt(view); h.session.tell(r.fingerprint) {
+		response.Members = r.members
 	}
 	return response
+}
+
+// roster is the controllers as agents are told of them.
+type roster struct {
+	view        *fsm.View
+	leader      string
+	members     []*apiv1.Member
+	fingerprint string
+}
+
+// rosterAt makes it once for a view and a leader, however many agents ask. A change of members is followed by another view within a renewal of leases.
+func (s *Server) rosterAt(view *fsm.View) *roster {
+	r, leader := s.roster.Load(), s.replica.Leader().ID
+	if r == nil || r.view != view || r.leader != leader {
+		members := s.members(view)
+		r = &roster{view, leader, members, fingerprint(members)}
+		s.roster.Store(r)
+	}
+	return r
 }
 
 // named tells questions from others.

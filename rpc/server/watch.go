@@ -59,7 +59,7 @@ func (w *watch) follow(ctx context.Context) error {
 		case <-changed:
 		case <-beat.C:
 			quiet = true
-		case <-w.server.draining:
+		case <-w.server.serving.Done():
 			return w.server.leaving()
 		case <-ctx.Done():
 			return ctx.Err()
@@ -73,7 +73,7 @@ func (w *watch) follow(ctx context.Context) error {
 		if quiet {
 			continue
 		}
-		if err := pause(ctx, watchPause, w.server.draining); err != nil {
+		if err := pause(ctx, watchPause, w.server.serving.Done()); err != nil {
 			return err
 		}
 	}

@@ -2,11 +2,14 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,7 +27,12 @@ const (
 	// agentsSettle is the rest before that: what the joins left to do.
 	agentsSettle = 10 * time.Second
 	// joinsAtOnce bounds the virtual agents that join at a time.
-	joinsAtOnce = 64
+	joinsAtOnce = 8
+	// dialSpacing is the least time between two new connections of any of them. Real agents shake hands with processors of their own; these take them
+	// from the controllers.
+	dialSpacing = 8 * time.Millisecond
+	// agentsMemory is up to how many bytes garbage of the virtual agents piles up. A collection holds all of them up for seconds, as nothing does to real ones.
+	agentsMemory = 6 << 30
 	// joinTries bounds the tries of one of them, joinPause apart.
 	joinTries = 60
 	joinPause = 500 * time.Millisecond
@@ -60,20 +68,28 @@ func agents(ctx context.Context, r *run) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	fleet := &fleet{controllers: controllers, life: ctx}
+	fleet := &fleet{controllers: controllers, life: ctx, turns: time.Tick(dialSpacing)}
 	defer func() {
 		cancel()
 		fleet.group.Wait()
 		fleet.close()
 	}()
+	identities := make([]*pki.Identity, r.Agents)
+	for i := range identities {
+		if identities[i], err = ca.Issue(virtualName(i), pki.RoleNode); err != nil {
+			return err
+		}
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(agentsMemory))
 	begin := time.Now()
 	if _, err := parallel(ctx, joinsAtOnce, func(ctx context.Context, caller int) (int, error) {
 		for i := caller; i < r.Agents; i += joinsAtOnce {
-			if err := fleet.add(ctx, ca, fmt.Sprintf("v%d", i+1)); err != nil {
+			if err := fleet.add(ctx, identities[i], virtualName(i)); err != nil {
 				return 0, err
 			}
 			if i%1000 == 999 {
-				r.say("%d virtual agents have joined after %.0f s", i+1, time.Since(begin).Seconds())
+				r.say("%d virtual agents have joined after %.0f s; %d Syncs failed", i+1, time.Since(begin).Seconds(), fleet.failures.Load())
 			}
 		}
 		return 0, nil
@@ -83,6 +99,8 @@ func agents(ctx context.Context, r *run) error {
 	r.tell("joining", "s", time.Since(begin).Seconds())
 	return r.watch(ctx, fleet)
 }
+
+func virtualName(i int) string { return fmt.Sprintf("v%d", i+1) }
 
 // watch measures for agentsWatched after every agent has a lease.
 func (r *run) watch(ctx context.Context, fleet *fleet) error {
@@ -165,7 +183,8 @@ func rest(ctx context.Context, d time.Duration) error {
 // fleet is many virtual agents.
 type fleet struct {
 	controllers []string
-	life        context.Context // of all virtual agents, which go on when the joining is over
+	life        context.Context  // of all virtual agents, which go on when the joining is over
+	turns       <-chan time.Time // to make a connection
 	group       sync.WaitGroup
 	// leased counts agents that had a lease once; syncs, failures and lost count over all of them.
 	leased, syncs, failures, lost atomic.Int64
@@ -195,13 +214,9 @@ type virtual struct {
 }
 
 // add lets one more agent join and begin to Sync.
-func (f *fleet) add(ctx context.Context, ca *pki.CA, name string) error {
-	identity, err := ca.Issue(name, pki.RoleNode)
-	if err != nil {
-		return err
-	}
+func (f *fleet) add(ctx context.Context, identity *pki.Identity, name string) error {
 	toControllers, toNodes := identity.ClientTLS(pki.RoleController, ""), identity.ClientTLS(pki.RoleNode, "")
-	calls := client.OpenDirect(client.Direct{Controllers: f.controllers, TLS: toControllers, NodeTLS: toNodes, NodeName: name})
+	calls := client.OpenDirect(client.Direct{Controllers: f.controllers, TLS: toControllers, NodeTLS: toNodes, NodeName: name, Dial: f.dial})
 	f.mu.Lock()
 	f.clients = append(f.clients, calls)
 	f.mu.Unlock()
@@ -215,6 +230,16 @@ func (f *fleet) add(ctx context.Context, ca *pki.CA, name string) error {
 	}
 	f.group.Go(func() { v.run(f.life) })
 	return nil
+}
+
+// dial makes a connection when it is its turn. Who does not get one soon gives up, so that no turn is spent on a handshake whose time is nearly over.
+func (f *fleet) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	select {
+	case <-f.turns:
+		return new(net.Dialer).DialContext(ctx, network, address)
+	case <-time.After(syncSlack):
+		return nil, errors.New("too many virtual agents are connecting")
+	}
 }
 
 func (f *fleet) close() {
@@ -279,7 +304,7 @@ func (v *virtual) sync(ctx context.Context) error {
 	v.sent[v.sequence] = now
 	callCtx, cancel := context.WithTimeout(ctx, hold+v.slack)
 	defer cancel()
-	answer, err := v.calls.Agents(v.address()).Sync(callCtx, &nodev1.SyncRequest{
+	answer, err := v.calls.Sync(callCtx, v.address(), &nodev1.SyncRequest{
 		Node: v.number, Instance: v.instance, Epoch: v.epoch, Sequence: v.sequence, Seen: v.seen, Holds: v.holds,
 		LastGrant: v.granted, HoldMs: uint32(hold.Milliseconds()), PeerBook: v.book,
 	})

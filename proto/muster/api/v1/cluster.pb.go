@@ -209,6 +209,8 @@ const (
 	PreemptMode_PREEMPT_MODE_REQUEUE PreemptMode = 2
 	// It is cancelled.
 	PreemptMode_PREEMPT_MODE_CANCEL PreemptMode = 3
+	// Its processes are stopped while the other job has its CPUs; it keeps its memory. A job with GPUs is queued again instead.
+	PreemptMode_PREEMPT_MODE_SUSPEND PreemptMode = 4
 )
 
 // Enum value maps for PreemptMode.
@@ -218,12 +220,14 @@ var (
 		1: "PREEMPT_MODE_OFF",
 		2: "PREEMPT_MODE_REQUEUE",
 		3: "PREEMPT_MODE_CANCEL",
+		4: "PREEMPT_MODE_SUSPEND",
 	}
 	PreemptMode_value = map[string]int32{
 		"PREEMPT_MODE_UNSPECIFIED": 0,
 		"PREEMPT_MODE_OFF":         1,
 		"PREEMPT_MODE_REQUEUE":     2,
 		"PREEMPT_MODE_CANCEL":      3,
+		"PREEMPT_MODE_SUSPEND":     4,
 	}
 )
 
@@ -989,7 +993,9 @@ type Node struct {
 	// Failures of hardware charged to it, oldest first, at most 16, none older than 30 days when one is added.
 	Faults []*NodeFault `protobuf:"bytes,29,rep,name=faults,proto3" json:"faults,omitempty"`
 	// A failure was charged to it and its checks have not passed since: it gets no new work.
-	Untested      bool `protobuf:"varint,30,opt,name=untested,proto3" json:"untested,omitempty"`
+	Untested bool `protobuf:"varint,30,opt,name=untested,proto3" json:"untested,omitempty"`
+	// Allocated CPUs that a suspended attempt has lent to another.
+	CpusLentMask  []uint64 `protobuf:"varint,31,rep,packed,name=cpus_lent_mask,json=cpusLentMask,proto3" json:"cpus_lent_mask,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1232,6 +1238,13 @@ func (x *Node) GetUntested() bool {
 		return x.Untested
 	}
 	return false
+}
+
+func (x *Node) GetCpusLentMask() []uint64 {
+	if x != nil {
+		return x.CpusLentMask
+	}
+	return nil
 }
 
 // Partition is a named set of nodes with limits.
@@ -3666,7 +3679,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\x88\n" +
+	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\xae\n" +
 	"\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
@@ -3702,7 +3715,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0fformer_boot_ids\x18\x1b \x03(\tR\rformerBootIds\x12\x18\n" +
 	"\asuspect\x18\x1c \x01(\bR\asuspect\x120\n" +
 	"\x06faults\x18\x1d \x03(\v2\x18.muster.api.v1.NodeFaultR\x06faults\x12\x1a\n" +
-	"\buntested\x18\x1e \x01(\bR\buntested\"\xee\x04\n" +
+	"\buntested\x18\x1e \x01(\bR\buntested\x12$\n" +
+	"\x0ecpus_lent_mask\x18\x1f \x03(\x04R\fcpusLentMask\"\xee\x04\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -3925,12 +3939,13 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x15CHECK_TIME_BEFORE_JOB\x10\x02\x12\x18\n" +
 	"\x14CHECK_TIME_AFTER_JOB\x10\x03\x12\x19\n" +
 	"\x15CHECK_TIME_ON_FAILURE\x10\x04\x12\x13\n" +
-	"\x0fCHECK_TIME_IDLE\x10\x05*t\n" +
+	"\x0fCHECK_TIME_IDLE\x10\x05*\x8e\x01\n" +
 	"\vPreemptMode\x12\x1c\n" +
 	"\x18PREEMPT_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PREEMPT_MODE_OFF\x10\x01\x12\x18\n" +
 	"\x14PREEMPT_MODE_REQUEUE\x10\x02\x12\x17\n" +
-	"\x13PREEMPT_MODE_CANCEL\x10\x032\xd5\x04\n" +
+	"\x13PREEMPT_MODE_CANCEL\x10\x03\x12\x18\n" +
+	"\x14PREEMPT_MODE_SUSPEND\x10\x042\xd5\x04\n" +
 	"\x0eClusterService\x12S\n" +
 	"\tListNodes\x12\x1f.muster.api.v1.ListNodesRequest\x1a .muster.api.v1.ListNodesResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\vUpdateNodes\x12!.muster.api.v1.UpdateNodesRequest\x1a\".muster.api.v1.UpdateNodesResponse\x12V\n" +

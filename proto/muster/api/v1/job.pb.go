@@ -2701,7 +2701,9 @@ type JobStatus struct {
 	// SHA-256 of the outputs that it published, known once it ended well: a JSON object. Empty if it has none.
 	OutputsBlob string `protobuf:"bytes,35,opt,name=outputs_blob,json=outputsBlob,proto3" json:"outputs_blob,omitempty"`
 	// What the jobs published that it depends on, kept for it since they ended well; ascending by job and index.
-	Inputs        []*JobInput `protobuf:"bytes,36,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	Inputs []*JobInput `protobuf:"bytes,36,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	// That of its current or last attempt. A job that is suspended has the state RUNNING, and is shown as SUSPENDED.
+	Suspension    *Suspension `protobuf:"bytes,37,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2984,6 +2986,13 @@ func (x *JobStatus) GetOutputsBlob() string {
 func (x *JobStatus) GetInputs() []*JobInput {
 	if x != nil {
 		return x.Inputs
+	}
+	return nil
+}
+
+func (x *JobStatus) GetSuspension() *Suspension {
+	if x != nil {
+		return x.Suspension
 	}
 	return nil
 }
@@ -3573,7 +3582,9 @@ type Attempt struct {
 	// The reservation that it runs in; empty means none.
 	Reservation string `protobuf:"bytes,29,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	// The job for which it was ended, if it was preempted.
-	PreemptedBy   uint32 `protobuf:"varint,30,opt,name=preempted_by,json=preemptedBy,proto3" json:"preempted_by,omitempty"`
+	PreemptedBy uint32 `protobuf:"varint,30,opt,name=preempted_by,json=preemptedBy,proto3" json:"preempted_by,omitempty"`
+	// Whether, and for how long, its processes are stopped; unset if they never were.
+	Suspension    *Suspension `protobuf:"bytes,31,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3816,6 +3827,13 @@ func (x *Attempt) GetPreemptedBy() uint32 {
 		return x.PreemptedBy
 	}
 	return 0
+}
+
+func (x *Attempt) GetSuspension() *Suspension {
+	if x != nil {
+		return x.Suspension
+	}
+	return nil
 }
 
 // UnpreparedNode is a node that could not prepare an attempt. That was charged to it.
@@ -4631,6 +4649,7 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_ArrayThrottle
 	//	*UpdateJobRequest_Resources
 	//	*UpdateJobRequest_Top
+	//	*UpdateJobRequest_Suspend
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold it afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
@@ -4846,6 +4865,15 @@ func (x *UpdateJobRequest) GetTop() bool {
 	return false
 }
 
+func (x *UpdateJobRequest) GetSuspend() bool {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Suspend); ok {
+			return x.Suspend
+		}
+	}
+	return false
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -4956,6 +4984,11 @@ type UpdateJobRequest_Top struct {
 	Top bool `protobuf:"varint,21,opt,name=top,proto3,oneof"`
 }
 
+type UpdateJobRequest_Suspend struct {
+	// Suspend (true) or resume (false) a running job without GPUs (operators).
+	Suspend bool `protobuf:"varint,23,opt,name=suspend,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -4989,6 +5022,8 @@ func (*UpdateJobRequest_ArrayThrottle) isUpdateJobRequest_Change() {}
 func (*UpdateJobRequest_Resources) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Top) isUpdateJobRequest_Change() {}
+
+func (*UpdateJobRequest_Suspend) isUpdateJobRequest_Change() {}
 
 // DependencyChange replaces what a job depends on.
 type DependencyChange struct {
@@ -6887,6 +6922,80 @@ func (x *GetOutputsResponse) GetInfo() *ReadInfo {
 	return nil
 }
 
+// Suspension says that the processes of an attempt are stopped, or were. It keeps everything that it has, and lends its CPUs to the jobs that it is
+// suspended for. That time counts neither against its time limit nor as use. Package proto/suspension has the arithmetic.
+type Suspension struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Since when they are stopped (state time); unset if they are not.
+	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// For how long they were stopped before that, in milliseconds.
+	BeforeMs uint64 `protobuf:"varint,2,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`
+	// The jobs that have CPUs of it, ascending. It goes on when the last of them has given them back.
+	ForJobs []uint32 `protobuf:"varint,3,rep,packed,name=for_jobs,json=forJobs,proto3" json:"for_jobs,omitempty"`
+	// An operator suspended it: it does not go on before one resumes it.
+	ByOperator    bool `protobuf:"varint,4,opt,name=by_operator,json=byOperator,proto3" json:"by_operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspension) Reset() {
+	*x = Suspension{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspension) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspension) ProtoMessage() {}
+
+func (x *Suspension) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
+func (*Suspension) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *Suspension) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Suspension) GetBeforeMs() uint64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *Suspension) GetForJobs() []uint32 {
+	if x != nil {
+		return x.ForJobs
+	}
+	return nil
+}
+
+func (x *Suspension) GetByOperator() bool {
+	if x != nil {
+		return x.ByOperator
+	}
+	return false
+}
+
 var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
@@ -7091,8 +7200,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xf5\n" +
-	"\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xb0\v\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -7140,7 +7248,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"dependency\x12&\n" +
 	"\x0fpreempted_gpu_s\x18\" \x01(\x04R\rpreemptedGpuS\x12!\n" +
 	"\foutputs_blob\x18# \x01(\tR\voutputsBlob\x12/\n" +
-	"\x06inputs\x18$ \x03(\v2\x17.muster.api.v1.JobInputR\x06inputs\"k\n" +
+	"\x06inputs\x18$ \x03(\v2\x17.muster.api.v1.JobInputR\x06inputs\x129\n" +
+	"\n" +
+	"suspension\x18% \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
+	"suspension\"k\n" +
 	"\bJobInput\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12$\n" +
 	"\varray_index\x18\x02 \x01(\rH\x00R\n" +
@@ -7181,7 +7292,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
-	"\x05_step\"\xa8\v\n" +
+	"\x05_step\"\xe3\v\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -7222,7 +7333,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\rcharged_until\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\fchargedUntil\x12!\n" +
 	"\foutputs_blob\x18\x1c \x01(\tR\voutputsBlob\x12 \n" +
 	"\vreservation\x18\x1d \x01(\tR\vreservation\x12!\n" +
-	"\fpreempted_by\x18\x1e \x01(\rR\vpreemptedBy\"^\n" +
+	"\fpreempted_by\x18\x1e \x01(\rR\vpreemptedBy\x129\n" +
+	"\n" +
+	"suspension\x18\x1f \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
+	"suspension\"^\n" +
 	"\x0eUnpreparedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x1a\n" +
@@ -7287,7 +7401,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xb2\x06\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xce\x06\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -7313,7 +7427,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vreservation\x18\x12 \x01(\tH\x00R\vreservation\x12'\n" +
 	"\x0earray_throttle\x18\x13 \x01(\rH\x00R\rarrayThrottle\x12>\n" +
 	"\tresources\x18\x14 \x01(\v2\x1e.muster.api.v1.ResourceRequestH\x00R\tresources\x12\x12\n" +
-	"\x03top\x18\x15 \x01(\bH\x00R\x03top\x12!\n" +
+	"\x03top\x18\x15 \x01(\bH\x00R\x03top\x12\x1a\n" +
+	"\asuspend\x18\x17 \x01(\bH\x00R\asuspend\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belementsB\b\n" +
@@ -7496,7 +7611,14 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x12GetOutputsResponse\x12\x12\n" +
 	"\x04json\x18\x01 \x01(\fR\x04json\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12+\n" +
-	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info*b\n" +
+	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\"\x97\x01\n" +
+	"\n" +
+	"Suspension\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1b\n" +
+	"\tbefore_ms\x18\x02 \x01(\x04R\bbeforeMs\x12\x19\n" +
+	"\bfor_jobs\x18\x03 \x03(\rR\aforJobs\x12\x1f\n" +
+	"\vby_operator\x18\x04 \x01(\bR\n" +
+	"byOperator*b\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eJOB_KIND_BATCH\x10\x01\x12\x10\n" +
@@ -7625,7 +7747,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -7694,16 +7816,17 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*PublishOutputsResponse)(nil), // 64: muster.api.v1.PublishOutputsResponse
 	(*GetOutputsRequest)(nil),      // 65: muster.api.v1.GetOutputsRequest
 	(*GetOutputsResponse)(nil),     // 66: muster.api.v1.GetOutputsResponse
-	nil,                            // 67: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 68: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 69: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 70: muster.api.v1.Revision
-	(*Fence)(nil),                  // 71: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 72: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 73: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 74: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 75: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 76: muster.api.v1.Page
+	(*Suspension)(nil),             // 67: muster.api.v1.Suspension
+	nil,                            // 68: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 69: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 70: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 71: muster.api.v1.Revision
+	(*Fence)(nil),                  // 72: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 73: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 74: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 75: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 76: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 77: muster.api.v1.Page
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -7711,12 +7834,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	9,   // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	10,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	5,   // 4: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	68,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	68,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	69,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	69,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 7: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	68,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	68,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	68,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	69,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	69,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	69,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	18,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	17,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	16,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
@@ -7725,142 +7848,145 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 16: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	16,  // 17: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	19,  // 18: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	68,  // 19: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	69,  // 19: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	22,  // 20: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	11,  // 21: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	69,  // 22: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	70,  // 22: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	24,  // 23: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	68,  // 24: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	69,  // 24: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	6,   // 25: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 26: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 27: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	68,  // 28: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	68,  // 29: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	68,  // 30: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	68,  // 31: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	68,  // 32: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	69,  // 28: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	69,  // 29: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	69,  // 30: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	69,  // 31: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	69,  // 32: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	13,  // 33: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	27,  // 34: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	70,  // 35: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	23,  // 36: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	25,  // 37: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	26,  // 38: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	30,  // 39: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	29,  // 40: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	70,  // 41: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	71,  // 42: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	7,   // 43: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	31,  // 44: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	32,  // 45: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	68,  // 46: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	68,  // 47: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	68,  // 48: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 49: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	33,  // 50: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 51: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	36,  // 52: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	35,  // 53: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	36,  // 54: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	68,  // 55: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	72,  // 56: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 57: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	68,  // 58: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	12,  // 59: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	14,  // 60: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	68,  // 61: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	30,  // 62: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	38,  // 63: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	23,  // 64: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	40,  // 65: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	70,  // 66: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	73,  // 67: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	44,  // 68: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	73,  // 69: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	70,  // 70: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 71: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	68,  // 72: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	68,  // 73: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	43,  // 74: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	46,  // 75: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	68,  // 76: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	68,  // 77: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	16,  // 78: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	43,  // 79: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	24,  // 80: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	73,  // 81: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	70,  // 82: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	74,  // 83: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	28,  // 84: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	34,  // 85: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	58,  // 86: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	75,  // 87: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	50,  // 88: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	67,  // 89: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	44,  // 90: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	76,  // 91: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	74,  // 92: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	28,  // 93: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	58,  // 94: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	75,  // 95: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	44,  // 96: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	70,  // 97: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	28,  // 98: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	58,  // 99: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	70,  // 100: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	16,  // 101: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	19,  // 102: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	55,  // 103: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	22,  // 104: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	70,  // 105: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	55,  // 106: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 107: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	31,  // 108: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	56,  // 109: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	68,  // 110: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	68,  // 111: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	68,  // 112: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	32,  // 113: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	8,   // 114: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	57,  // 115: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	68,  // 116: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	68,  // 117: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	15,  // 118: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	55,  // 119: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	58,  // 120: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	50,  // 121: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	70,  // 122: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	74,  // 123: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	58,  // 124: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	50,  // 125: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	75,  // 126: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	70,  // 127: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	74,  // 128: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	75,  // 129: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	37,  // 130: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	41,  // 131: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	45,  // 132: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	48,  // 133: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	51,  // 134: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	53,  // 135: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	59,  // 136: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	61,  // 137: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	63,  // 138: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	65,  // 139: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	39,  // 140: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	42,  // 141: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	47,  // 142: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	49,  // 143: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	52,  // 144: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	54,  // 145: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	60,  // 146: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	62,  // 147: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	64,  // 148: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	66,  // 149: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	140, // [140:150] is the sub-list for method output_type
-	130, // [130:140] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	67,  // 35: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	71,  // 36: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	23,  // 37: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	25,  // 38: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	26,  // 39: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	30,  // 40: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	29,  // 41: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	71,  // 42: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	72,  // 43: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	7,   // 44: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	31,  // 45: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	32,  // 46: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	69,  // 47: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	69,  // 48: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	69,  // 49: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 50: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	33,  // 51: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 52: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	36,  // 53: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	35,  // 54: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	36,  // 55: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	69,  // 56: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	73,  // 57: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 58: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	69,  // 59: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	12,  // 60: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	14,  // 61: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	69,  // 62: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	67,  // 63: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	30,  // 64: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	38,  // 65: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	23,  // 66: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	40,  // 67: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	71,  // 68: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	74,  // 69: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	44,  // 70: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	74,  // 71: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	71,  // 72: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 73: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	69,  // 74: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	69,  // 75: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	43,  // 76: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	46,  // 77: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	69,  // 78: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	69,  // 79: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	16,  // 80: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	43,  // 81: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	24,  // 82: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	74,  // 83: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	71,  // 84: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	75,  // 85: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	28,  // 86: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	34,  // 87: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	58,  // 88: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	76,  // 89: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	50,  // 90: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	68,  // 91: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	44,  // 92: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	77,  // 93: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	75,  // 94: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	28,  // 95: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	58,  // 96: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	76,  // 97: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	44,  // 98: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	71,  // 99: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	28,  // 100: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	58,  // 101: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	71,  // 102: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	16,  // 103: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	19,  // 104: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	55,  // 105: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	22,  // 106: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	71,  // 107: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	55,  // 108: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 109: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	31,  // 110: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	56,  // 111: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	69,  // 112: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	69,  // 113: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	69,  // 114: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	32,  // 115: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	8,   // 116: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	57,  // 117: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	69,  // 118: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	69,  // 119: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	15,  // 120: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	55,  // 121: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	58,  // 122: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	50,  // 123: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	71,  // 124: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	75,  // 125: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	58,  // 126: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	50,  // 127: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	76,  // 128: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	71,  // 129: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	75,  // 130: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	76,  // 131: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	69,  // 132: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	37,  // 133: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	41,  // 134: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	45,  // 135: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	48,  // 136: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	51,  // 137: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	53,  // 138: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	59,  // 139: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	61,  // 140: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	63,  // 141: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	65,  // 142: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	39,  // 143: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	42,  // 144: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	47,  // 145: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	49,  // 146: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	52,  // 147: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	54,  // 148: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	60,  // 149: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	62,  // 150: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	64,  // 151: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	66,  // 152: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	143, // [143:153] is the sub-list for method output_type
+	133, // [133:143] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_muster_api_v1_job_proto_init() }
@@ -7893,6 +8019,7 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_ArrayThrottle)(nil),
 		(*UpdateJobRequest_Resources)(nil),
 		(*UpdateJobRequest_Top)(nil),
+		(*UpdateJobRequest_Suspend)(nil),
 	}
 	file_muster_api_v1_job_proto_msgTypes[52].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[56].OneofWrappers = []any{}
@@ -7902,7 +8029,7 @@ func file_muster_api_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1229,7 +1229,9 @@ type Place struct {
 	// The element of an array that is placed: job_id is the record that stands for it, and the element gets a record of its own.
 	ArrayIndex *uint32 `protobuf:"varint,9,opt,name=array_index,json=arrayIndex,proto3,oneof" json:"array_index,omitempty"`
 	// The reservation whose nodes it takes; empty means none.
-	Reservation   string `protobuf:"bytes,10,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	Reservation string `protobuf:"bytes,10,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	// Running jobs of whose CPUs it takes some: they are suspended until it gives them back.
+	Suspends      []uint32 `protobuf:"varint,11,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1332,6 +1334,13 @@ func (x *Place) GetReservation() string {
 		return x.Reservation
 	}
 	return ""
+}
+
+func (x *Place) GetSuspends() []uint32 {
+	if x != nil {
+		return x.Suspends
+	}
+	return nil
 }
 
 // StartAttempt starts a prepared attempt everywhere, with step 0 or the batch step.
@@ -4810,7 +4819,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05_step\"G\n" +
 	"\n" +
 	"UpdateJobs\x129\n" +
-	"\arequest\x18\x01 \x01(\v2\x1f.muster.api.v1.UpdateJobRequestR\arequest\"\xff\x02\n" +
+	"\arequest\x18\x01 \x01(\v2\x1f.muster.api.v1.UpdateJobRequestR\arequest\"\x9b\x03\n" +
 	"\x05Place\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12)\n" +
@@ -4825,7 +4834,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\varray_index\x18\t \x01(\rH\x00R\n" +
 	"arrayIndex\x88\x01\x01\x12 \n" +
 	"\vreservation\x18\n" +
-	" \x01(\tR\vreservationB\x0e\n" +
+	" \x01(\tR\vreservation\x12\x1a\n" +
+	"\bsuspends\x18\v \x03(\rR\bsuspendsB\x0e\n" +
 	"\f_array_index\"\xbe\x01\n" +
 	"\fStartAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +

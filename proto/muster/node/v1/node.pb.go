@@ -1389,7 +1389,9 @@ type DesiredAttempt struct {
 	// it prepares, and on its first node.
 	Alone bool `protobuf:"varint,27,opt,name=alone,proto3" json:"alone,omitempty"`
 	// For a heterogeneous job what each component has, in their order; empty for others.
-	Components    []*DesiredComponent `protobuf:"bytes,28,rep,name=components,proto3" json:"components,omitempty"`
+	Components []*DesiredComponent `protobuf:"bytes,28,rep,name=components,proto3" json:"components,omitempty"`
+	// Whether its processes are to be stopped, and for how long they were; unset if they never were.
+	Suspension    *v1.Suspension `protobuf:"bytes,29,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1616,6 +1618,13 @@ func (x *DesiredAttempt) GetAlone() bool {
 func (x *DesiredAttempt) GetComponents() []*DesiredComponent {
 	if x != nil {
 		return x.Components
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetSuspension() *v1.Suspension {
+	if x != nil {
+		return x.Suspension
 	}
 	return nil
 }
@@ -3401,6 +3410,98 @@ func (x *SignedToken) GetSignature() []byte {
 	return nil
 }
 
+// SyncsRequest is one of a row of Syncs.
+type SyncsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The Sync.
+	Sync          *SyncRequest `protobuf:"bytes,1,opt,name=sync,proto3" json:"sync,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncsRequest) Reset() {
+	*x = SyncsRequest{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncsRequest) ProtoMessage() {}
+
+func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncsRequest.ProtoReflect.Descriptor instead.
+func (*SyncsRequest) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *SyncsRequest) GetSync() *SyncRequest {
+	if x != nil {
+		return x.Sync
+	}
+	return nil
+}
+
+// SyncsResponse answers the SyncsRequest before it.
+type SyncsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The answer.
+	Sync          *SyncResponse `protobuf:"bytes,1,opt,name=sync,proto3" json:"sync,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncsResponse) Reset() {
+	*x = SyncsResponse{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncsResponse) ProtoMessage() {}
+
+func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncsResponse.ProtoReflect.Descriptor instead.
+func (*SyncsResponse) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *SyncsResponse) GetSync() *SyncResponse {
+	if x != nil {
+		return x.Sync
+	}
+	return nil
+}
+
 var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
@@ -3500,7 +3601,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xbc\t\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xf7\t\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -3535,7 +3636,10 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05alone\x18\x1b \x01(\bR\x05alone\x12@\n" +
 	"\n" +
 	"components\x18\x1c \x03(\v2 .muster.node.v1.DesiredComponentR\n" +
-	"components\"\xf3\x04\n" +
+	"components\x129\n" +
+	"\n" +
+	"suspension\x18\x1d \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
+	"suspension\"\xf3\x04\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -3676,7 +3780,11 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\vSignedToken\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\fR\vcertificate\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\fR\tsignature*\x9f\x01\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\"?\n" +
+	"\fSyncsRequest\x12/\n" +
+	"\x04sync\x18\x01 \x01(\v2\x1b.muster.node.v1.SyncRequestR\x04sync\"A\n" +
+	"\rSyncsResponse\x120\n" +
+	"\x04sync\x18\x01 \x01(\v2\x1c.muster.node.v1.SyncResponseR\x04sync*\x9f\x01\n" +
 	"\tWorkState\x12\x1a\n" +
 	"\x16WORK_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14WORK_STATE_PREPARING\x10\x01\x12\x17\n" +
@@ -3691,10 +3799,11 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\rTokenAudience\x12\x1e\n" +
 	"\x1aTOKEN_AUDIENCE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aTOKEN_AUDIENCE_CONTROLLERS\x10\x01\x12\x19\n" +
-	"\x15TOKEN_AUDIENCE_AGENTS\x10\x022\x94\x01\n" +
+	"\x15TOKEN_AUDIENCE_AGENTS\x10\x022\xde\x01\n" +
 	"\fAgentService\x12A\n" +
 	"\x04Join\x12\x1b.muster.node.v1.JoinRequest\x1a\x1c.muster.node.v1.JoinResponse\x12A\n" +
-	"\x04Sync\x12\x1b.muster.node.v1.SyncRequest\x1a\x1c.muster.node.v1.SyncResponse2S\n" +
+	"\x04Sync\x12\x1b.muster.node.v1.SyncRequest\x1a\x1c.muster.node.v1.SyncResponse\x12H\n" +
+	"\x05Syncs\x12\x1c.muster.node.v1.SyncsRequest\x1a\x1d.muster.node.v1.SyncsResponse(\x010\x012S\n" +
 	"\vPeerService\x12D\n" +
 	"\x05Lease\x12\x1c.muster.node.v1.LeaseRequest\x1a\x1d.muster.node.v1.LeaseResponse2c\n" +
 	"\x0fProgressService\x12P\n" +
@@ -3724,7 +3833,7 @@ func file_muster_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_muster_node_v1_node_proto_goTypes = []any{
 	(WorkState)(0),                 // 0: muster.node.v1.WorkState
 	(OutputStream)(0),              // 1: muster.node.v1.OutputStream
@@ -3766,114 +3875,122 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*VouchResponse)(nil),          // 37: muster.node.v1.VouchResponse
 	(*UserToken)(nil),              // 38: muster.node.v1.UserToken
 	(*SignedToken)(nil),            // 39: muster.node.v1.SignedToken
-	(*v1.NodeSpec)(nil),            // 40: muster.api.v1.NodeSpec
-	(*v1.Instance)(nil),            // 41: muster.api.v1.Instance
-	(*v1.Settings)(nil),            // 42: muster.api.v1.Settings
-	(*v1.Revision)(nil),            // 43: muster.api.v1.Revision
-	(*v1.Member)(nil),              // 44: muster.api.v1.Member
-	(*v1.Fence)(nil),               // 45: muster.api.v1.Fence
-	(*v11.ResumeCheck)(nil),        // 46: muster.log.v1.ResumeCheck
-	(*v11.TaskReport)(nil),         // 47: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 48: muster.api.v1.Condition
-	(*v1.Step)(nil),                // 49: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 50: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 51: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 52: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 53: muster.api.v1.Checkpoint
-	(*v1.ResumePoint)(nil),         // 54: muster.api.v1.ResumePoint
-	(*v1.Notice)(nil),              // 55: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 56: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 57: muster.api.v1.Progress
-	(*timestamppb.Timestamp)(nil),  // 58: google.protobuf.Timestamp
-	(*v1.TaskExit)(nil),            // 59: muster.api.v1.TaskExit
+	(*SyncsRequest)(nil),           // 40: muster.node.v1.SyncsRequest
+	(*SyncsResponse)(nil),          // 41: muster.node.v1.SyncsResponse
+	(*v1.NodeSpec)(nil),            // 42: muster.api.v1.NodeSpec
+	(*v1.Instance)(nil),            // 43: muster.api.v1.Instance
+	(*v1.Settings)(nil),            // 44: muster.api.v1.Settings
+	(*v1.Revision)(nil),            // 45: muster.api.v1.Revision
+	(*v1.Member)(nil),              // 46: muster.api.v1.Member
+	(*v1.Fence)(nil),               // 47: muster.api.v1.Fence
+	(*v11.ResumeCheck)(nil),        // 48: muster.log.v1.ResumeCheck
+	(*v11.TaskReport)(nil),         // 49: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 50: muster.api.v1.Condition
+	(*v1.Step)(nil),                // 51: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 52: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 53: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 54: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 55: muster.api.v1.Checkpoint
+	(*v1.ResumePoint)(nil),         // 56: muster.api.v1.ResumePoint
+	(*v1.Notice)(nil),              // 57: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 58: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 59: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 60: muster.api.v1.Suspension
+	(*timestamppb.Timestamp)(nil),  // 61: google.protobuf.Timestamp
+	(*v1.TaskExit)(nil),            // 62: muster.api.v1.TaskExit
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	40, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	41, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	42, // 2: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	43, // 3: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	44, // 4: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	42, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	43, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	44, // 2: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	45, // 3: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	46, // 4: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
 	0,  // 5: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
 	6,  // 6: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	45, // 7: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	47, // 7: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
 	0,  // 8: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
 	5,  // 9: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	46, // 10: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	45, // 11: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	45, // 12: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	48, // 10: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	47, // 11: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	47, // 12: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
 	11, // 13: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	41, // 14: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	43, // 15: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	43, // 16: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	43, // 14: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	45, // 15: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	45, // 16: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
 	7,  // 17: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	47, // 18: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	48, // 19: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	49, // 18: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	50, // 19: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
 	9,  // 20: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	49, // 21: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	51, // 21: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
 	0,  // 22: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	50, // 23: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	45, // 24: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	52, // 23: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	47, // 24: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
 	0,  // 25: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
 	14, // 26: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	51, // 27: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	52, // 28: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	53, // 29: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	54, // 30: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	55, // 31: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	56, // 32: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	53, // 33: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	57, // 34: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	53, // 27: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	54, // 28: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	55, // 29: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	56, // 30: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	57, // 31: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	58, // 32: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	55, // 33: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	59, // 34: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
 	15, // 35: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	43, // 36: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	16, // 37: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	13, // 38: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	44, // 39: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	42, // 40: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	58, // 41: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	8,  // 42: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	10, // 43: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	1,  // 44: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	19, // 45: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 46: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 47: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	59, // 48: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	59, // 49: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	7,  // 50: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	41, // 51: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	58, // 52: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	30, // 53: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	55, // 54: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	58, // 55: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	58, // 56: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	58, // 57: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 58: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	3,  // 59: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	12, // 60: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	32, // 61: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	34, // 62: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	18, // 63: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	21, // 64: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	23, // 65: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	25, // 66: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	27, // 67: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	29, // 68: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	36, // 69: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	4,  // 70: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	17, // 71: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	33, // 72: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	35, // 73: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	20, // 74: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	22, // 75: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	24, // 76: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	26, // 77: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	28, // 78: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	31, // 79: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	37, // 80: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	70, // [70:81] is the sub-list for method output_type
-	59, // [59:70] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	60, // 36: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	45, // 37: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	16, // 38: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	13, // 39: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	46, // 40: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	44, // 41: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	61, // 42: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	8,  // 43: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	10, // 44: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	1,  // 45: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	19, // 46: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 47: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 48: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	62, // 49: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	62, // 50: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	7,  // 51: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	43, // 52: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	61, // 53: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	30, // 54: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	57, // 55: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	61, // 56: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	61, // 57: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	61, // 58: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 59: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	12, // 60: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	17, // 61: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 62: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	12, // 63: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	40, // 64: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	32, // 65: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	34, // 66: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	18, // 67: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	21, // 68: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	23, // 69: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	25, // 70: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	27, // 71: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	29, // 72: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	36, // 73: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	4,  // 74: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	17, // 75: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	41, // 76: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	33, // 77: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	35, // 78: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	20, // 79: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	22, // 80: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	24, // 81: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	26, // 82: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	28, // 83: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	31, // 84: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	37, // 85: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	74, // [74:86] is the sub-list for method output_type
+	62, // [62:74] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -3890,7 +4007,7 @@ func file_muster_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_node_proto_rawDesc), len(file_muster_node_v1_node_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

@@ -1425,7 +1425,11 @@ type StepState struct {
 	// Latest lease deadline that its witness found, on the boot-time clock in nanoseconds; 0 if none was.
 	WitnessedBootNs int64 `protobuf:"varint,20,opt,name=witnessed_boot_ns,json=witnessedBootNs,proto3" json:"witnessed_boot_ns,omitempty"`
 	// Why its MPI processes cannot go on, on any node, where this supervisor found it; empty if they can, or if another told it.
-	Failure       string `protobuf:"bytes,21,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,21,opt,name=failure,proto3" json:"failure,omitempty"`
+	// Its processes are stopped. From version 4.
+	Suspended bool `protobuf:"varint,22,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	// For how long they were stopped before, in nanoseconds.
+	SuspendedNs   int64 `protobuf:"varint,23,opt,name=suspended_ns,json=suspendedNs,proto3" json:"suspended_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1607,6 +1611,20 @@ func (x *StepState) GetFailure() string {
 	return ""
 }
 
+func (x *StepState) GetSuspended() bool {
+	if x != nil {
+		return x.Suspended
+	}
+	return false
+}
+
+func (x *StepState) GetSuspendedNs() int64 {
+	if x != nil {
+		return x.SuspendedNs
+	}
+	return 0
+}
+
 // FirstFailure is the first task of this node that ended with an error, and not because it was ended.
 type FirstFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1689,6 +1707,7 @@ type Request struct {
 	//	*Request_Dismiss
 	//	*Request_Limit
 	//	*Request_Resize
+	//	*Request_Suspend
 	Verb          isRequest_Verb `protobuf_oneof:"verb"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1819,6 +1838,15 @@ func (x *Request) GetResize() *Resize {
 	return nil
 }
 
+func (x *Request) GetSuspend() *Suspend {
+	if x != nil {
+		if x, ok := x.Verb.(*Request_Suspend); ok {
+			return x.Suspend
+		}
+	}
+	return nil
+}
+
 type isRequest_Verb interface {
 	isRequest_Verb()
 }
@@ -1868,6 +1896,11 @@ type Request_Resize struct {
 	Resize *Resize `protobuf:"bytes,10,opt,name=resize,proto3,oneof"`
 }
 
+type Request_Suspend struct {
+	// Stop all processes, or let them go on. From version 4.
+	Suspend *Suspend `protobuf:"bytes,11,opt,name=suspend,proto3,oneof"`
+}
+
 func (*Request_Watch) isRequest_Verb() {}
 
 func (*Request_Start) isRequest_Verb() {}
@@ -1885,6 +1918,8 @@ func (*Request_Dismiss) isRequest_Verb() {}
 func (*Request_Limit) isRequest_Verb() {}
 
 func (*Request_Resize) isRequest_Verb() {}
+
+func (*Request_Suspend) isRequest_Verb() {}
 
 // Watch asks for the state.
 type Watch struct {
@@ -2427,6 +2462,52 @@ func (x *Event) GetError() string {
 	return ""
 }
 
+// Suspend stops the processes of a step that runs, or lets them go on. The time limit and its warnings stand still meanwhile; the lease deadline does not.
+type Suspend struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether they are to be stopped from now on.
+	Suspended     bool `protobuf:"varint,1,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspend) Reset() {
+	*x = Suspend{}
+	mi := &file_muster_supervisor_v1_supervisor_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspend) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspend) ProtoMessage() {}
+
+func (x *Suspend) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_supervisor_v1_supervisor_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
+func (*Suspend) Descriptor() ([]byte, []int) {
+	return file_muster_supervisor_v1_supervisor_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Suspend) GetSuspended() bool {
+	if x != nil {
+		return x.Suspended
+	}
+	return false
+}
+
 var File_muster_supervisor_v1_supervisor_proto protoreflect.FileDescriptor
 
 const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
@@ -2547,7 +2628,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x19\n" +
 	"\bwaits_in\x18\x04 \x01(\tR\awaitsIn\x12\x1f\n" +
 	"\vstart_ticks\x18\x05 \x01(\x04R\n" +
-	"startTicks\"\x8e\x06\n" +
+	"startTicks\"\xcf\x06\n" +
 	"\tStepState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x121\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1b.muster.supervisor.v1.PhaseR\x05phase\x125\n" +
@@ -2573,11 +2654,13 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"alive_port\x18\x12 \x01(\rR\talivePort\x12G\n" +
 	"\rfirst_failure\x18\x13 \x01(\v2\".muster.supervisor.v1.FirstFailureR\ffirstFailure\x12*\n" +
 	"\x11witnessed_boot_ns\x18\x14 \x01(\x03R\x0fwitnessedBootNs\x12\x18\n" +
-	"\afailure\x18\x15 \x01(\tR\afailure\"`\n" +
+	"\afailure\x18\x15 \x01(\tR\afailure\x12\x1c\n" +
+	"\tsuspended\x18\x16 \x01(\bR\tsuspended\x12!\n" +
+	"\fsuspended_ns\x18\x17 \x01(\x03R\vsuspendedNs\"`\n" +
 	"\fFirstFailure\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x17\n" +
 	"\aunix_ns\x18\x02 \x01(\x03R\x06unixNs\x12#\n" +
-	"\rstderr_offset\x18\x03 \x01(\x04R\fstderrOffset\"\x99\x04\n" +
+	"\rstderr_offset\x18\x03 \x01(\x04R\fstderrOffset\"\xd4\x04\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x123\n" +
 	"\x05watch\x18\x02 \x01(\v2\x1b.muster.supervisor.v1.WatchH\x00R\x05watch\x123\n" +
@@ -2589,7 +2672,8 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\adismiss\x18\b \x01(\v2\x1d.muster.supervisor.v1.DismissH\x00R\adismiss\x123\n" +
 	"\x05limit\x18\t \x01(\v2\x1b.muster.supervisor.v1.LimitH\x00R\x05limit\x126\n" +
 	"\x06resize\x18\n" +
-	" \x01(\v2\x1c.muster.supervisor.v1.ResizeH\x00R\x06resizeB\x06\n" +
+	" \x01(\v2\x1c.muster.supervisor.v1.ResizeH\x00R\x06resize\x129\n" +
+	"\asuspend\x18\v \x01(\v2\x1d.muster.supervisor.v1.SuspendH\x00R\asuspendB\x06\n" +
 	"\x04verb\"\a\n" +
 	"\x05Watch\"^\n" +
 	"\x05Start\x12\x10\n" +
@@ -2619,7 +2703,9 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x05state\x18\x02 \x01(\v2\x1f.muster.supervisor.v1.StepStateR\x05state\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error*z\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"'\n" +
+	"\aSuspend\x12\x1c\n" +
+	"\tsuspended\x18\x01 \x01(\bR\tsuspended*z\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0ePHASE_PREPARED\x10\x01\x12\x11\n" +
@@ -2641,7 +2727,7 @@ func file_muster_supervisor_v1_supervisor_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_supervisor_v1_supervisor_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_supervisor_v1_supervisor_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_muster_supervisor_v1_supervisor_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_muster_supervisor_v1_supervisor_proto_goTypes = []any{
 	(Phase)(0),             // 0: muster.supervisor.v1.Phase
 	(*StepPlan)(nil),       // 1: muster.supervisor.v1.StepPlan
@@ -2670,7 +2756,8 @@ var file_muster_supervisor_v1_supervisor_proto_goTypes = []any{
 	(*Limit)(nil),          // 24: muster.supervisor.v1.Limit
 	(*Resize)(nil),         // 25: muster.supervisor.v1.Resize
 	(*Event)(nil),          // 26: muster.supervisor.v1.Event
-	(*v1.TaskExit)(nil),    // 27: muster.api.v1.TaskExit
+	(*Suspend)(nil),        // 27: muster.supervisor.v1.Suspend
+	(*v1.TaskExit)(nil),    // 28: muster.api.v1.TaskExit
 }
 var file_muster_supervisor_v1_supervisor_proto_depIdxs = []int32{
 	10, // 0: muster.supervisor.v1.StepPlan.tasks:type_name -> muster.supervisor.v1.TaskPlan
@@ -2683,7 +2770,7 @@ var file_muster_supervisor_v1_supervisor_proto_depIdxs = []int32{
 	7,  // 7: muster.supervisor.v1.ControlGroups.job:type_name -> muster.supervisor.v1.GroupLimits
 	7,  // 8: muster.supervisor.v1.ControlGroups.step:type_name -> muster.supervisor.v1.GroupLimits
 	4,  // 9: muster.supervisor.v1.TaskPlan.terminal:type_name -> muster.supervisor.v1.Terminal
-	27, // 10: muster.supervisor.v1.TaskState.exit:type_name -> muster.api.v1.TaskExit
+	28, // 10: muster.supervisor.v1.TaskState.exit:type_name -> muster.api.v1.TaskExit
 	12, // 11: muster.supervisor.v1.TaskState.usage:type_name -> muster.supervisor.v1.TaskUsage
 	0,  // 12: muster.supervisor.v1.StepState.phase:type_name -> muster.supervisor.v1.Phase
 	11, // 13: muster.supervisor.v1.StepState.tasks:type_name -> muster.supervisor.v1.TaskState
@@ -2698,14 +2785,15 @@ var file_muster_supervisor_v1_supervisor_proto_depIdxs = []int32{
 	23, // 22: muster.supervisor.v1.Request.dismiss:type_name -> muster.supervisor.v1.Dismiss
 	24, // 23: muster.supervisor.v1.Request.limit:type_name -> muster.supervisor.v1.Limit
 	25, // 24: muster.supervisor.v1.Request.resize:type_name -> muster.supervisor.v1.Resize
-	3,  // 25: muster.supervisor.v1.Limit.warnings:type_name -> muster.supervisor.v1.Warning
-	4,  // 26: muster.supervisor.v1.Resize.size:type_name -> muster.supervisor.v1.Terminal
-	14, // 27: muster.supervisor.v1.Event.state:type_name -> muster.supervisor.v1.StepState
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	27, // 25: muster.supervisor.v1.Request.suspend:type_name -> muster.supervisor.v1.Suspend
+	3,  // 26: muster.supervisor.v1.Limit.warnings:type_name -> muster.supervisor.v1.Warning
+	4,  // 27: muster.supervisor.v1.Resize.size:type_name -> muster.supervisor.v1.Terminal
+	14, // 28: muster.supervisor.v1.Event.state:type_name -> muster.supervisor.v1.StepState
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_muster_supervisor_v1_supervisor_proto_init() }
@@ -2724,6 +2812,7 @@ func file_muster_supervisor_v1_supervisor_proto_init() {
 		(*Request_Dismiss)(nil),
 		(*Request_Limit)(nil),
 		(*Request_Resize)(nil),
+		(*Request_Suspend)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2731,7 +2820,7 @@ func file_muster_supervisor_v1_supervisor_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_supervisor_v1_supervisor_proto_rawDesc), len(file_muster_supervisor_v1_supervisor_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

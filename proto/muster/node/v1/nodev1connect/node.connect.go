@@ -37,6 +37,8 @@ const (
 	AgentServiceJoinProcedure = "/muster.node.v1.AgentService/Join"
 	// AgentServiceSyncProcedure is the procedure name of the AgentService's Sync RPC.
 	AgentServiceSyncProcedure = "/muster.node.v1.AgentService/Sync"
+	// AgentServiceSyncsProcedure is the procedure name of the AgentService's Syncs RPC.
+	AgentServiceSyncsProcedure = "/muster.node.v1.AgentService/Syncs"
 	// PeerServiceLeaseProcedure is the procedure name of the PeerService's Lease RPC.
 	PeerServiceLeaseProcedure = "/muster.node.v1.PeerService/Lease"
 	// ProgressServiceHeartbeatProcedure is the procedure name of the ProgressService's Heartbeat RPC.
@@ -72,6 +74,13 @@ var (
 			Procedure:  AgentServiceSyncProcedure,
 		}
 	})
+	agentServiceSyncsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeBidi,
+			Schema:     v1.File_muster_node_v1_node_proto.Services().ByName("AgentService").Methods().ByName("Syncs"),
+			Procedure:  AgentServiceSyncsProcedure,
+		}
+	})
 )
 
 // AgentServiceClient is a client for the muster.node.v1.AgentService service.
@@ -80,6 +89,9 @@ type AgentServiceClient interface {
 	Join(context.Context, *v1.JoinRequest) (*v1.JoinResponse, error)
 	// Sync exchanges state; it is held until something is new. UNAVAILABLE if this controller lags behind the agent.
 	Sync(context.Context, *v1.SyncRequest) (*v1.SyncResponse, error)
+	// Syncs carries one Sync after the other, each answered before the next is read. It means the same as so many calls of Sync and costs less. An error
+	// ends it.
+	Syncs(context.Context) (AgentServiceSyncsClientStream, error)
 }
 
 // NewAgentServiceClient constructs a client for the muster.node.v1.AgentService service. Multiple
@@ -88,12 +100,51 @@ func NewAgentServiceClient(client *connect.Client) AgentServiceClient {
 	return &agentServiceClient{client: client}
 }
 
+// AgentServiceSyncsClientStream is the client stream for the AgentService's Syncs RPC.
+type AgentServiceSyncsClientStream struct {
+	stream connect.ClientStream
+}
+
+// SendHeaders opens the stream and flushes the request headers without a message. The first Send or
+// Receive does this implicitly.
+func (s AgentServiceSyncsClientStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a request message to the server.
+func (s AgentServiceSyncsClientStream) Send(req *v1.SyncsRequest) error {
+	return s.stream.Send(req)
+}
+
+// CloseSend closes the request side of the stream.
+func (s AgentServiceSyncsClientStream) CloseSend() error {
+	return s.stream.CloseSend()
+}
+
+// Receive returns the next response message from the server.
+func (s AgentServiceSyncsClientStream) Receive() (*v1.SyncsResponse, error) {
+	var res v1.SyncsResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s AgentServiceSyncsClientStream) Close() error {
+	return s.stream.Close()
+}
+
 // AgentServiceHandler is an implementation of the muster.node.v1.AgentService service.
 type AgentServiceHandler interface {
 	// Join introduces an agent. ALREADY_EXISTS if another live instance has its name.
 	Join(context.Context, *v1.JoinRequest) (*v1.JoinResponse, error)
 	// Sync exchanges state; it is held until something is new. UNAVAILABLE if this controller lags behind the agent.
 	Sync(context.Context, *v1.SyncRequest) (*v1.SyncResponse, error)
+	// Syncs carries one Sync after the other, each answered before the next is read. It means the same as so many calls of Sync and costs less. An error
+	// ends it.
+	Syncs(context.Context, AgentServiceSyncsServerStream) error
 }
 
 // RegisterAgentServiceHandler registers svc as the muster.node.v1.AgentService implementation on
@@ -103,7 +154,32 @@ func RegisterAgentServiceHandler(server *connect.Server, svc AgentServiceHandler
 	server.Register(
 		connect.Method{Spec: agentServiceJoinSpec(), Handler: adapter.join},
 		connect.Method{Spec: agentServiceSyncSpec(), Handler: adapter.sync},
+		connect.Method{Spec: agentServiceSyncsSpec(), Handler: adapter.syncs},
 	)
+}
+
+// AgentServiceSyncsServerStream is the server stream for the AgentService's Syncs RPC.
+type AgentServiceSyncsServerStream struct {
+	stream connect.ServerStream
+}
+
+// Receive returns the next request message from the client.
+func (s AgentServiceSyncsServerStream) Receive() (*v1.SyncsRequest, error) {
+	var req v1.SyncsRequest
+	if err := s.stream.Receive(&req); err != nil {
+		return nil, err
+	}
+	return &req, nil
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s AgentServiceSyncsServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s AgentServiceSyncsServerStream) Send(res *v1.SyncsResponse) error {
+	return s.stream.Send(res)
 }
 
 // UnimplementedAgentServiceHandler returns CodeUnimplemented from all methods.
@@ -115,6 +191,10 @@ func (UnimplementedAgentServiceHandler) Join(context.Context, *v1.JoinRequest) (
 
 func (UnimplementedAgentServiceHandler) Sync(context.Context, *v1.SyncRequest) (*v1.SyncResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, "muster.node.v1.AgentService.Sync is not implemented")
+}
+
+func (UnimplementedAgentServiceHandler) Syncs(context.Context, AgentServiceSyncsServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "muster.node.v1.AgentService.Syncs is not implemented")
 }
 
 type agentServiceClient struct {
@@ -135,6 +215,14 @@ func (c *agentServiceClient) Sync(ctx context.Context, req *v1.SyncRequest) (*v1
 		return nil, err
 	}
 	return &res, nil
+}
+
+func (c *agentServiceClient) Syncs(ctx context.Context) (AgentServiceSyncsClientStream, error) {
+	stream, err := c.client.CallClientStream(ctx, agentServiceSyncsSpec())
+	if err != nil {
+		return AgentServiceSyncsClientStream{}, err
+	}
+	return AgentServiceSyncsClientStream{stream: stream}, nil
 }
 
 type agentServiceHandler struct{ svc AgentServiceHandler }
@@ -161,6 +249,10 @@ func (h agentServiceHandler) sync(ctx context.Context, _ connect.Spec, stream co
 		return err
 	}
 	return stream.Send(res)
+}
+
+func (h agentServiceHandler) syncs(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	return h.svc.Syncs(ctx, AgentServiceSyncsServerStream{stream: stream})
 }
 
 var (

@@ -1,0 +1,127 @@
+package client
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect/v2"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+// streamAgain is for how long Syncs are calls after a controller had no stream for them; a row of docs/limits.md.
+const streamAgain = 10 * time.Minute
+
+// syncLine is the stream on which an agent's Syncs follow one another. It carries one at a time, whose sender holds mu.
+type syncLine struct {
+	mu      sync.Mutex
+	address string
+	stream  nodev1connect.AgentServiceSyncsClientStream
+	// end ends the stream; nil while there is none.
+	end       context.CancelFunc
+	notBefore time.Time
+}
+
+// Sync sends an agent's Sync to one controller (host:port), and means the same as Agents(address).Sync. Those that may be held go over a stream that stays
+// open, which costs both sides less. One that overtakes another is a call of its own, and so are those to a controller that is too old for streams.
+func (c *Client) Sync(ctx context.Context, address string, request *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	if request.GetHoldMs() > 0 && c.balance.scheme == "https" && c.line.mu.TryLock() {
+		response, err := c.line.exchange(ctx, c.balance, address, request)
+		c.line.mu.Unlock()
+		if !errors.Is(err, errNoLine) {
+			return response, err
+		}
+	}
+	return c.Agents(address).Sync(ctx, request)
+}
+
+// errNoLine says that a call may do what the stream did not. It does no harm if the Sync arrived: they are numbered.
+var errNoLine = errors.New("no stream for Syncs")
+
+func (l *syncLine) exchange(ctx context.Context, b *balancer, address string, request *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	if l.address != address {
+		l.close()
+	}
+	used := l.end != nil
+	if !used && (time.Now().Before(l.notBefore) || l.open(b, address) != nil) {
+		return nil, errNoLine
+	}
+	defer context.AfterFunc(ctx, l.end)()
+	var response *nodev1.SyncsResponse
+	err := l.stream.Send(&nodev1.SyncsRequest{Sync: request})
+	if err == nil || errors.Is(err, io.EOF) { // Receive says why a stream has ended.
+		if response, err = l.stream.Receive(); err == nil {
+			return response.GetSync(), nil
+		}
+	}
+	l.close()
+	switch {
+	case ctx.Err() != nil:
+		return nil, errNoLine // The call fails at once, as calls do whose time is over.
+	case connect.CodeOf(err) == connect.CodeUnimplemented:
+		l.notBefore = time.Now().Add(streamAgain)
+		return nil, errNoLine
+	case used && rpc.Detail(err) == nil: // It may have broken long ago.
+		return nil, errNoLine
+	}
+	return nil, err
+}
+
+func (l *syncLine) open(b *balancer, address string) error {
+	life, end := context.WithCancel(context.Background())
+	wire := newWire(wholeMessages{b.transport}, b.scheme+"://"+address)
+	stream, err := nodev1connect.NewAgentServiceClient(connect.NewClient(wire)).Syncs(life)
+	if err != nil {
+		end()
+		return err
+	}
+	l.address, l.stream, l.end = address, stream, end
+	return nil
+}
+
+func (l *syncLine) close() {
+	if l.end != nil {
+		l.end()
+		_ = l.stream.Close() // Nothing is expected of it any more.
+		l.end = nil
+	}
+}
+
+// wholeMessages sends each message of a stream together with its prefix. Left alone these are two packets, each of which wakes the controller.
+type wholeMessages struct{ http.RoundTripper }
+
+func (w wholeMessages) RoundTrip(request *http.Request) (*http.Response, error) {
+	body := request.Body
+	context.AfterFunc(request.Context(), func() { body.Close() }) // The transport does not look at the context while it waits for the next message.
+	request = request.WithContext(request.Context())
+	request.Body = &messageReader{ReadCloser: body}
+	return w.RoundTripper.RoundTrip(request)
+}
+
+// prefixBytes are before each message of a Connect stream: one of flags, and its length in four, big-endian.
+const prefixBytes = 5
+
+// messageReader reads up to the end of a message, or as much of it as fits.
+type messageReader struct {
+	io.ReadCloser
+	left int // of the present message
+}
+
+func (r *messageReader) Read(p []byte) (n int, err error) {
+	if r.left == 0 {
+		if n, err = io.ReadAtLeast(r.ReadCloser, p[:min(len(p), prefixBytes)], prefixBytes); err != nil {
+			return n, err
+		}
+		r.left = int(binary.BigEndian.Uint32(p[1:]))
+	}
+	more, err := io.ReadFull(r.ReadCloser, p[n:min(len(p), n+r.left)])
+	r.left -= more
+	return n + more, err
+}

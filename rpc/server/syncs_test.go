@@ -1,0 +1,69 @@
+package server
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect/v2"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+func TestSyncsOnAStreamMeanWhatCallsDo(t *testing.T) {
+	c := newCluster(t, 1)
+	at, calls := c.members[0], c.agentOf("n1")
+	a := c.syncer("n1", at)
+	a.settle()
+	sync := func(request *nodev1.SyncRequest, within time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), within)
+		defer cancel()
+		_, err := calls.Sync(ctx, at.address, request)
+		return err
+	}
+	large := a.request(1)
+	for range 20_000 {
+		large.Actual = append(large.Actual, &nodev1.ActualAttempt{JobId: 7, Address: "somewhere"})
+	}
+	if err := sync(large, time.Minute); err != nil {
+		t.Fatalf("more than a frame: %v", err)
+	}
+	began := time.Now()
+	if err := sync(a.request(3000), 50*time.Millisecond); connect.CodeOf(err) != connect.CodeDeadlineExceeded || time.Since(began) > 2*time.Second {
+		t.Errorf("given up after %v: %v", time.Since(began), err)
+	}
+	if err := sync(a.request(1), time.Minute); err != nil {
+		t.Fatalf("after that: %v", err)
+	}
+	if err := sync(c.syncer("n2", at).request(1), time.Minute); rpc.Detail(err).GetReason() != rpc.ReasonNotYourNode {
+		t.Errorf("for another node: %v", err)
+	}
+	if err := sync(a.request(1), time.Minute); err != nil {
+		t.Fatalf("after that: %v", err)
+	}
+	at.Quarantine("its state differs")
+	if err := sync(a.request(1), time.Minute); rpc.Detail(err).GetReason() != rpc.ReasonQuarantined {
+		t.Errorf("quarantined while the stream is open: %v", err)
+	}
+}
+
+func TestAnIdleStreamDoesNotKeepAControllerThatLeaves(t *testing.T) {
+	c := newCluster(t, 1)
+	a := c.syncer("n1", c.members[0])
+	stream, err := a.service.Syncs(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Close()
+	if err := stream.Send(&nodev1.SyncsRequest{Sync: a.request(1)}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := stream.Receive(); err != nil {
+		t.Fatal(err)
+	}
+	c.members[0].server.Drain()
+	if _, err := stream.Receive(); connect.CodeOf(err) != connect.CodeUnavailable || rpc.Detail(err) == nil {
+		t.Errorf("%v", err)
+	}
+}
