@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // Goodput says where the time of a job went, from its submission to its end, or to now if it has not ended: by the committed times of
@@ -124,10 +125,26 @@ func (a *account) run(t *apiv1.Attempt, loaded, counted int64) {
 	}
 	failed := failureOf(t, a.end)
 	a.spend(millis(t.GetStartTime()), preparing, had)
+	from := a.at
 	a.spend(min(loaded, failed), loading, had)
+	loaded = a.at
 	a.spend(min(counted, failed), useful, had)
+	counted = a.at
 	a.spend(failed, recomputed, had)
+	// Only the sum of its suspensions is known, not when they were: in doubt it is useful time that it did not have.
+	stood := suspension.Total(t.GetSuspension(), time.UnixMilli(ended)).Milliseconds()
+	stood -= a.requeue(min(stood, counted-loaded), useful, had)
+	stood -= a.requeue(min(stood, a.at-counted), recomputed, had)
+	a.requeue(min(stood, loaded-from), loading, had)
 	a.spend(ended, detecting, had)
+}
+
+// requeue counts milliseconds that were handed to a part as waiting instead, and returns them.
+func (a *account) requeue(ms int64, p part, devices uint64) int64 {
+	*p(&a.split) -= uint64(ms)
+	*p(&a.devices) -= uint64(ms) * devices
+	a.split.QueuedMs += uint64(ms)
+	return ms
 }
 
 // wait hands out the time between an attempt and the next placement, or the end.

@@ -222,6 +222,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		e.at = m.now()
 	}
 	next.ChargedUntil = m.chargeUse(a, e.at, true).ChargedUntil
+	next.Suspension = lifted(a.Suspension, e.at)
 	next.State, next.EndTime, next.Failure, next.EndSentence, next.Revision = attemptEnding, e.at, e.class, e.sentence, m.rev
 	if n := m.s.Node(e.fault); n != nil {
 		next.FaultNode = n.Spec.Name
@@ -253,7 +254,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		}
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
-		s.Completing, s.Sentence = true, e.sentence
+		s.Completing, s.Sentence, s.Suspension = true, e.sentence, next.Suspension
 		s.ExitCode, s.ExitSignal = e.exit.code, e.exit.signal
 		if next.FinalState == jobPending {
 			m.planAgain(s, e, f)

@@ -6,6 +6,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -19,6 +20,7 @@ const (
 	maxExitCode = 255
 	sigkill     = 9
 	sigterm     = 15
+	sigcont     = 18
 	// launchSignal is what Slurm shows as the signal of a job that could not be launched: its own number, beyond the kernel's use of it.
 	launchSignal = 53
 )
@@ -164,6 +166,9 @@ func (m *Machine) signal(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail
 	attempt := m.s.Attempt(job.Id, job.Status.Attempt)
 	if attempt == nil || attempt.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING {
 		return refuse("JOB_NOT_RUNNING", jobSubject(job.Id), "job %d does not run; only running jobs can be signalled", job.Id)
+	}
+	if suspension.Holds(attempt.Suspension) && c.Signal == sigcont {
+		return refuse("JOB_NOT_RUNNING", jobSubject(job.Id), "job %d is %s; no signal lets it go on sooner", job.Id, job.Status.Sentence)
 	}
 	if c.BatchOnly && job.Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return refuse("JOB_NOT_BATCH", jobSubject(job.Id), "job %d has no batch script to signal", job.Id)

@@ -5,6 +5,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/accounts"
 	"github.com/muster-hpc/muster/fsm/priority"
@@ -15,7 +16,7 @@ import (
 
 // An attempt is charged from its start to its end, in whole seconds, for what it has: from time to time while it runs, and at its end for the rest, the
 // last second counting as a whole one. Attempt.charged_until goes with it through everything that may happen in between, so that each second is
-// charged once.
+// charged once. Time in which it is suspended is left out: charged_until lags by that.
 
 // chargeUse records what a running attempt used until a time, at its end (over) or before, and returns the attempt as it is to be stored. An end that is
 // known late gives back what was charged too much.
@@ -23,8 +24,9 @@ func (m *Machine) chargeUse(a *apiv1.Attempt, until *timestamppb.Timestamp, over
 	if m.s.Level() < levelAccounts || a.State != attemptRunning || a.StartTime == nil {
 		return a
 	}
-	due := (ns(until) - ns(a.StartTime)) / 1e9
-	if over && (ns(until)-ns(a.StartTime))%1e9 != 0 {
+	ran := suspension.Ran(a, until.AsTime()).Nanoseconds()
+	due := ran / 1e9
+	if over && ran%1e9 != 0 {
 		due++
 	}
 	charged := int64(tally.Charged(a))

@@ -65,6 +65,9 @@ func (m *Machine) takeDevices(number uint32, owner uint64, g *apiv1.NodeGroup) {
 	m.changeNode(m.s.Node(number), func(n *apiv1.Node) {
 		n.Owners = append(slices.Clone(n.Owners), owner)
 		slices.Sort(n.Owners)
+		if shape.Overlap(n.CpusAllocatedMask, g.CpuMask) {
+			n.CpusLentMask = shape.Union(n.CpusLentMask, shape.Common(n.CpusAllocatedMask, g.CpuMask))
+		}
 		n.CpusAllocatedMask = shape.Union(n.CpusAllocatedMask, g.CpuMask)
 		n.GpusAllocatedMask = shape.Union(n.GpusAllocatedMask, g.GpuMask)
 		n.CpusAllocated = uint32(shape.Count(n.CpusAllocatedMask))
@@ -88,6 +91,10 @@ func (m *Machine) free(number uint32, owner uint64, h *held) {
 	m.changeNode(n, func(n *apiv1.Node) {
 		n.Owners = slices.DeleteFunc(slices.Clone(n.Owners), func(o uint64) bool { return o == owner })
 		n.CpusAllocatedMask = shape.Without(n.CpusAllocatedMask, h.cpus)
+		if shape.Overlap(n.CpusLentMask, h.cpus) {
+			m.returnCPUs(n)
+			m.lenders = append(append(m.lenders, owner), n.Owners...)
+		}
 		n.GpusAllocatedMask = shape.Without(n.GpusAllocatedMask, h.gpus)
 		n.CpusAllocated = uint32(shape.Count(n.CpusAllocatedMask))
 		n.MemoryAllocatedMb -= h.memory

@@ -41,6 +41,8 @@ type Faults struct {
 	IgnoreThrottle bool
 	// IgnoreDependencies lets jobs start whatever has become of those that they wait for.
 	IgnoreDependencies bool
+	// ResumeEarly lets a suspended attempt go on when the first job gives CPUs back, though others have some (breaks G2).
+	ResumeEarly bool
 }
 
 // WithFaults plants bugs in a new machine. Only tests use it.

@@ -58,7 +58,7 @@ func (m *Machine) follow(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
 func (m *Machine) decide(job *apiv1.Job, a *apiv1.Attempt, class apiv1.FailureClass, sentence string, at *timestamppb.Timestamp) recovery.Decision {
 	return recovery.Decide(recovery.Case{
 		Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
-		Failure: class, Sentence: sentence, Started: a.StartTime != nil, RanS: at.GetSeconds() - a.StartTime.GetSeconds(),
+		Failure: class, Sentence: sentence, Started: a.StartTime != nil, RanS: ranS(a, at),
 	})
 }
 

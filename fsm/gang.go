@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -115,8 +116,11 @@ func CheckReach(v *View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	if refusal != nil || v.Level() < levelGang {
 		return refusal
 	}
+	if refusal := checkRoom(v, spec, partitions); refusal != nil {
+		return refusal
+	}
 	for _, r := range shape.Components(spec.Resources) {
-		if r.GetConstraint() == "" && r.GetSegment() == 0 && r.GetSwitches() == 0 {
+		if r.GetConstraint() == "" && r.GetSegment() == 0 && r.GetSwitches() == 0 && !r.GetContiguous() {
 			continue
 		}
 		var first *apiv1.ErrorDetail
@@ -155,13 +159,13 @@ func checkReach(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv1.Er
 	if len(c.Same) > 0 {
 		together = make([]int, len(c.Same))
 	}
-	seats := c.Seats()
+	seats, fit := c.Seats(), map[string]bool{}
 	for number := range v.PartitionNodes(p.Name).All() {
 		spec := v.Node(number).Spec
 		if !c.Fits(spec.Features) || slices.Contains(r.Exclude, spec.Name) {
 			continue
 		}
-		nodes++
+		nodes, fit[spec.Name] = nodes+1, true
 		areas = append(areas, fabric.Area{Place: v.Place(spec), Nodes: 1})
 		for i, same := range c.Same {
 			if same.Holds(spec.Features) {
@@ -177,6 +181,10 @@ func checkReach(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv1.Er
 		return refuse("RESOURCES_IMPOSSIBLE", "partition "+p.Name, sentence, args...)
 	}
 	switch segment, switches := int(r.Segment), int(r.Switches); {
+	case r.Contiguous && longestRow(v, fit, r.NodeList) < need:
+		return impossible("asks for %d nodes side by side; of those that it may have in partition %s at most %d are", need, p.Name, longestRow(v, fit, r.NodeList))
+	case r.Contiguous && spanOf(v, r.NodeList) > max(need, int(r.NodesMax), int(r.Ntasks)):
+		return impossible("asks for %d nodes side by side; from the first to the last that it names there are %d", need, spanOf(v, r.NodeList))
 	case need > nodes:
 		return impossible("asks for %d nodes with the features %s; partition %s has %d", need, r.Constraint, p.Name, nodes)
 	case seats.Left() > 0:
@@ -294,23 +302,9 @@ func oneProfile(nodes []*apiv1.NodeSpec) error {
 
 // sideBySide checks that no other node is between these in the order of names.
 func (m *Machine) sideBySide(names map[string]bool) error {
-	first, last := "", ""
-	for name := range names {
-		if first == "" || notation.Compare(name, first) < 0 {
-			first = name
-		}
-		if last == "" || notation.Compare(name, last) > 0 {
-			last = name
-		}
-	}
-	between := 0
-	for n := range m.s.Nodes() {
-		if name := n.Spec.Name; notation.Compare(name, first) >= 0 && notation.Compare(name, last) <= 0 {
-			between++
-		}
-	}
-	if between != len(names) {
-		return fmt.Errorf("has %d of the %d nodes from %s to %s, where nodes side by side are asked for", len(names), between, first, last)
+	row := slices.SortedFunc(maps.Keys(names), notation.Compare)
+	if between := spanOf(&m.s.View, row); between != len(row) {
+		return fmt.Errorf("has %d of the %d nodes from %s to %s, where nodes side by side are asked for", len(row), between, row[0], row[len(row)-1])
 	}
 	return nil
 }

@@ -142,6 +142,10 @@ func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
 		{&apiv1.ResourceRequest{Components: []*apiv1.ResourceRequest{{}, {Constraint: "!a"}}}, "component 1 the constraint"},
 		{&apiv1.ResourceRequest{NodesMin: 4, Constraint: "a*2&b*2", Switches: 2}, ""},
 		{&apiv1.ResourceRequest{NodesMin: 6, Segment: 2}, ""},
+		{&apiv1.ResourceRequest{NodesMin: 4, Contiguous: true, Exclude: []string{"n3"}}, "at most 3 are"},
+		{&apiv1.ResourceRequest{NodesMin: 3, Contiguous: true, Exclude: []string{"n3"}, NodeList: []string{"n1"}}, "at most 2 are"},
+		{&apiv1.ResourceRequest{NodesMin: 2, Contiguous: true, NodeList: []string{"n1", "n3"}}, "that it names there are 3"},
+		{&apiv1.ResourceRequest{NodesMin: 3, Contiguous: true, Exclude: []string{"n3"}}, ""},
 	} {
 		spec := batchSpec()
 		spec.Resources = c.asks
@@ -151,6 +155,31 @@ func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
 		}
 		if (refusal == nil) != (c.want == "") || !strings.Contains(refusal.GetSentence(), c.want) {
 			t.Errorf("%v: %v; want %q", c.asks, refusal, c.want)
+		}
+	}
+}
+
+func TestWhatNeverFitsWithItsSparesOrInItsReservationIsRefused(t *testing.T) {
+	r := reservedRig(t, 4)
+	r.must(root, creating(r.reservation("course", 1, 3, "n[1-2]", "alice")))
+	for _, c := range []struct {
+		in                   string
+		nodes, spares, hours uint32
+		named                []string
+		want                 string
+	}{
+		{"", 3, 1, 1, nil, ""},
+		{"", 4, 1, 1, nil, "5 nodes, 1 of them spare; partition main has 4"},
+		{"course", 2, 0, 2, nil, ""},
+		{"course", 2, 1, 1, nil, "reservation course has 2"},
+		{"course", 1, 0, 3, nil, "shorter --time"},
+		{"course", 1, 0, 1, []string{"n4"}, "n4, which is not in reservation course"},
+	} {
+		spec := batchSpec()
+		spec.Reservation, spec.TimeLimitS, spec.Recovery = c.in, c.hours*3600, &apiv1.RecoveryPolicy{Spares: c.spares}
+		spec.Resources = &apiv1.ResourceRequest{NodesMin: c.nodes, NodeList: c.named}
+		if refusal := CheckReach(&r.m.s.View, spec); (refusal == nil) != (c.want == "") || !strings.Contains(refusal.GetSentence(), c.want) {
+			t.Errorf("%+v: %v", c, refusal)
 		}
 	}
 }

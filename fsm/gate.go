@@ -67,6 +67,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	}
 	m.releaseWaiting()
 	m.settle()
+	m.resumeLenders()
 	result.Revision = m.rev
 	if cmd.RequestId != "" && m.s.Bootstrapped() && !m.faults.SkipRequestIDs {
 		if err := m.remember(id, cmd, result); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/proto/constraint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -103,7 +104,10 @@ func endOfRun(a *apiv1.Attempt) int64 {
 	if from == nil {
 		from = a.PlaceTime
 	}
-	return runOf(from.Seconds, a.TimeLimitS).End
+	if suspension.Holds(a.Suspension) {
+		return runOf(from.Seconds, Unlimited).End
+	}
+	return runOf(from.Seconds+int64(a.Suspension.GetBeforeMs()/1000), a.TimeLimitS).End
 }
 
 // why says what hinders the nodes that were looked at.
@@ -310,4 +314,10 @@ func StillThere(v *View, r *apiv1.Reservation) []*apiv1.Attempt {
 	}
 	slices.SortFunc(there, func(a, b *apiv1.Attempt) int { return cmp.Compare(a.JobId, b.JobId) })
 	return there
+}
+
+// Trespasses reports whether an attempt has a node of a reservation that its own, if it runs in one, does not have too.
+func Trespasses(v *View, a *apiv1.Attempt, r *apiv1.Reservation) bool {
+	own := v.Entry(state.EntryReservation.Key(a.Reservation)).GetReservation()
+	return slices.ContainsFunc(a.Unaccounted, func(n uint32) bool { return slices.Contains(r.Nodes, n) && !slices.Contains(own.GetNodes(), n) })
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -99,6 +100,9 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 			}
 		}
 	}
+	if s := a.Suspension; suspension.Holds(s) != (live && (s.GetByOperator() || len(borrowers(v, a)) > 0)) {
+		return fmt.Errorf("it is %s, jobs %v have CPUs of it, and its suspension is %v", a.State, borrowers(v, a), s)
+	}
 	if !live && a.OutputsBlob != "" && a.FinalState != jobCompleted {
 		return fmt.Errorf("it has outputs and did not end well: %s", a.FinalState)
 	}
@@ -173,6 +177,7 @@ func checkDevices(v *View) error {
 		memory     uint64
 		gres       []*apiv1.GresShare
 		owners     []uint64
+		lent       []uint64
 	}
 	uses := make(map[uint32]*use)
 	own := func(a *apiv1.Attempt, number uint32, h *held) error {
@@ -181,7 +186,12 @@ func checkDevices(v *View) error {
 			u = &use{}
 			uses[number] = u
 		}
-		if shape.Overlap(u.cpus, h.cpus) || shape.Overlap(u.gpus, h.gpus) || shape.GresOverlap(u.gres, h.gres) {
+		contested := slices.ContainsFunc(u.owners, func(owner uint64) bool {
+			o := v.Attempt(state.UnpackAttempt(owner))
+			return shape.Overlap(cpusOn(o, number), h.cpus) && !lends(o, a.JobId) && !lends(a, o.JobId)
+		})
+		u.lent = shape.Union(u.lent, shape.Common(u.cpus, h.cpus))
+		if contested || shape.Overlap(u.gpus, h.gpus) || shape.GresOverlap(u.gres, h.gres) {
 			return fmt.Errorf("devices of node %d belong to job %d, attempt %d, and to another of %v too", number, a.JobId, a.Number, u.owners)
 		}
 		u.cpus, u.gpus, u.memory = shape.Union(u.cpus, h.cpus), shape.Union(u.gpus, h.gpus), u.memory+h.memory
@@ -213,6 +223,9 @@ func checkDevices(v *View) error {
 			u = &use{}
 		}
 		slices.Sort(u.owners)
+		if !slices.Equal(shape.Trim(u.lent), shape.Trim(n.CpusLentMask)) {
+			return fmt.Errorf("node %s says that CPUs %x are lent; its attempts say %x", n.Spec.Name, n.CpusLentMask, u.lent)
+		}
 		if !slices.Equal(u.owners, n.Owners) || !slices.Equal(shape.Trim(u.cpus), shape.Trim(n.CpusAllocatedMask)) ||
 			!slices.Equal(shape.Trim(u.gpus), shape.Trim(n.GpusAllocatedMask)) || u.memory != n.MemoryAllocatedMb ||
 			shape.Count(u.cpus) != uint64(n.CpusAllocated) || !shape.GresEqual(u.gres, n.GresAllocated) {

@@ -8,6 +8,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -36,7 +37,7 @@ func (m *Machine) noticeAttempt(c *logv1.NoticeAttempt) *logv1.Result {
 		return refused(refuse("NOTICE_INVALID", jobSubject(c.JobId), "a notice has a cause and comes at most %d s before the end", maxLeadS))
 	}
 	if c.PreemptedBy != 0 {
-		if refusal := m.checkVictim(a, c.PreemptedBy); refusal != nil {
+		if refusal := m.checkVictim(a, c.PreemptedBy, false); refusal != nil {
 			return refused(refusal)
 		}
 	}
@@ -95,6 +96,9 @@ func (m *Machine) hung(node uint32, line *logv1.TaskReport, h *logv1.Hung) *apiv
 	}
 	if m.s.Job(line.JobId).Spec.Recovery.GetHang() == nil {
 		return refuse("HANG_NOT_ASKED", jobSubject(line.JobId), "job %d did not ask to be ended when it shows no progress", line.JobId)
+	}
+	if suspension.Holds(a.Suspension) {
+		return nil // Its node says so again if it still hangs when it goes on.
 	}
 	sentence := h.Sentence
 	if sentence == "" || len(sentence) > maxNameBytes {

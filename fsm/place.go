@@ -40,6 +40,9 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 		refusal = m.checkPartitionOf(p)
 	}
 	if refusal == nil {
+		refusal = m.checkSuspends(p)
+	}
+	if refusal == nil {
 		refusal = m.checkPlacement(p, job, current, replacing)
 	}
 	if refusal == nil {
@@ -154,7 +157,7 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 	check := placementCheck{
 		m: m, members: m.s.PartitionNodes(p.Partition), partition: p.Partition,
 		exclusive: m.s.Partition(p.Partition).Exclusive, components: shape.Components(job.Spec.Resources),
-		seen: make(map[uint32]bool, nodes),
+		seen: make(map[uint32]bool, nodes), suspends: p.Suspends,
 	}
 	if replacing {
 		check.own = current
@@ -189,6 +192,7 @@ type placementCheck struct {
 	components []*apiv1.ResourceRequest
 	seen       map[uint32]bool // only looked up, never ranged over
 	reserved   *reserved
+	suspends   []uint32 // jobs that lend their CPUs
 }
 
 // learn notes what is kept for the job, and where earlier attempts of it may still be.
@@ -298,6 +302,9 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 		gres = shape.GresWithout(gres, l.Gres)
 		others = slices.DeleteFunc(slices.Clone(others), func(o uint64) bool { return o == c.keeper })
 	}
+	if len(c.suspends) > 0 || len(n.CpusLentMask) > 0 {
+		cpus, others = c.withoutLenders(n, cpus, others)
+	}
 	if c.m.faults.GiveKept {
 		for _, o := range n.Owners {
 			if l := keptOn(c.m.s.Attempt(state.UnpackAttempt(o)), n.Number); l != nil {
@@ -395,7 +402,7 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 		s.Reason, s.Sentence, s.NotBefore, s.EndTime = apiv1.WaitReason_WAIT_REASON_UNSPECIFIED, "", nil, nil
 		s.ExitCode, s.ExitSignal, s.DerivedExitCode, s.DerivedExitSignal = 0, 0, 0, 0
 		s.NodeList, s.NumNodes, s.NumCpus, s.NumGpus = notation.Fold(names), totals.NumNodes, totals.NumCpus, totals.NumGpus
-		s.MemoryMb, s.NumTasks = totals.MemoryMb, totals.NumTasks
+		s.MemoryMb, s.NumTasks, s.Suspension = totals.MemoryMb, totals.NumTasks, nil
 		for _, d := range job.Spec.Dependencies {
 			if d.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING { // It was not clear before which element this is.
 				m.giveInputs(s, m.producers(job, dependency.Of(d)))
@@ -403,6 +410,7 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 		}
 	})
 	m.putFirstStep(m.s.Job(job.Id), a)
+	m.borrow(job.Id, p.Suspends)
 }
 
 // takeSpares makes an attempt the owner of its spare nodes.

@@ -62,8 +62,8 @@ func Enterable(v *View, book *reserve.Book, j *apiv1.Job) []string {
 	})
 }
 
-// checkVictim checks that an attempt may be told to make way for a job.
-func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32) *apiv1.ErrorDetail {
+// checkVictim checks that an attempt makes way for a job: by being suspended, or by its end.
+func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv1.ErrorDetail {
 	subject := jobSubject(a.JobId)
 	if !Waits(&m.s.View, by) {
 		return refuse("PREEMPTION_OVER", subject, "job %d does not wait for nodes; job %d keeps its own", by, a.JobId)
@@ -77,7 +77,7 @@ func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32) *apiv1.ErrorDetail {
 	case rules.Left(job) == 0:
 		return refuse("PREEMPTION_BUDGET", jobSubject(by), "%d GPU-hours of others were ended for job %d, which made no progress since; it waits for free nodes",
 			job.Status.PreemptedGpuS/3600, by)
-	case y == nil || !slices.ContainsFunc(y.Kinds, func(k string) bool { return slices.Contains(kinds, k) }):
+	case y == nil || y.Suspends != suspended || !slices.ContainsFunc(y.Kinds, func(k string) bool { return slices.Contains(kinds, k) }):
 		return refuse("PREEMPTION_FORBIDDEN", subject, "job %d does not make way for job %d", a.JobId, by)
 	case m.now().Seconds < y.From:
 		return refuse("PREEMPTION_EXEMPT", subject, "job %d does not make way before %s", a.JobId, clock(y.From))
@@ -151,12 +151,15 @@ func (m *Machine) gotFurther(a *apiv1.Attempt) {
 		until = a.EndTime
 	}
 	if recovery.Progressed(recovery.Case{Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
-		Started: true, RanS: until.Seconds - a.StartTime.Seconds}) {
+		Started: true, RanS: ranS(a, until)}) {
 		m.changeJob(job, func(s *apiv1.JobStatus) { s.PreemptedGpuS = 0 })
 	}
 }
 
-// staysAway reports whether an attempt must not keep its nodes for its job: others get them.
+// staysAway reports whether an attempt must not keep its nodes for its job: others get them, or have its CPUs.
 func (m *Machine) staysAway(a *apiv1.Attempt, class apiv1.FailureClass) bool {
+	if len(a.Suspension.GetForJobs()) > 0 {
+		return true
+	}
 	return m.s.Level() >= levelPreempt && class == classPreemption && a.Notice != nil && a.Notice.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand"
-	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -285,7 +284,7 @@ func TestARecordingHasReservationsAndPreemption(t *testing.T) {
 }
 
 func TestAQualityOfServiceMakesWayForAnother(t *testing.T) {
-	r := tiers(t, func(c *apiv1.Configuration) { c.Settings.PreemptMode = 0 })
+	r := reservedRig(t, 4) // All partitions are of one tier.
 	r.must(root, &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{Qos: []*apiv1.Qos{
 		{Name: "scavenger", PreemptMode: "cancel"}, {Name: "normal"}, {Name: "production", Preempts: []string{"scavenger"}}}}})
 	for qos, want := range map[string]string{"scavenger": "", "normal": "PREEMPTION_FORBIDDEN"} {
@@ -297,10 +296,6 @@ func TestAQualityOfServiceMakesWayForAnother(t *testing.T) {
 		if got := reasonOf(r.do(member, preempting(job, fence, r.submit(bob, other), 0)).Refusal); got != want {
 			t.Errorf("a job with QOS %s: %q", qos, got)
 		}
-	}
-	refusal := r.do(root, &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{Qos: []*apiv1.Qos{{Name: "low", PreemptMode: "suspend"}}}}).Refusal
-	if refusal == nil || !strings.Contains(refusal.Sentence, "not suspended") {
-		t.Errorf("suspend: %v", refusal)
 	}
 }
 

@@ -468,7 +468,7 @@ func (m *Machine) checkLonger(job *apiv1.Job, a *apiv1.Attempt, limitS uint32) *
 	if m.s.Level() < levelReserve || !isLive(a) || limitS <= a.TimeLimitS {
 		return nil
 	}
-	longer := &apiv1.Attempt{PlaceTime: a.PlaceTime, StartTime: a.StartTime, TimeLimitS: limitS}
+	longer := &apiv1.Attempt{PlaceTime: a.PlaceTime, StartTime: a.StartTime, TimeLimitS: limitS, Suspension: a.Suspension}
 	c := &reserved{book: m.reservations(), run: reserve.Span{Begin: m.now().Seconds, End: endOfRun(longer)}}
 	c.in = c.book.Named(a.Reservation)
 	before := reserve.Span{Begin: c.run.Begin, End: endOfRun(a)}

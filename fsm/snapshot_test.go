@@ -213,6 +213,7 @@ func record(t *testing.T, dir string) {
 	r.must(alice, &logv1.CreateStep{JobId: job, Spec: &apiv1.StepSpec{Name: "s", Args: []string{"s"}, WorkDir: "/", Resources: &apiv1.ResourceRequest{Ntasks: 2}}})
 	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Signal: 10, BatchOnly: true})
 	r.customs()
+	r.suspensions()
 	v := r.check()
 	var log bytes.Buffer
 	for _, e := range r.log {

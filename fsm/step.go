@@ -6,6 +6,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -82,6 +83,8 @@ func checkStepTime(c *logv1.CreateStep, job *apiv1.Job, a *apiv1.Attempt) *apiv1
 	case c.Attempt != 0 && c.Attempt != a.Number:
 		return refuse("ATTEMPT_STALE", jobSubject(job.Id),
 			"this process belongs to attempt %d of job %d, which has ended; attempt %d runs now", c.Attempt, job.Id, a.Number)
+	case suspension.Holds(a.Suspension):
+		return refuse("STEP_BUSY", jobSubject(job.Id), "job %d is suspended; steps can be created when it goes on", job.Id)
 	default:
 		return nil
 	}

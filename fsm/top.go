@@ -58,7 +58,10 @@ func (m *Machine) untilDeadline(job *apiv1.Job, limit uint32) uint32 {
 
 // reachedDeadline reports whether the time limit that ended an attempt was its deadline.
 func (m *Machine) reachedDeadline(job *apiv1.Job, a *apiv1.Attempt) bool {
-	return job.Spec.Deadline != nil && a.StartTime != nil && a.TimeLimitS < job.Status.TimeLimitS
+	if job.Spec.Deadline == nil || a.StartTime == nil {
+		return false
+	}
+	return a.TimeLimitS < job.Status.TimeLimitS || a.Suspension != nil && !later(job.Spec.Deadline, m.now())
 }
 
 func (m *Machine) setBeginTime(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.ErrorDetail {

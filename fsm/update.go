@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -48,6 +49,8 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 			return m.hold(job)
 		}
 		return m.release(job)
+	case *apiv1.UpdateJobRequest_Suspend:
+		return m.suspendJob(job, change.Suspend)
 	case *apiv1.UpdateJobRequest_TimeLimitS:
 		return m.setTimeLimit(job, change.TimeLimitS)
 	case *apiv1.UpdateJobRequest_Priority:
@@ -175,6 +178,9 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	next.FinalState, next.Revision = jobPending, m.rev
 	if m.s.Level() >= levelRecovery {
 		next.Action = actionRequeue
+	}
+	if m.s.Level() >= preempt.LevelSuspend { // It may have ended well, which counts no more.
+		m.forgetOutputs(next)
 	}
 	m.s.PutAttempt(next)
 	m.changeJob(job, func(s *apiv1.JobStatus) {

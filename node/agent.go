@@ -490,7 +490,7 @@ func (a *Agent) local() Local {
 		for id, s := range at.steps {
 			la.Steps = append(la.Steps, LocalStep{
 				ID: id, Phase: s.phase, Ending: s.end != nil, Reported: s.reported, Repeat: a.mayRepeat(s.report, s.settled),
-				SignalsDelivered: s.signalled, LimitS: s.limitS,
+				SignalsDelivered: s.signalled, LimitS: s.limitS, Suspend: s.halt.wanted, Suspended: s.halt.done,
 			})
 		}
 		l.Attempts = append(l.Attempts, la)
@@ -521,6 +521,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		s := at.steps[action.Step]
 		s.phase = PhaseStarting
 		s.start = startOf(action)
+		a.noteSuspendedBefore(s, action.Order)
 		a.poke(s.kick)
 	case ActionEnd:
 		s := at.steps[action.Step]
@@ -540,6 +541,10 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		a.poke(s.kick)
 	case ActionLimit:
 		a.changeLimit(at.steps[action.Step], action.Order.GetTimeLimitS())
+	case ActionSuspend, ActionResume:
+		s := at.steps[action.Step]
+		s.halt.wanted, s.halt.done, s.halt.untold = action.Kind == ActionSuspend, false, true
+		a.poke(s.kick)
 	case ActionReap:
 		at.reaping, at.ended = true, true
 		a.progress.Forget(attemptFile(at.record))

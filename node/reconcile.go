@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/node/environ"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // Phase is how far a step is on the node.
@@ -47,6 +48,8 @@ type LocalStep struct {
 	SignalsDelivered uint32
 	// LimitS is the attempt's time limit in seconds that its supervisor enforces.
 	LimitS uint32
+	// Suspend: its processes were ordered to stand still. Suspended: they do.
+	Suspend, Suspended bool
 }
 
 // LocalAttempt is an attempt as it is on the node.
@@ -104,6 +107,10 @@ const (
 	ActionReportEnded
 	// ActionReportMissing: report the end of a step of which the node knows nothing, and which therefore never starts.
 	ActionReportMissing
+	// ActionSuspend: stop a step's processes.
+	ActionSuspend
+	// ActionResume: let them go on.
+	ActionResume
 )
 
 // Action is one thing to do.
@@ -141,8 +148,7 @@ func CompareFences(a, b *apiv1.Fence) int {
 // What is absent from desired is left alone. An end is always explicit: an order that wants ENDED under the same fence,
 // or an order to run a later placement or attempt of the same job here.
 func Reconcile(desired []*nodev1.DesiredAttempt, local Local) []Action {
-	var r reconciler
-	r.local = local
+	r := reconciler{desired: desired, local: local}
 	for _, order := range desired {
 		if here := r.find(order.GetJob().GetId(), order.GetFence()); here != nil {
 			r.known(order, here)
@@ -154,6 +160,7 @@ func Reconcile(desired []*nodev1.DesiredAttempt, local Local) []Action {
 }
 
 type reconciler struct {
+	desired []*nodev1.DesiredAttempt
 	local   Local
 	actions []Action
 }
@@ -297,8 +304,15 @@ func (r *reconciler) step(order *nodev1.DesiredAttempt, here *LocalAttempt, want
 			r.do(action)
 		}
 	case nodev1.WorkState_WORK_STATE_RUNNING:
-		if s.Phase == PhasePrepared && !s.Ending && r.local.Leased {
+		suspended := suspension.Holds(order.GetSuspension())
+		if s.Phase == PhasePrepared && !s.Ending && r.local.Leased && !suspended && !r.lendersRun(here.Job) {
 			action.Kind = ActionStart
+			r.do(action)
+		}
+		if s.Phase == PhaseRunning && !s.Ending && s.Suspend != suspended {
+			if action.Kind = ActionResume; suspended {
+				action.Kind = ActionSuspend
+			}
 			r.do(action)
 		}
 		if limit := order.GetTimeLimitS(); s.Phase == PhaseRunning && limit != 0 && limit != s.LimitS {
@@ -310,6 +324,22 @@ func (r *reconciler) step(order *nodev1.DesiredAttempt, here *LocalAttempt, want
 	case nodev1.WorkState_WORK_STATE_UNSPECIFIED, nodev1.WorkState_WORK_STATE_PREPARING,
 		nodev1.WorkState_WORK_STATE_PREPARED, nodev1.WorkState_WORK_STATE_ENDING:
 	}
+}
+
+// lendersRun reports whether processes may still run here of an attempt that is suspended for a job. Those that are being ended are not waited for.
+func (r *reconciler) lendersRun(job uint32) bool {
+	for _, order := range r.desired {
+		if s := order.GetSuspension(); !suspension.Holds(s) || !slices.Contains(s.ForJobs, job) {
+			continue
+		}
+		lender := r.find(order.GetJob().GetId(), order.GetFence())
+		if lender != nil && slices.ContainsFunc(lender.Steps, func(s LocalStep) bool {
+			return (s.Phase == PhaseStarting || s.Phase == PhaseRunning) && !s.Ending && !(s.Suspend && s.Suspended)
+		}) {
+			return true
+		}
+	}
+	return false
 }
 
 // endSentence is what the user finds in the step's output about its end. That a task failed is said once, by srun, and not by each node.

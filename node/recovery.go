@@ -13,6 +13,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/ledger"
@@ -161,7 +162,7 @@ func (a *Agent) heartbeats(at *attempt, order *nodev1.DesiredAttempt) progress.A
 	if hang == nil || order.GetNodeIndex() != 0 {
 		return p
 	}
-	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1}
+	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1, Suspended: suspension.Holds(order.GetSuspension())}
 	if hang.GetFile() == "" {
 		return p
 	}
@@ -272,6 +273,6 @@ func (a *Agent) noticeWarning(s *step) *supervisorv1.Warning {
 	if at == nil || at.signalAt == 0 || s.startNS == 0 || w == nil || w.GetBatchOnly() != (s.id == environ.BatchStep) {
 		return nil
 	}
-	after := max(at.signalAt-time.Duration(s.startNS), time.Millisecond)
+	after := max(at.signalAt-time.Duration(s.startNS)-s.halt.stood, time.Millisecond)
 	return &supervisorv1.Warning{Number: noticesWarning, Signal: w.GetSignal(), AfterMs: uint64(after / time.Millisecond), Tree: !w.GetBatchOnly()}
 }

@@ -53,6 +53,7 @@ type step struct {
 	deadline time.Duration
 	extended time.Duration
 	newLimit bool
+	halt     halt
 
 	// failure is that of a task here, for which the step ends on all nodes; nil if there was none.
 	failure *nodev1.StepFailure
@@ -219,6 +220,9 @@ func (a *Agent) observe(s *step, state *supervisorv1.StepState) (final bool) {
 			s.stages.mark(stagePrepared)
 		}
 	case supervisorv1.Phase_PHASE_RUNNING:
+		if was != PhaseRunning { // An earlier life of the agent may have suspended it.
+			s.halt = halt{wanted: state.GetSuspended(), done: state.GetSuspended(), stood: time.Duration(state.GetSuspendedNs())}
+		}
 		s.phase = PhaseRunning
 		s.stages.mark(stageStarted)
 		if limit, _ := a.timing(s); s.phase != was && ((limit-s.toldLimit).Abs() >= limitSlack || a.noticeWarning(s) != nil) {
@@ -349,6 +353,7 @@ func (a *Agent) command(ctx context.Context, s *step, handle *run.Handle) {
 	if !a.deliver(ctx, handle, s, signals) {
 		return
 	}
+	a.tellHalt(ctx, s, handle)
 	if newLimit {
 		_, err := handle.SetTiming(ctx, limit, warnings)
 		a.told(s, "change the time limit", err)
@@ -614,8 +619,13 @@ func (a *Agent) missing(ctx context.Context, at *attempt, action Action) {
 func (a *Agent) changeLimit(s *step, limitS uint32) {
 	s.limitS, s.newLimit = limitS, true
 	s.record.Order.TimeLimitS = limitS
+	a.saveStep(s)
+	a.poke(s.kick)
+}
+
+// saveStep writes a step's record again. a.mu is held.
+func (a *Agent) saveStep(s *step) {
 	if err := a.writeStep(s.dir, s.record); err != nil {
 		a.log.Error("a step's record could not be written", "step", label(s.key, s.id), "err", err)
 	}
-	a.poke(s.kick)
 }

@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/node/bind"
 	"github.com/muster-hpc/muster/node/environ"
@@ -259,5 +260,6 @@ func (a *Agent) jobsRest(s *step) time.Duration {
 	if from == 0 {
 		from = int64(a.boot())
 	}
-	return max(limit-time.Duration(from-at.record.GetStartBootNs()), time.Millisecond)
+	ran := time.Duration(from-at.record.GetStartBootNs()) - suspension.Before(s.record.GetOrder().GetSuspension())
+	return max(limit-max(ran, 0), time.Millisecond)
 }

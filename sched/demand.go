@@ -122,6 +122,9 @@ func (p *pass) freeing(s *classShape, slot int) Time {
 		if i+1 < len(n.holds) && n.holds[i+1].end == h.end {
 			continue
 		}
+		if len(n.LentCPUs) > 0 {
+			f.cpus = int(st.cpus[slot]) + n.leftBy(nil, func(o *hold) bool { return o.end <= h.end }).Count()
+		}
 		then := f
 		then.cpus, then.memory, then.idle, then.memoryWhole = min(f.cpus, int(n.CPUs)), min(f.memory, n.MemoryMB), owners <= 0, used == 0
 		if s.capacity(then) > 0 {

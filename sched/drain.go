@@ -44,7 +44,7 @@ func (v *View) End(id JobID) {
 				continue
 			}
 			free := n.Node
-			free.UsedCPUs, free.UsedGPUs = n.UsedCPUs.without(g.CPUs), n.UsedGPUs.without(g.GPUs)
+			free.UsedCPUs, free.UsedGPUs = n.UsedCPUs.without(n.leftBy(nil, func(h *hold) bool { return h.job == c.Job })), n.UsedGPUs.without(g.GPUs)
 			free.UsedMemoryMB -= min(n.UsedMemoryMB, g.MemoryMB)
 			free.UsedGres = minusUnits(n.UsedGres, g.Gres)
 			free.Owners = max(n.Owners-1, 0)

@@ -173,6 +173,9 @@ func (o *obstacles) busy(n *node) {
 	for i, h := range n.holds { // By their ends.
 		f.take(n, o.v.idx, o.s.typ, &h)
 		jobs, back = append(jobs, h.job), n.holds[:i+1]
+		if len(n.LentCPUs) > 0 {
+			f.cpus = int(o.v.idx.base.cpus[n.slot]) + n.leftBy(nil, func(h *hold) bool { return slices.Contains(jobs, h.job) }).Count()
+		}
 		if o.takes(n, f, back) {
 			o.add(n, Obstacle{Sentence: missing, Jobs: jobs, Free: max(h.end, o.now)})
 			return

@@ -66,6 +66,9 @@ type pass struct {
 	makeWay    []yielder
 	goes, gone map[JobID]bool
 	preempts   int
+	// loans counts the jobs for which CPUs to borrow were looked for; borrowed tells that one got some.
+	loans    int
+	borrowed bool
 	// barred has those that reservations keep from the present job.
 	barred bitset
 	// firsts counts promises to the first job of a partition, refreshed those that were looked for again. stale tells that some were not.
@@ -259,7 +262,7 @@ func (p *pass) consider(c *class) outcome {
 			for _, in := range p.v.berthsOf(c) {
 				p.inWindow(in)
 				placed := false
-				if placed, why = p.try(c, j, fitting, end); placed {
+				if placed, why = p.try(c, j, fitting, p.fit(fitting, end), end); placed {
 					return outcomePlaced
 				}
 			}
@@ -280,12 +283,18 @@ func (p *pass) consider(c *class) outcome {
 		c.verdict = verdict{known: true, first: r, rest: r}
 		return outcomeDone
 	}
+	if r := p.outlasts(c, shapes); r.Code != None { // It blocks nobody.
+		c.verdict = verdict{known: true, first: r, rest: r}
+		return outcomeDone
+	}
+	if c.preempts && p.borrow(c, j, shapes, end) {
+		return outcomePlaced
+	}
 	return p.block(c, j, shapes)
 }
 
-// try starts a job if there are free nodes and its quotas have room for it on these; the reason is that of a quota.
-func (p *pass) try(c *class, j *job, s *classShape, end Time) (placed bool, over Reason) {
-	picks := p.fit(s, end)
+// try starts a job if nodes were found and its quotas have room for it on these; the reason is that of a quota.
+func (p *pass) try(c *class, j *job, s *classShape, picks []pick, end Time) (placed bool, over Reason) {
 	if picks == nil {
 		return false, Reason{}
 	}
@@ -444,9 +453,9 @@ func give(x *index, n *node, s *classShape, units uint32, st *state) Group {
 	switch {
 	case s.memoryAll:
 	case s.wholeMemory:
-		g.MemoryMB = n.MemoryMB
+		g.MemoryMB = st.memory[n.slot] // Suspended claims keep theirs.
 	default:
-		g.MemoryMB = min(n.MemoryMB, s.perNode+s.perCPU*uint64(g.CPUs.Count())+s.perGPU*uint64(g.GPUs.Count()))
+		g.MemoryMB = min(st.memory[n.slot], s.perNode+s.perCPU*uint64(g.CPUs.Count())+s.perGPU*uint64(g.GPUs.Count()))
 	}
 	return g
 }

@@ -176,7 +176,7 @@ func TestChangedViewDecidesLikeANewOne(t *testing.T) {
 				}
 				a, b := v.Plan(5000, limits), fresh.Plan(5000, limits)
 				if !reflect.DeepEqual(a.Placements, b.Placements) || !reflect.DeepEqual(a.Reservations, b.Reservations) {
-					t.Fatalf("seed %d: %+v\n%+v", i, a, b)
+					t.Fatalf("seed %d: %+v\n%+v\n%s", i, a, b, v.Dump())
 				}
 				for _, id := range v.Waiting() {
 					if a.Reason(id) != b.Reason(id) {
@@ -227,12 +227,13 @@ func change(w *world, v *View, r *rand.Rand) {
 		delete(w.claims, id)
 		v.RemoveClaim(id)
 	case 7:
-		for id, j := range w.jobs {
+		if ids := v.Waiting(); len(ids) > 0 {
+			id := ids[r.IntN(len(ids))]
+			j := w.jobs[id]
 			j.Held = uint8(r.IntN(2))
 			j.BeginAt = Time(4000 + r.IntN(2000))
 			w.jobs[id] = j
 			v.SetJob(j)
-			break
 		}
 	}
 }

@@ -32,7 +32,11 @@ func (p *pass) yielders() []yielder {
 	p.makeWay = []yielder{}
 	for _, c := range p.v.claims {
 		y := c.Yields
-		if y == nil || y.For != 0 || y.From > p.now {
+		if y == nil || y.For != 0 {
+			continue
+		}
+		if y.From > p.now {
+			p.v.exempt = min(cmp.Or(p.v.exempt, Never), y.From)
 			continue
 		}
 		since := y.SavedAt
@@ -45,24 +49,42 @@ func (p *pass) yielders() []yielder {
 		}
 		p.makeWay = append(p.makeWay, yielder{c, gpus * uint64(max(p.now-since, 0)/1000), gpus * restartS})
 	}
-	forGood := func(y yielder) int {
-		if y.Yields.Cancelled {
+	harm := func(y yielder) int {
+		switch {
+		case y.Yields.Suspended:
+			return -2
+		case y.Yields.Suspends:
+			return -1
+		case y.Yields.Cancelled:
 			return 1
 		}
 		return 0
 	}
 	slices.SortFunc(p.makeWay, func(a, b yielder) int {
-		return cmp.Or(cmp.Compare(max(a.lost, a.restart), max(b.lost, b.restart)), cmp.Compare(forGood(a), forGood(b)), cmp.Compare(a.lost, b.lost),
+		return cmp.Or(cmp.Compare(max(a.lost, a.restart), max(b.lost, b.restart)), cmp.Compare(harm(a), harm(b)), cmp.Compare(a.lost, b.lost),
 			cmp.Compare(b.Yields.Started, a.Yields.Started), cmp.Compare(b.Job, a.Job))
 	})
 	return p.makeWay
 }
 
-// mayGo returns the claims that make way for a job, and when the last of them would be gone.
+// yieldsTo tells whether a claim is of a kind that makes way for a job.
+func (y yielder) yieldsTo(j *job) bool {
+	return slices.ContainsFunc(y.Yields.Kinds, func(kind string) bool { return slices.Contains(j.Preempts, kind) })
+}
+
+func jobsOf(claims []yielder) map[JobID]bool {
+	jobs := make(map[JobID]bool, len(claims))
+	for _, y := range claims {
+		jobs[y.Job] = true
+	}
+	return jobs
+}
+
+// mayGo returns the claims that are ended for a job, and when the last of them would be gone.
 func (p *pass) mayGo(j *job) (may []yielder, at Time) {
 	grace := uint32(0)
 	for _, y := range p.yielders() {
-		if y.lost <= j.PreemptS && !p.goes[y.Job] && slices.ContainsFunc(y.Yields.Kinds, func(kind string) bool { return slices.Contains(j.Preempts, kind) }) {
+		if y.lost <= j.PreemptS && !p.goes[y.Job] && !y.Yields.Suspends && y.yieldsTo(j) {
 			may, grace = append(may, y), max(grace, y.Yields.GraceS)
 		}
 	}
@@ -105,7 +127,11 @@ func (p *pass) makeRoom(j *job, s *classShape, free Time) {
 
 // preempt looks for claims whose end makes room for a job that does not fit. The nodes are promised to it then, whoever comes before it.
 func (p *pass) preempt(c *class, j *job, shapes []classShape) *promise {
-	if !c.preempts || j.PreemptS == 0 || p.preempts >= preemptions || c.spared == p.v.round+1 && p.now < c.spareAt {
+	if !c.preempts || j.PreemptS == 0 || c.spared == p.v.round+1 && p.now < c.spareAt {
+		return nil
+	}
+	if p.preempts >= preemptions {
+		p.stale = p.stale || c.spared == 0 // It never had its turn, and nothing need change until it has.
 		return nil
 	}
 	may, at := p.mayGo(j)
@@ -115,6 +141,7 @@ func (p *pass) preempt(c *class, j *job, shapes []classShape) *promise {
 	p.preempts++
 	c.spared, c.spareAt = p.v.round+1, p.now+preemptAgainS*1000
 	p.ask.own = nil
+	may = append(p.mayLend(j), may...)
 	for i := range shapes {
 		if shapes[i].never.Code != None || shapes[i].over {
 			continue
@@ -123,7 +150,8 @@ func (p *pass) preempt(c *class, j *job, shapes []classShape) *promise {
 		for _, in := range p.v.berthsOf(c) {
 			p.inWindow(in)
 			victims, picks := p.victims(s, at, may)
-			if len(victims) == 0 {
+			// Those who lend are suspended only when the job is placed.
+			if victims = slices.DeleteFunc(victims, func(y yielder) bool { return y.Yields.Suspends }); len(victims) == 0 {
 				continue
 			}
 			sum := uint64(0)
@@ -160,10 +188,7 @@ func (p *pass) victims(s *classShape, at Time, may []yielder) ([]yielder, []pick
 	}
 	defer func() { p.gone = nil }()
 	fits := func(without []yielder) []pick {
-		p.gone = make(map[JobID]bool, len(without)+len(p.goes))
-		for _, y := range without {
-			p.gone[y.Job] = true
-		}
+		p.gone = jobsOf(without)
 		return slices.Clone(p.picksAt(s, eligible, at))
 	}
 	if fits(nil) != nil || fits(may) == nil {
@@ -212,6 +237,9 @@ func (v *View) yield(c Claim) Claim {
 	m, known := v.making[c.Job]
 	if !known || m.way != c.Yields.For {
 		m = making{c.Yields.For, v.at + Time(c.Yields.GraceS)*1000}
+		if v.at == 0 && c.End != Never { // A new view does not know the time.
+			m.ends = c.End
+		}
 		v.making[c.Job] = m
 	}
 	c.End = min(c.End, m.ends)

@@ -10,7 +10,7 @@ const soon Time = 1000
 
 // until is when a claim is expected to be gone.
 func (p *pass) until(h *hold) Time {
-	if p.gone != nil && p.gone[h.job] {
+	if p.gone != nil && p.gone[h.job] && !h.lends {
 		return p.now
 	}
 	if h.end > p.now {
@@ -72,16 +72,24 @@ func (p *pass) roomAt(slot, typ int, at Time) room {
 	n := p.x.nodes[slot]
 	f := room{cpus: int(p.st.cpus[slot]), gpus: int(p.st.gpus[typ][slot]), memory: p.st.memory[slot]}
 	owners, used := int(p.st.owners[slot]), p.st.used[slot]
+	lent := len(n.LentCPUs) > 0 || p.borrowed
 	for _, list := range [2][]hold{n.holds, p.later[slot]} {
 		for i := range list {
 			h := &list[i]
 			if p.until(h) > at {
+				if h.lends && p.gone[h.job] {
+					lent = true
+					owners--
+				}
 				continue
 			}
 			p.giveBack(n, typ, h, &f)
 			used -= min(used, h.owned.memory)
 			owners--
 		}
+	}
+	if lent {
+		f.cpus = int(p.st.cpus[slot]) + n.leftBy(p.later[slot], func(h *hold) bool { return p.until(h) <= at || p.gone[h.job] }).Count()
 	}
 	f.cpus, f.memory = min(f.cpus, int(n.CPUs)), min(f.memory, n.MemoryMB)
 	f.idle, f.memoryWhole = owners <= 0, used == 0

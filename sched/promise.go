@@ -60,9 +60,9 @@ type asker struct {
 	in *window
 }
 
-// heeds tells whether the present job must leave a promise alone.
+// heeds tells whether the present job must leave a promise alone. One without a time, of a job behind it, may be waiting for the end of just this job.
 func (p *pass) heeds(r *promise) bool {
-	return r != p.ask.own && (p.ask.own != nil || r.firm || r.place.compare(p.ask.place) < 0)
+	return r != p.ask.own && (p.ask.own != nil && r.start != Never || r.firm || r.place.compare(p.ask.place) < 0)
 }
 
 // load takes the promises of the passes before that can be kept still.
@@ -188,8 +188,8 @@ func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 	switch {
 	case own != nil && (best == nil || best.start >= own.start):
 		return own
-	case best == nil && first:
-		return nil
+	case best == nil && first && !slices.ContainsFunc(p.x.windows, func(w *window) bool { return p.endAt(p.now)-p.now > w.gap }):
+		return nil // Nobody passes it, unless it may be too long for the time between reservations.
 	case best == nil, best.start == Never && !first:
 		// Nodes are kept for it only when it is the first: else whoever has no time limit would stop all that have none.
 		best = &promise{job: j.ID, class: j.class, place: p.ask.place, start: Never, end: Never, round: p.v.round}
@@ -234,6 +234,10 @@ func (p *pass) settle() {
 
 // stands tells whether a promise can be kept. One that is due moves with the time until its nodes are free.
 func (p *pass) stands(r *promise, j *job) bool {
+	if r.firm { // Others are suspended for it when those who were told have left.
+		p.gone = jobsOf(p.mayLend(j))
+		defer func() { p.gone = nil }()
+	}
 	if r.start <= p.now {
 		for _, r.start = range []Time{p.now, p.now + soon} {
 			if r.end = endOf(r.start, j.TimeLimitS); p.holds(r, j, true) {

@@ -46,6 +46,12 @@ type class struct {
 	// spared is one more than the round in which no claims were found that could make way for it, spareAt when to look again in that round.
 	spared  int
 	spareAt Time
+	// unlent is 1 more than the round in which no claims were found whose CPUs would do.
+	unlent int
+	// outlasts: it does not fit beside the barred slots, as the index was in that generation; see pass.outlasts.
+	outlasts bool
+	barred   bitset
+	barredAt int
 	// next is the job whose turn it is: behind the cursor if that one is blocked.
 	next    int
 	blocked bool
@@ -291,6 +297,9 @@ func (v *View) wakeUp(now Time) {
 	for _, r := range v.promises {
 		v.dirty = v.dirty || r.start <= now && r.start > v.at
 	}
+	if v.exempt != 0 && v.exempt <= now {
+		v.exempt, v.dirty, v.better = 0, true, true
+	}
 	v.at = now
 	for len(v.timed) > 0 && v.timed[0].at <= now {
 		t := heap.Pop(&v.timed).(timer)
@@ -307,6 +316,9 @@ func (v *View) wakeUp(now Time) {
 // NextWake returns the earliest time at which a job that waits for its time may be considered, or one begins as promised; Never if there is none.
 func (v *View) NextWake() Time {
 	next := Never
+	if v.exempt != 0 {
+		next = v.exempt
+	}
 	for _, j := range v.keeping {
 		if j.alarm != 0 {
 			next = min(next, j.alarm)

@@ -47,6 +47,8 @@ type Node struct {
 	UsedCPUs     Mask
 	UsedGPUs     Mask
 	UsedMemoryMB uint64
+	// LentCPUs are those of UsedCPUs that a suspended claim has lent to another: they are free when both have ended.
+	LentCPUs Mask
 	// UnusableCPUs and UnusableGPUs get no new work because of what checks found; Faults is the sentence that says what, for sentences.
 	UnusableCPUs Mask
 	UnusableGPUs Mask
@@ -200,6 +202,8 @@ type Yield struct {
 	Started   Time
 	// For is the job that it makes way for already; 0 if none.
 	For JobID
+	// Suspends: it is not ended, but lends its CPUs and keeps all else. Suspended: it stands still already.
+	Suspends, Suspended bool
 }
 
 // Use is what jobs have together.
@@ -240,7 +244,9 @@ type Window struct {
 	Name string
 	// Spans are its times, ascending: the present or next one, and those that follow within the time that is planned.
 	Spans []Span
-	Nodes []NodeID
+	// Recurs: they go on like that for ever.
+	Recurs bool
+	Nodes  []NodeID
 	// Maintenance lets nobody run there.
 	Maintenance bool
 	// Flex lets its jobs begin before and end after it, and use other nodes too.
@@ -302,6 +308,8 @@ type Placement struct {
 	// Spares are nodes that the job has without running there: no tasks. SpareEpochs are theirs.
 	Spares      []Group
 	SpareEpochs []uint32
+	// Suspends are the claims whose CPUs it borrows.
+	Suspends []JobID
 }
 
 // Code is why a job waits.

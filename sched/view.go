@@ -45,6 +45,8 @@ type View struct {
 	era        int
 	// making has the claims that make way for a job.
 	making map[JobID]making
+	// exempt is when the next claim that does not make way yet will, if a job waits for which any do; else 0.
+	exempt Time
 	loose  []*job
 	// stale: the index must be built again, because nodes or partitions came, went, or changed what they have.
 	stale bool
@@ -86,6 +88,8 @@ type hold struct {
 	gpus  Mask
 	gres  []GresShare
 	owned amount
+	// lends: the claim makes way by being suspended.
+	lends bool
 }
 
 // NewView returns an empty view.
@@ -145,7 +149,7 @@ func (v *View) SetNode(n Node) {
 func sameNode(a, b *Node) bool {
 	return a.Name == b.Name && a.Epoch == b.Epoch && a.State == b.State && a.Reason == b.Reason && a.Suspect == b.Suspect &&
 		a.UsedMemoryMB == b.UsedMemoryMB && a.Owners == b.Owners && a.Faults == b.Faults && a.UsedCPUs.Equal(b.UsedCPUs) &&
-		a.UsedGPUs.Equal(b.UsedGPUs) && sameShares(a.UsedGres, b.UsedGres) && sameDevices(a, b)
+		a.LentCPUs.Equal(b.LentCPUs) && a.UsedGPUs.Equal(b.UsedGPUs) && sameShares(a.UsedGres, b.UsedGres) && sameDevices(a, b)
 }
 
 // sameDevices compares what two nodes have, and which of it can be used.
@@ -270,7 +274,7 @@ func sameYield(a, b *Yield) bool {
 		return a == b
 	}
 	return a.From == b.From && a.GraceS == b.GraceS && a.SavedAt == b.SavedAt && a.Cancelled == b.Cancelled && a.Started == b.Started && a.For == b.For &&
-		slices.Equal(a.Kinds, b.Kinds)
+		a.Suspends == b.Suspends && a.Suspended == b.Suspended && slices.Equal(a.Kinds, b.Kinds)
 }
 
 func sameGroup(a, b Group) bool {
@@ -301,7 +305,8 @@ func (v *View) release(c *Claim) {
 }
 
 func holdOf(c *Claim, g *Group) hold {
-	return hold{job: c.Job, end: c.End, cpus: g.CPUs, gpus: g.GPUs, gres: g.Gres, owned: amount{cpus: uint32(g.CPUs.Count()), gpus: uint32(g.GPUs.Count()), memory: g.MemoryMB}}
+	return hold{job: c.Job, end: c.End, cpus: g.CPUs, gpus: g.GPUs, gres: g.Gres, lends: c.Yields != nil && c.Yields.Suspends,
+		owned: amount{cpus: uint32(g.CPUs.Count()), gpus: uint32(g.GPUs.Count()), memory: g.MemoryMB}}
 }
 
 // hold takes in a claim that was known before the node.
@@ -355,7 +360,7 @@ func (v *View) Dump() string {
 
 // canonical cuts zero words off the masks.
 func canonical(n Node) Node {
-	n.UsedCPUs, n.UsedGPUs = n.UsedCPUs.trimmed(), n.UsedGPUs.trimmed()
+	n.UsedCPUs, n.UsedGPUs, n.LentCPUs = n.UsedCPUs.trimmed(), n.UsedGPUs.trimmed(), n.LentCPUs.trimmed()
 	n.UnusableCPUs, n.UnusableGPUs, n.DegradedGPUs = n.UnusableCPUs.trimmed(), n.UnusableGPUs.trimmed(), n.DegradedGPUs.trimmed()
 	return n
 }

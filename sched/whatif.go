@@ -17,6 +17,8 @@ type Forecast struct {
 	CPUs uint32
 	// Reason is why it does not begin at once.
 	Reason Reason
+	// Victims are the jobs that make way for it, ascending.
+	Victims []JobID
 }
 
 // Memory is what a view knows of the passes before: what was promised in them.
@@ -63,7 +65,7 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 	f := Forecast{Start: Never, Reason: d.Reason(id)}
 	for i := range d.Placements {
 		if p := &d.Placements[i]; p.Job == id {
-			f = Forecast{Start: now, Partition: p.Partition}
+			f = Forecast{Start: now, Partition: p.Partition, Victims: slices.Sorted(slices.Values(p.Suspends))}
 			for _, g := range p.Groups {
 				f.Nodes = append(f.Nodes, g.Nodes...)
 				f.CPUs += uint32(len(g.Nodes) * g.CPUs.Count())
@@ -77,7 +79,36 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 			f.CPUs = v.cpusOn(id, r.Partition, r.Nodes)
 		}
 	}
+	for _, p := range d.Preemptions {
+		if p.Job == id {
+			f.Victims = append(f.Victims, p.Victims...)
+		}
+	}
+	for victim, m := range v.making {
+		if m.way == id {
+			f.Victims = append(f.Victims, victim)
+		}
+	}
+	slices.Sort(f.Victims)
 	return f, d
+}
+
+// exemptions bounds the ends of exempt times that Later looks at.
+const exemptions = 8
+
+// Later improves on the last forecast for a job if claims will make way for it that are exempt now. It moves the view's time on: ask it last.
+func (v *View) Later(limits Limits, id JobID, f Forecast) Forecast {
+	for range exemptions {
+		if j := v.jobs[id]; j == nil || len(j.Preempts) == 0 || len(f.Victims) > 0 || v.exempt == 0 || v.exempt >= f.Start {
+			break
+		}
+		v.settled = true // The end of an exemption begins a round.
+		if then, _ := v.Forecast(v.exempt, limits, id); len(then.Victims) > 0 && then.Start < f.Start {
+			then.Reason = f.Reason
+			return then
+		}
+	}
+	return f
 }
 
 // cpusOn is how many CPUs a job will have on nodes that it is promised.

@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -11,6 +12,8 @@ import (
 type window struct {
 	Window
 	slots bitset
+	// gap is the longest time between two of its times, in milliseconds; Never if there is a last one.
+	gap Time
 }
 
 // SetWindows replaces all reservations of operators.
@@ -23,7 +26,7 @@ func (v *View) SetWindows(all []Window) {
 }
 
 func sameWindow(a, b Window) bool {
-	return a.Name == b.Name && a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Spares == b.Spares &&
+	return a.Name == b.Name && a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Spares == b.Spares && a.Recurs == b.Recurs &&
 		slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Nodes, b.Nodes)
 }
 
@@ -34,7 +37,7 @@ func (x *index) addWindows(v *View) {
 	}
 	x.reserved = make([][]*window, len(x.nodes))
 	for i := range v.windows {
-		w := &window{Window: v.windows[i], slots: newBitset(len(x.nodes))}
+		w := &window{Window: v.windows[i], slots: newBitset(len(x.nodes)), gap: gapOf(&v.windows[i])}
 		for _, id := range w.Nodes {
 			if n := v.nodes[id]; n != nil {
 				w.slots.set(n.slot)
@@ -45,6 +48,52 @@ func (x *index) addWindows(v *View) {
 	}
 }
 
+func gapOf(w *Window) Time {
+	if !w.Recurs || len(w.Spans) < 2 {
+		return Never
+	}
+	gap := Time(0)
+	for i, s := range w.Spans[1:] {
+		gap = max(gap, s.Start-w.Spans[i].End)
+	}
+	return gap
+}
+
+// outlasts says why a job that runs in no reservation never starts in any of its partitions: it is longer than the time between those that come again on
+// nodes which it needs. The code is None if that is not so.
+func (p *pass) outlasts(c *class, shapes []classShape) Reason {
+	var first *window
+	var barred bitset
+	end := p.endAt(p.now)
+	for _, w := range p.x.windows {
+		if len(c.windows) == 0 && end-p.now > w.gap && end > w.Spans[0].Start && w.keeps(0, nil) {
+			first, barred = cmp.Or(first, w), bitset(Mask(barred).with(Mask(w.slots)))
+		}
+	}
+	if first == nil {
+		return Reason{}
+	}
+	if c.barredAt != p.x.generation || !slices.Equal(c.barred, barred) {
+		c.barredAt, c.barred = p.x.generation, barred
+		c.outlasts = !slices.ContainsFunc(shapes, func(s classShape) bool {
+			if s.never.Code != None {
+				return false
+			}
+			rest := slices.Clone(p.x.up)
+			for w, word := range barred {
+				rest[w] &^= word
+			}
+			eligible, ok := p.eligible(s.inAll(), rest)
+			return ok && p.picksAt(s.inAll(), eligible, Never) != nil
+		})
+	}
+	if !c.outlasts {
+		return Reason{}
+	}
+	return Reason{NodeNotAvail, fmt.Sprintf("asks for %s; reservation %s comes again after at most %s on nodes that it needs: give it a shorter time limit",
+		duration(p.ask.limitS), first.Name, duration(uint32(first.gap/1000)))}
+}
+
 // keeps tells whether a reservation keeps a slot from jobs that run in another one, or in none. What one lends is free for all, and two that have a
 // node in common agreed to that.
 func (w *window) keeps(slot int, in *window) bool {
@@ -53,6 +102,9 @@ func (w *window) keeps(slot int, in *window) bool {
 
 // meets tells whether a job that runs for a span of time meets the reservation.
 func (w *window) meets(start, end Time) bool {
+	if end-start > w.gap && end > w.Spans[0].Start { // also beyond the times that are known
+		return true
+	}
 	return slices.ContainsFunc(w.Spans, func(s Span) bool { return s.Start < end && s.End > start })
 }
 
@@ -255,6 +307,6 @@ func (p *pass) reservedWords(s *classShape) string {
 	if count == 0 || first == nil {
 		return ""
 	}
-	i := slices.IndexFunc(first.Spans, func(s Span) bool { return s.End > p.now })
+	i := max(slices.IndexFunc(first.Spans, func(s Span) bool { return s.End > p.now }), 0)
 	return fmt.Sprintf(", %s reserved (%s, from %s)", isAre(count), first.Name, stampOf(first.Spans[i].Start))
 }

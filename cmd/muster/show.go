@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -208,6 +209,9 @@ func jobFields(j *apiv1.Job, now time.Time) *fields {
 	f.add("Ended", "%s", moment(st.EndTime))
 	if st.State != apiv1.JobState_JOB_STATE_PENDING { // It has the start of the attempt before.
 		f.add("Run time", "%s", elapsed(st.StartTime, st.EndTime, now))
+		if st.Suspension != nil {
+			f.add("Suspended", "%s of that", clock(suspension.Total(st.Suspension, now)))
+		}
 	}
 	if st.TimeLimitS > 0 {
 		f.add("Time limit", "%s", config.FormatTime(st.TimeLimitS))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // batchStep is the id of the batch script's step.
@@ -18,6 +19,8 @@ const batchStep = 4294967291
 func jobState(j *apiv1.Job) string {
 	state := strings.TrimPrefix(j.Status.GetState().String(), "JOB_STATE_")
 	switch {
+	case suspension.Holds(j.Status.GetSuspension()):
+		return "SUSPENDED"
 	case !j.Status.GetCompleting() || state == "PENDING":
 		return state
 	case !ended(j):

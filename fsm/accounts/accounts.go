@@ -10,6 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
@@ -246,7 +247,7 @@ func (c *catalogue) checkQos(q *apiv1.Qos) *apiv1.ErrorDetail {
 	if refusal := c.checkQosList(subject, q.Preempts, ""); refusal != nil {
 		return refusal
 	}
-	if q.PreemptMode == "suspend" {
+	if q.PreemptMode == "suspend" && c.v.Level() < preempt.LevelSuspend { // The sentence is part of the state at those levels.
 		return bad(subject, "jobs are not suspended: their memory would stay on the GPUs; use requeue or cancel")
 	}
 	if _, known := apiv1.PreemptMode_value["PREEMPT_MODE_"+strings.ToUpper(q.PreemptMode)]; q.PreemptMode != "" && (!known || q.PreemptMode != strings.ToLower(q.PreemptMode)) {

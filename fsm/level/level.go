@@ -10,7 +10,7 @@ import (
 )
 
 // Max is the highest level that this program knows.
-const Max uint32 = 4
+const Max uint32 = 5
 
 // Current returns the ladder of this program.
 func Current() *Ladder { return current }
@@ -175,6 +175,10 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.log.v1.NoticeAttempt.preempted_by":         4,
 	"muster.log.v1.NoticeAttempt.withdraw":             4,
 	"muster.log.v1.Tick.charge":                        4,
+
+	"muster.api.v1.PREEMPT_MODE_SUSPEND":     5,
+	"muster.api.v1.UpdateJobRequest.suspend": 5,
+	"muster.log.v1.Place.suspends":           5,
 }))
 
 func must(l *Ladder, err error) *Ladder {
@@ -194,7 +198,8 @@ type Ladder struct {
 }
 
 // New makes a ladder from its rows: ops by the name of the field in Command's oneof, fields by full name
-// ("muster.api.v1.JobSpec.deadline"). It fails if an operation has no row, a row names nothing, or a level is not in 1..max.
+// ("muster.api.v1.JobSpec.deadline"), and so values of enumerations, which count in single fields that have a row themselves.
+// It fails if an operation has no row, a row names nothing, or a level is not in 1..max.
 func New(highest uint32, ops map[protoreflect.Name]uint32, fields map[protoreflect.FullName]uint32) (*Ladder, error) {
 	l := &Ladder{max: highest, ops: make(map[protoreflect.FieldNumber]uint32, len(ops)), fields: fields}
 	arms := (&logv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
@@ -219,8 +224,10 @@ func New(highest uint32, ops map[protoreflect.Name]uint32, fields map[protorefle
 		if err != nil {
 			return nil, fmt.Errorf("ladder: field %s: %w", name, err)
 		}
-		if _, isField := d.(protoreflect.FieldDescriptor); !isField {
-			return nil, fmt.Errorf("ladder: %s is not a field", name)
+		switch d.(type) {
+		case protoreflect.FieldDescriptor, protoreflect.EnumValueDescriptor:
+		default:
+			return nil, fmt.Errorf("ladder: %s is not a field, nor a value of one", name)
 		}
 		if level == 0 || level > highest {
 			return nil, fmt.Errorf("ladder: field %s needs level %d; the highest is %d", name, level, highest)
@@ -293,6 +300,10 @@ func (l *Ladder) highest(m protoreflect.Message) uint32 {
 		}
 		level = max(level, l.fields[field.FullName()])
 		switch {
+		case field.Enum() != nil && !field.IsList():
+			if value := field.Enum().Values().ByNumber(m.Get(field).Enum()); value != nil {
+				level = max(level, l.fields[value.FullName()])
+			}
 		case field.Message() == nil:
 		case field.IsList():
 			list := m.Get(field).List()

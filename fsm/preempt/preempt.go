@@ -20,14 +20,17 @@ import (
 )
 
 const (
-	off    = apiv1.PreemptMode_PREEMPT_MODE_OFF
-	cancel = apiv1.PreemptMode_PREEMPT_MODE_CANCEL
+	off     = apiv1.PreemptMode_PREEMPT_MODE_OFF
+	cancel  = apiv1.PreemptMode_PREEMPT_MODE_CANCEL
+	suspend = apiv1.PreemptMode_PREEMPT_MODE_SUSPEND
+	// LevelSuspend is the feature level from which jobs are suspended, and qualities of service preempt also where all partitions are of one tier.
+	LevelSuspend = 5
 	// restartS is what a job loses at least by beginning again, in seconds: it loads its program and its checkpoint.
 	restartS = 60
 )
 
 // Modes are the names of how jobs make way, as a quality of service has them.
-var Modes = map[string]apiv1.PreemptMode{"": 0, "off": off, "requeue": apiv1.PreemptMode_PREEMPT_MODE_REQUEUE, "cancel": cancel}
+var Modes = map[string]apiv1.PreemptMode{"": 0, "off": off, "requeue": apiv1.PreemptMode_PREEMPT_MODE_REQUEUE, "cancel": cancel, "suspend": suspend}
 
 // Rules are a cluster's, at one revision.
 type Rules struct {
@@ -94,10 +97,12 @@ type Yield struct {
 	GraceS uint32
 	// Cancelled: it is not queued again.
 	Cancelled bool
+	// Suspends: it is not ended, but lends its CPUs.
+	Suspends bool
 }
 
 // Yield returns how an attempt makes way, or nil if it does not. The quality of service says so before the partition, and that before the cluster. Who
-// has nodes on loan always does.
+// has nodes on loan always does, and leaves them. Jobs with GPUs are never suspended: their memory would stay there.
 func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 	job := r.v.Job(a.JobId)
 	if job == nil {
@@ -129,6 +134,10 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 			exempt = *qos.PreemptExemptS
 		}
 		y.From += int64(exempt)
+		y.Suspends = mode == suspend && job.Status.NumGpus == 0
+		if y.Suspends && a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING {
+			return nil // It has nothing that could be stopped.
+		}
 	}
 	y.Kinds = append(y.Kinds, kindOfTier(tierOf(part)))
 	if job.Spec.Qos != "" {
@@ -160,7 +169,7 @@ func (r *Rules) Preempts(j *apiv1.Job, may []string) []string {
 		return nil
 	}
 	var kinds []string // Of jobs of a tier it is one list, which nobody changes.
-	if len(r.lower) > 0 {
+	if len(r.lower) > 0 || r.modes && r.v.Level() >= LevelSuspend {
 		tier := tierOf(r.v.Partition(j.Status.Partition))
 		for i, name := range j.Spec.Partitions {
 			if t := tierOf(r.v.Partition(name)); i == 0 || t < tier {

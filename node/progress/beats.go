@@ -31,6 +31,8 @@ type Rules struct {
 	Hang *apiv1.HangDetection
 	// Several: the attempt has other nodes, where signs may be heard, too.
 	Several bool
+	// Suspended: its processes are stopped. A silence begins anew when they go on.
+	Suspended bool
 }
 
 // beats are the heartbeats of one attempt. It is a pure function of what is heard and of the time that is passed in: any clock will do.
@@ -142,6 +144,9 @@ func (b *beats) limit(r Rules) time.Duration {
 // due is what the controllers are to be told now; nil if nothing.
 func (b *beats) due(now time.Duration, r Rules) (*logv1.Progressed, *logv1.Hung) {
 	b.pass(now)
+	if r.Suspended {
+		b.quiet, b.hung = 0, false
+	}
 	var progressed *logv1.Progressed
 	if b.untold && (b.toldAt == 0 || now-b.toldAt >= tellEvery) {
 		b.untold, b.toldAt = false, max(now, 1)

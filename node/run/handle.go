@@ -113,6 +113,11 @@ func (h *Handle) Extend(ctx context.Context, deadlineBootNS int64) (*supervisorv
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Extend{Extend: &supervisorv1.Extend{DeadlineBootNs: deadlineBootNS}}})
 }
 
+// Suspend stops all processes of a step that runs, or lets them go on. Supervisors older than version 4 refuse it.
+func (h *Handle) Suspend(ctx context.Context, suspended bool) (*supervisorv1.StepState, error) {
+	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Suspend{Suspend: &supervisorv1.Suspend{Suspended: suspended}}})
+}
+
 // Signal delivers a signal once: an ordinal at or below the last delivered is ignored. tree: to all processes of the
 // step on this node instead of each task's first one.
 func (h *Handle) Signal(ctx context.Context, ordinal, signal uint32, tree bool) (*supervisorv1.StepState, error) {

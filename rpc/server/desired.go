@@ -99,6 +99,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		KillGraceS:   endGrace(view, job, attempt),
 		EndSentence:  attempt.EndSentence,
 		Resume:       attempt.Resume,
+		Suspension:   attempt.Suspension,
 		Notice:       pressing(fsm.NoticeOf(attempt), view, job.Id),
 		NoRendezvousEnvironment: job.Spec.GetTaskOptions().GetNoRendezvousEnvironment() ||
 			view.Settings().GetNoRendezvousEnvironment(),

@@ -95,6 +95,7 @@ func brief(job *apiv1.Job) *apiv1.Job {
 		Deadline:          spec.GetDeadline(),
 		Qos:               spec.GetQos(),
 		Wckey:             spec.GetWckey(),
+		Reservation:       spec.GetReservation(),
 	}}
 }
 

@@ -5,15 +5,18 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
 )
 
@@ -88,10 +91,30 @@ func (r *reign) starts(q *apiv1.ListStartsRequest) *apiv1.ListStartsResponse {
 
 func expectedStart(v *fsm.View, job uint32, start sched.Time, partition string, nodes []sched.NodeID) *apiv1.ExpectedStart {
 	e := &apiv1.ExpectedStart{JobId: job, Partition: partition, NodeList: foldNodes(v, nodes)}
-	if start != sched.Never {
+	if start != sched.Never && !tooLate(v.Job(job), start) {
 		e.StartTime = moment(start)
 	}
 	return e
+}
+
+// tooLate tells whether a job that waits is ended for its deadline before a time.
+func tooLate(job *apiv1.Job, start sched.Time) bool {
+	by, has := state.StartBy(job)
+	return has && start != sched.Never && int64(start/1000) > by
+}
+
+// outlook is what a user should know of a forecast besides its time and place, to follow on a sentence.
+func outlook(job *apiv1.Job, f sched.Forecast) string {
+	switch {
+	case tooLate(job, f.Start):
+		return fmt.Sprintf("; nodes are expected at %s, too late for its deadline: unless others end early it never begins",
+			time.UnixMilli(int64(f.Start)).UTC().Format("2006-01-02 15:04:05 MST"))
+	case len(f.Victims) == 1:
+		return fmt.Sprintf("; job %d makes way for it", f.Victims[0])
+	case len(f.Victims) > 1:
+		return fmt.Sprintf("; job %d and %d more make way for it", f.Victims[0], len(f.Victims)-1)
+	}
+	return ""
 }
 
 func moment(t sched.Time) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(int64(t))) }
@@ -148,6 +171,9 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		return nil, &RefusedError{Detail: &apiv1.ErrorDetail{Reason: "JOB_UNKNOWN", Subject: fmt.Sprintf("job %d", q.JobId),
 			Sentence: fmt.Sprintf("job %d does not exist", q.JobId)}}
 	}
+	if suspension.Holds(job.Status.Suspension) {
+		return &apiv1.ExplainJobResponse{Sentence: "it is " + job.Status.Sentence}, nil
+	}
 	if job.Status.State != apiv1.JobState_JOB_STATE_PENDING {
 		return &apiv1.ExplainJobResponse{Sentence: "it does not wait: it is " + stateWord(job), Reason: job.Status.Reason}, nil
 	}
@@ -176,7 +202,14 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		answer.Groups = append(answer.Groups, a.group(&o))
 	}
 	until := time.Now().Add(remediesFor)
-	for _, r := range view.Remedies(a.now, limits, id, f.Start, a.elsewhere(job), func() bool { return a.ctx.Err() == nil && time.Now().Before(until) }) {
+	remedies := view.Remedies(a.now, limits, id, f.Start, a.elsewhere(job), func() bool { return a.ctx.Err() == nil && time.Now().Before(until) })
+	f = view.Later(limits, id, f)
+	answer.Expected = expectedStart(a.v, job.Id, f.Start, f.Partition, f.Nodes)
+	answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f), "; ")
+	for _, r := range remedies {
+		if r.Start >= f.Start {
+			continue
+		}
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
@@ -227,9 +260,9 @@ func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJob
 	if job == nil {
 		return &apiv1.TryJobResponse{Sentence: "its partition is gone"}
 	}
-	waiting := waitingJob(a.v, job)
-	a.m.draw(a.v, job, &waiting)
+	waiting := a.m.waiting(a.v, job)
 	a.m.fill(a.v)
+	a.m.view.SetJob(waiting)
 	f := a.m.view.Try(a.now, a.r.c.limits, waiting)
 	answer := &apiv1.TryJobResponse{Sentence: f.Reason.Sentence}
 	if f.Start == sched.Never && (f.Reason.Code == sched.Priority || f.Reason.Code == sched.Resources) {
@@ -237,6 +270,10 @@ func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJob
 		waiting.Ahead, waiting.Priority = true, ^uint32(0)
 		f = a.m.view.Try(a.now, a.r.c.limits, waiting)
 		answer.Sentence = "more jobs wait before it than are planned for: it begins at that time at the earliest"
+	}
+	f = a.m.view.Later(a.r.c.limits, waiting.ID, f)
+	if answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f), "; "); tooLate(job, f.Start) {
+		f.Start = sched.Never
 	}
 	answer.Expected = expectedStart(a.v, job.Id, f.Start, f.Partition, f.Nodes)
 	answer.NumNodes, answer.NumCpus = uint32(len(f.Nodes)), f.CPUs

@@ -98,7 +98,7 @@ func (a *around) disturbed(nodes []sched.NodeID, at sched.Time) []*apiv1.Disturb
 	for id, there := range on {
 		job := a.v.Job(id)
 		attempt := a.v.Attempt(id, job.Status.Attempt)
-		end := endOf(attempt)
+		end := endOf(a.v, attempt)
 		if end <= at {
 			continue
 		}

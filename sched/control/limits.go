@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // limitsEvery is how often allocations are looked at that may have reached their time limit.
@@ -38,22 +39,25 @@ func (r *reign) limits(ctx context.Context) error {
 	return nil
 }
 
-// overLimit are the commands that end allocations which have run for their time limit at a time.
+// overLimit are the commands that end allocations which have run for their time limit at a time, and attempts that reach their deadline because they were
+// suspended.
 func overLimit(v *fsm.View, at time.Time) []*logv1.Command {
 	var commands []*logv1.Command
 	for a := range v.LiveAttempts() {
-		if a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || a.TimeLimitS == 0 || a.TimeLimitS == fsm.Unlimited ||
-			v.Job(a.JobId).GetSpec().GetKind() != apiv1.JobKind_JOB_KIND_ALLOCATION {
+		if a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || a.TimeLimitS == 0 || a.TimeLimitS == fsm.Unlimited {
 			continue
 		}
-		limit := time.Duration(a.TimeLimitS) * time.Second
-		if at.Before(a.StartTime.AsTime().Add(limit)) {
+		spec, limit, sentence := v.Job(a.JobId).GetSpec(), time.Duration(a.TimeLimitS)*time.Second, ""
+		switch {
+		case spec.GetKind() == apiv1.JobKind_JOB_KIND_ALLOCATION && suspension.Ran(a, at) >= limit:
+			sentence = fmt.Sprintf("reached its time limit of %v", limit)
+		case a.Suspension != nil && spec.GetDeadline() != nil && !at.Before(spec.Deadline.AsTime()):
+			sentence = fmt.Sprintf("reached its deadline; it was suspended for %v", suspension.Total(a.Suspension, at).Round(time.Second))
+		default:
 			continue
 		}
 		commands = append(commands, &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
-			JobId: a.JobId, Fence: a.Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT,
-			Sentence: fmt.Sprintf("reached its time limit of %v", limit),
-		}}})
+			JobId: a.JobId, Fence: a.Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, Sentence: sentence}}})
 	}
 	return commands
 }

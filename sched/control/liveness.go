@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -25,6 +26,8 @@ type liveness struct {
 	// while anything is decided about one. The map is replaced, never changed.
 	silent  map[uint32]bool
 	crowded bool
+	// changes counts how often other nodes were silent.
+	changes atomic.Uint64
 	// crowdedAt is when more nodes were overdue than may be, as far as this term knows.
 	crowdedAt time.Time
 	// forgotten has since when nodes are left out of the peer books, as far as this term knows.

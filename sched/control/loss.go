@@ -317,6 +317,7 @@ func (r *reign) publish(s survey) {
 	r.nodes.silent, r.nodes.crowded = s.silent, s.withheld
 	r.nodes.mu.Unlock()
 	if changed {
+		r.nodes.changes.Add(1)
 		r.suspects.raise()
 		r.ready.raise() // What prepares on them does not any more.
 	}

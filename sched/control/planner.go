@@ -25,6 +25,9 @@ const (
 	resumeWait = 10 * time.Millisecond
 	// settleWait is the pause between passes that only see whether promises can move forward.
 	settleWait = 100 * time.Millisecond
+	// regroupRest is how many times as long as a pass took the planner rests when nodes came or went before it, and regroupRestMost bounds that. Such a pass
+	// looks at all nodes: while thousands join, one for each of them would take the processor from their Syncs.
+	regroupRest, regroupRestMost = 20, time.Second
 )
 
 // planning is the memory of the planning duty.
@@ -33,8 +36,10 @@ type planning struct {
 	mirror  mirror
 	refused map[sched.JobID]int // placements refused in a row
 	// last is what the last pass decided: it holds as long as the view is not dirty. nil if there must be a pass.
-	last     *sched.Decisions
-	suspects map[uint32]bool
+	last *sched.Decisions
+	// suspects are the silent nodes as the view has them, after so many changes.
+	suspects   map[uint32]bool
+	suspectsAt uint64
 	// explained is when reasons were written last; explaining is raised when that proposal has ended.
 	explained  time.Time
 	explaining chan struct{}
@@ -43,6 +48,8 @@ type planning struct {
 	told bool
 	// settle is when promises are looked at again though nothing changed.
 	settle time.Time
+	// took is how long the last pass computed.
+	took time.Duration
 }
 
 // plan is the duty that places jobs and says why others wait.
@@ -50,7 +57,11 @@ func (r *reign) plan(ctx context.Context) error {
 	p := &planning{r: r, refused: map[sched.JobID]int{}, explained: r.began.Add(-explainEvery)}
 	for ctx.Err() == nil {
 		changed := r.cfg.Replica.Changed()
+		nodes := len(p.mirror.members)
 		next := p.round(ctx)
+		if nodes > 0 && nodes != len(p.mirror.members) {
+			pause(ctx, min(regroupRest*p.took, regroupRestMost))
+		}
 		timer := time.NewTimer(next)
 		select {
 		case <-changed:
@@ -115,6 +126,10 @@ func (p *planning) round(ctx context.Context) time.Duration {
 
 // suspect keeps new work off the nodes that are silent.
 func (p *planning) suspect() {
+	changes := p.r.nodes.changes.Load()
+	if p.suspects != nil && changes == p.suspectsAt {
+		return
+	}
 	silent := p.r.nodes.suspects()
 	for node := range p.suspects {
 		if !silent[node] {
@@ -124,7 +139,7 @@ func (p *planning) suspect() {
 	for node := range silent {
 		p.mirror.view.SetSuspect(sched.NodeID(node), true)
 	}
-	p.suspects = silent
+	p.suspects, p.suspectsAt = silent, changes
 }
 
 // pass plans once and proposes what was decided.
@@ -132,7 +147,7 @@ func (p *planning) pass(ctx context.Context, at sched.Time) *sched.Decisions {
 	began := time.Now()
 	p.told = false
 	d := p.mirror.view.Plan(at, p.r.c.limits)
-	took := time.Since(began)
+	p.took = time.Since(began)
 	p.r.promise(d.Promised)
 	p.r.told.Store(&told{at: time.UnixMilli(int64(at)), promises: d.Reservations})
 	placed := 0
@@ -141,7 +156,7 @@ func (p *planning) pass(ctx context.Context, at sched.Time) *sched.Decisions {
 	}
 	p.r.c.note(func(s *apiv1.SchedulerStatus) {
 		s.Passes++
-		s.LastPassUs, s.LastConsidered = uint64(took.Microseconds()), uint64(d.Considered)
+		s.LastPassUs, s.LastConsidered = uint64(p.took.Microseconds()), uint64(d.Considered)
 		s.Placed += uint64(placed)
 		s.LastPassTime = stamp(time.Now())
 	})
@@ -215,6 +230,9 @@ func placing(v *fsm.View, w *sched.Placement) *logv1.Command {
 	p := &logv1.Place{
 		JobId: uint32(w.Job), Attempt: w.Attempt, PlacementNumber: 1, Placement: placement(w.Groups, w.Epochs), Partition: w.Partition,
 		Spares: placement(w.Spares, w.SpareEpochs), Reservation: w.Window,
+	}
+	for _, id := range w.Suspends {
+		p.Suspends = append(p.Suspends, uint32(id))
 	}
 	element(v, w, p)
 	return &logv1.Command{Op: &logv1.Command_Place{Place: p}}

@@ -21,7 +21,7 @@ func (p *planning) telling(v *fsm.View, d *sched.Decisions) (commands []*logv1.C
 				continue
 			}
 			y := p.mirror.customs.rules.Yield(a)
-			if y == nil {
+			if y == nil || y.Suspends {
 				continue
 			}
 			commands = append(commands, &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: &logv1.NoticeAttempt{

@@ -59,17 +59,26 @@ func (r *reign) reservations(ctx context.Context) error {
 }
 
 // forewarn returns the notices that are due for jobs which would still run when maintenance begins, and takes back those for maintenance that does not
-// come any more.
+// come any more. For a job that is late because it was suspended, a reservation of others is as maintenance.
 func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 	var commands []*logv1.Command
 	near := map[uint32]bool{} // jobs on nodes that will be maintained
+	late := false
+	for a := range v.LiveAttempts() {
+		late = late || a.Suspension != nil
+	}
 	for e := range v.Entries(state.EntryReservation) {
-		r := e.GetReservation()
-		if !r.Maintenance || !at.Before(r.EndTime.AsTime()) {
+		r, what := e.GetReservation(), "maintenance"
+		if !r.Maintenance && (!late || r.Lend || r.IgnoreJobs) || !at.Before(r.EndTime.AsTime()) {
 			continue
 		}
 		begin := r.StartTime.AsTime()
 		for _, a := range fsm.StillThere(v, r) {
+			if !r.Maintenance {
+				if what = "reservation"; a.Suspension == nil || !fsm.Trespasses(v, a, r) {
+					continue
+				}
+			}
 			near[a.JobId] = true
 			lead := leadOf(v, a)
 			if n := fsm.NoticeOf(a); at.Add(lead).Before(begin) || n != nil && !n.Time.AsTime().Add(time.Duration(n.LeadS)*time.Second).After(begin.Add(lead)) {
@@ -78,7 +87,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 			// Where maintenance begins sooner than the job can save, it has the time all the same.
 			commands = append(commands, &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: &logv1.NoticeAttempt{
 				JobId: a.JobId, Fence: a.Fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE, LeadS: uint32(max(lead, begin.Sub(at)).Seconds()),
-				Sentence: fmt.Sprintf("maintenance %s of its nodes begins at %s", r.Name, begin.UTC().Format("2006-01-02 15:04 UTC"))}}})
+				Sentence: fmt.Sprintf("%s %s of its nodes begins at %s", what, r.Name, begin.UTC().Format("2006-01-02 15:04 UTC"))}}})
 		}
 	}
 	if changed := v.EntriesChanged(state.EntryReservation); changed != u.looked {

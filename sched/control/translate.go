@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
 )
 
@@ -26,6 +27,8 @@ type mirror struct {
 	// quotas are the limits that waiting jobs draw on, weights what decides about their order besides submission.
 	quotas  quotas
 	weights weights
+	// lenders has the jobs that are suspended for each: their ends move with its own.
+	lenders map[uint32]map[uint32]bool
 	// nodesOnly leaves jobs and claims out.
 	nodesOnly bool
 }
@@ -83,7 +86,7 @@ func (m *mirror) rebuild(v *fsm.View) {
 		m.node(v, n.Number)
 	}
 	m.partitions(v)
-	m.customs, m.quotas, m.weights = customs{}, quotas{}, weights{}
+	m.customs, m.quotas, m.weights, m.lenders = customs{}, quotas{}, weights{}, map[uint32]map[uint32]bool{}
 	m.learn(v)
 	m.weighing(v)
 	m.at = v.Revision()
@@ -125,7 +128,7 @@ func (m *mirror) node(v *fsm.View, number uint32) bool {
 		ID: id, Name: s.Name, Epoch: n.Epoch, Reason: n.Reason, CPUs: s.Cpus, MemoryMB: s.MemoryMb,
 		UsedCPUs: n.CpusAllocatedMask, UsedGPUs: n.GpusAllocatedMask, UsedMemoryMB: n.MemoryAllocatedMb, Owners: len(n.Owners),
 		UnusableCPUs: n.CpusUnusableMask, UnusableGPUs: n.GpusUnusableMask, UsedGres: shares(n.GresAllocated),
-		GPUs: h.gpus, Wiring: h.wiring, NearCPUs: h.near, Gres: h.gres, Suspect: n.Suspect,
+		GPUs: h.gpus, Wiring: h.wiring, NearCPUs: h.near, Gres: h.gres, Suspect: n.Suspect, LentCPUs: n.CpusLentMask,
 		Block: place.Block, Switches: place.Switches, Features: s.Features, Profile: strings.Join(s.Profile, ", "),
 	}
 	ailments(n, &node)
@@ -173,14 +176,20 @@ func (m *mirror) job(v *fsm.View, id uint32) {
 		m.view.RemoveJob(sched.JobID(id))
 		return
 	}
-	waiting := waitingJob(v, j)
+	waiting := m.waiting(v, j)
 	waiting.Keep = keep
+	m.view.SetJob(waiting)
+}
+
+// waiting is a job with its quotas, its whole priority and its rights.
+func (m *mirror) waiting(v *fsm.View, j *apiv1.Job) sched.Job {
+	waiting := waitingJob(v, j)
 	m.draw(v, j, &waiting)
 	if m.weights.scale != nil {
 		waiting.Priority = m.weights.scale.Of(j)
 	}
 	m.entitle(v, j, &waiting)
-	m.view.SetJob(waiting)
+	return waiting
 }
 
 // waitingJob is a job as it waits for its next attempt.
@@ -246,6 +255,11 @@ func request(r *apiv1.ResourceRequest) sched.Request {
 
 // claim takes in what the job's current attempt owns.
 func (m *mirror) claim(v *fsm.View, id uint32) {
+	lenders := m.lenders[id]
+	delete(m.lenders, id)
+	for lender := range lenders {
+		m.claim(v, lender)
+	}
 	j := v.Job(id)
 	var a *apiv1.Attempt
 	if j != nil && j.Status.Attempt > 0 {
@@ -255,7 +269,16 @@ func (m *mirror) claim(v *fsm.View, id uint32) {
 		m.view.RemoveClaim(sched.JobID(id))
 		return
 	}
-	c := sched.Claim{Job: sched.JobID(id), End: endOf(a), Window: a.Reservation, Yields: m.yield(v, a)}
+	for _, by := range a.Suspension.GetForJobs() {
+		if !suspension.Holds(a.Suspension) {
+			break
+		}
+		if m.lenders[by] == nil {
+			m.lenders[by] = map[uint32]bool{}
+		}
+		m.lenders[by][id] = true
+	}
+	c := sched.Claim{Job: sched.JobID(id), End: endOf(v, a), Window: a.Reservation, Yields: m.yield(v, a)}
 	left := map[uint32]bool{}
 	for _, n := range a.Unaccounted {
 		left[n] = true
@@ -270,7 +293,7 @@ func (m *mirror) claim(v *fsm.View, id uint32) {
 }
 
 // endOf is the latest time at which an attempt's limit ends it.
-func endOf(a *apiv1.Attempt) sched.Time {
+func endOf(v *fsm.View, a *apiv1.Attempt) sched.Time {
 	if a.KeepUntil != nil {
 		return millis(a.KeepUntil)
 	}
@@ -288,7 +311,26 @@ func endOf(a *apiv1.Attempt) sched.Time {
 	if from == nil {
 		from = a.PlaceTime
 	}
-	return min(end, millis(from)+sched.Time(a.TimeLimitS)*1000)
+	stands := standstill(v, a.Suspension)
+	if stands == sched.Never {
+		return end
+	}
+	return min(end, millis(from)+sched.Time(a.TimeLimitS)*1000+stands)
+}
+
+// standstill is for how many milliseconds an attempt will have been suspended if those who have its CPUs run to their limits; Never if nobody can say.
+func standstill(v *fsm.View, s *apiv1.Suspension) sched.Time {
+	if !suspension.Holds(s) {
+		return sched.Time(s.GetBeforeMs())
+	}
+	until := millis(s.Since)
+	for _, id := range s.ForJobs {
+		until = max(until, endOf(v, v.Attempt(id, v.Job(id).Status.Attempt)))
+	}
+	if s.ByOperator || until == sched.Never {
+		return sched.Never
+	}
+	return sched.Time(s.BeforeMs) + until - millis(s.Since)
 }
 
 // millis is a time for the planner, rounded up: nothing begins before its time. 0 if unset.

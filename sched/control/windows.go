@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
 )
 
@@ -17,6 +18,7 @@ const windowAheadS = 14 * 86_400
 // customs are what reservations and preemption mean for jobs, as of some revisions of what says so.
 type customs struct {
 	at    [4]state.Rev
+	level uint32
 	book  *reserve.Book
 	rules *preempt.Rules
 }
@@ -26,11 +28,11 @@ func (m *mirror) learn(v *fsm.View) bool {
 	at := [4]state.Rev{v.EntriesChanged(state.EntryReservation), state.RevOf(v.ConfigurationRevision()), v.EntriesChanged(state.EntryQos),
 		v.EntriesChanged(state.EntryAccount)}
 	old := m.customs
-	if old.book != nil && at == old.at {
+	if old.book != nil && at == old.at && v.Level() == old.level {
 		m.customs.rules = old.rules.At(v)
 		return false
 	}
-	next := customs{at: at, book: old.book}
+	next := customs{at: at, level: v.Level(), book: old.book}
 	if old.book == nil || at[0] != old.at[0] {
 		next.book = fsm.BookOf(v)
 		var windows []sched.Window
@@ -42,12 +44,12 @@ func (m *mirror) learn(v *fsm.View) bool {
 	next.rules = preempt.Of(v, next.book)
 	m.customs = next
 	// Accounts matter to reservations, and where limits are kept.
-	return old.book == nil || [3]state.Rev(at[:3]) != [3]state.Rev(old.at[:3]) || next.book.Len() > 0 || quota.Enforced(v)
+	return old.book == nil || next.level != old.level || [3]state.Rev(at[:3]) != [3]state.Rev(old.at[:3]) || next.book.Len() > 0 || quota.Enforced(v)
 }
 
 // windowOf is a reservation for the planner.
 func windowOf(r *apiv1.Reservation) sched.Window {
-	w := sched.Window{Name: r.Name, Maintenance: r.Maintenance, Flex: r.Flex, Lend: r.Lend, Spares: r.Spares}
+	w := sched.Window{Name: r.Name, Maintenance: r.Maintenance, Flex: r.Flex, Lend: r.Lend, Spares: r.Spares, Recurs: reserve.Period(r) > 0}
 	first := reserve.First(r)
 	for _, s := range reserve.Spans(r, reserve.Span{Begin: first.Begin, End: first.Begin + windowAheadS}) {
 		w.Spans = append(w.Spans, sched.Span{Start: sched.Time(s.Begin) * 1000, End: sched.Time(s.End) * 1000})
@@ -96,7 +98,8 @@ func (m *mirror) yield(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 	if started == 0 {
 		started = millis(a.PlaceTime)
 	}
-	out := &sched.Yield{Kinds: y.Kinds, From: sched.Time(y.From) * 1000, GraceS: y.GraceS, SavedAt: started, Cancelled: y.Cancelled, Started: started, For: sched.JobID(by)}
+	out := &sched.Yield{Kinds: y.Kinds, From: sched.Time(y.From) * 1000, GraceS: y.GraceS, SavedAt: started, Cancelled: y.Cancelled, Started: started, For: sched.JobID(by),
+		Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
 	if saved := preempt.Saved(v, a); saved != nil {
 		out.SavedAt = millis(saved)
 	}

@@ -16,6 +16,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched/simulate/trace"
 )
 
@@ -27,6 +28,8 @@ type job struct {
 	running, ending, noted bool
 	started                bool // some attempt has
 	broken                 bool // a node of it is dead
+	suspended              bool
+	stint                  int // counts the times that it began to work, or stopped
 	stay                   Stay
 	began                  time.Duration // when its work began in this attempt, after loading
 	done                   time.Duration // work that was done before
@@ -118,6 +121,7 @@ func (w *world) attempt(a *apiv1.Attempt) {
 	}
 	if a.Number > j.attempt || a.Fence.Placement > j.placement {
 		j.attempt, j.placement, j.running, j.ending, j.noted, j.broken = a.Number, a.Fence.Placement, false, false, false, false
+		j.suspended = false
 		w.after(w.launch(a), func() { w.prepared(a) })
 	}
 	switch a.State {
@@ -125,6 +129,9 @@ func (w *world) attempt(a *apiv1.Attempt) {
 		if !j.running {
 			j.running = true
 			w.run(j, a)
+		}
+		if suspension.Holds(a.Suspension) != j.suspended {
+			w.suspend(j, a)
 		}
 		if a.Notice != nil && !j.noted {
 			j.noted = true
@@ -183,7 +190,7 @@ func (w *world) prepared(a *apiv1.Attempt) {
 // run lets the tasks of an attempt work until they are done. The training step of a checkpoint is the work that was done by then, in
 // milliseconds.
 func (w *world) run(j *job, a *apiv1.Attempt) {
-	t, o := &w.cfg.Workload.Jobs[j.index], &w.out.Outcomes[j.index]
+	o := &w.out.Outcomes[j.index]
 	if !j.started {
 		j.started, o.Start = true, w.now
 	}
@@ -196,13 +203,32 @@ func (w *world) run(j *job, a *apiv1.Attempt) {
 		w.nodes[h.Node].running[j] = true
 	}
 	o.Units = j.stay.units()
+	w.work(j, a)
+}
+
+// suspend stops the work of an attempt, or takes it up again.
+func (w *world) suspend(j *job, a *apiv1.Attempt) {
+	if j.suspended = !j.suspended; j.suspended {
+		j.stint++
+		w.out.Preemptions++
+		w.endStay(j)
+		return
+	}
+	j.began, j.stay.From = j.began+w.now-j.stay.To, w.now
+	w.work(j, a)
+}
+
+// work arranges for the saves and the end of an attempt that works from now on.
+func (w *world) work(j *job, a *apiv1.Attempt) {
+	j.stint++
+	t, stint := &w.cfg.Workload.Jobs[j.index], j.stint
 	lasts := t.Run
 	if a.TimeLimitS != fsm.Unlimited {
 		lasts = min(lasts, time.Duration(a.TimeLimitS)*time.Second)
 	}
-	began := w.now
+	began := a.StartTime.AsTime().Sub(epoch)
 	w.after(j.began-w.now+lasts-j.done, func() {
-		if now := w.view.Attempt(a.JobId, a.Number); now.GetState() != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || j.broken {
+		if now := w.view.Attempt(a.JobId, a.Number); now.GetState() != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || j.broken || j.stint != stint {
 			return
 		}
 		w.numbers[a.Placement.Groups[0].Nodes[0]].scriptEnds(a, &logv1.StepEnded{
@@ -242,16 +268,16 @@ func (w *world) saveNext(j *job, a *apiv1.Attempt) {
 		return
 	}
 	interval = max(interval, SaveEvery)
-	attempt := a.Number
+	attempt, stint := a.Number, j.stint
 	var save func()
 	save = func() {
-		if j.attempt != attempt || j.ending || j.broken {
+		if j.attempt != attempt || j.stint != stint || j.ending || j.broken {
 			return
 		}
 		w.save(j, a, false)
 		w.after(interval, save)
 	}
-	w.after(j.began-w.now+interval, save)
+	w.after(max(j.began-w.now, 0)+interval, save)
 }
 
 // save enters a checkpoint of the work that is done.
@@ -266,7 +292,7 @@ func (w *world) save(j *job, a *apiv1.Attempt, final bool) {
 // notice lets a job save when it is told that it is about to be ended, and arranges that it is ended if it has not told by then.
 func (w *world) notice(j *job, a *apiv1.Attempt) {
 	w.after(w.cfg.Costs.Save, func() {
-		if j.attempt == a.Number && !j.ending && !j.broken {
+		if j.attempt == a.Number && !j.ending && !j.broken && !j.suspended {
 			w.save(j, a, true)
 		}
 	})
@@ -284,10 +310,17 @@ func (w *world) leave(j *job, a *apiv1.Attempt) {
 	if !j.running {
 		return
 	}
-	j.stay.To = w.now
 	for _, h := range j.stay.On {
 		delete(w.nodes[h.Node].running, j)
 	}
+	if !j.suspended {
+		w.endStay(j)
+	}
+}
+
+// endStay notes that a job does not use its nodes any more.
+func (w *world) endStay(j *job) {
+	j.stay.To = w.now
 	w.out.Outcomes[j.index].Ran += j.stay.To - j.stay.From
 	w.out.Stays = append(w.out.Stays, j.stay)
 }

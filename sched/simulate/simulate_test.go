@@ -252,3 +252,38 @@ func TestAChartShowsEveryUnitOnce(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
+
+// Urgent jobs wait much less when others make way, and every job does its work: those that are suspended exactly once.
+func TestJobsThatMakeWayDoAllTheirWork(t *testing.T) {
+	var without time.Duration
+	for _, mode := range []apiv1.PreemptMode{apiv1.PreemptMode_PREEMPT_MODE_OFF, apiv1.PreemptMode_PREEMPT_MODE_SUSPEND, apiv1.PreemptMode_PREEMPT_MODE_REQUEUE} {
+		c, w := uniform(8, 8, 0), busy(t, 3, 600, 64)
+		c.Configuration.Settings = &apiv1.Settings{PreemptMode: mode}
+		c.Configuration.Partitions = append(c.Configuration.Partitions, &apiv1.Partition{Name: "high", Nodes: "ALL", PriorityTier: 5},
+			&apiv1.Partition{Name: "urgent", Nodes: "ALL", PriorityTier: 9})
+		for i := range w.Jobs {
+			w.Jobs[i].Queue = []string{"urgent", "high", "main", "main", "main", "high", "main"}[i%7]
+		}
+		r := replay(t, &Config{Cluster: c, Workload: w})
+		var waited time.Duration
+		for _, o := range r.Outcomes {
+			if o.Job.Queue == "urgent" {
+				waited += o.Start - o.Job.Submit
+			}
+			if !o.ran() || (o.Ran-duration(o.Job)).Abs() > time.Second || mode == apiv1.PreemptMode_PREEMPT_MODE_SUSPEND && o.Restarts > 0 {
+				t.Fatalf("%s: job %+v: %+v", mode, o.Job, o)
+			}
+		}
+		for _, s := range Curve(r, 64, 2000) {
+			if s.Used > 1.000001 {
+				t.Fatalf("%s: %+v", mode, s)
+			}
+		}
+		t.Logf("%s: %d made way, urgent jobs waited %v", mode, r.Preemptions, waited)
+		if without == 0 {
+			without = waited
+		} else if r.Preemptions < 50 || waited > without/4 {
+			t.Errorf("%s: without preemption they waited %v", mode, without)
+		}
+	}
+}

@@ -225,7 +225,7 @@ func (s *supervisor) follow(i int) {
 func (s *supervisor) asideAt() bootTime {
 	var next bootTime
 	for _, t := range s.tasks {
-		if t.aside != nil && !t.aside.ended && !t.aside.late {
+		if t.aside != nil && !t.aside.ended && !t.aside.late && s.suspension.since == 0 {
 			next = sooner(next, t.aside.until)
 		}
 	}
@@ -235,7 +235,7 @@ func (s *supervisor) asideAt() bootTime {
 // tickAsides kills programs whose time is over.
 func (s *supervisor) tickAsides(now bootTime) {
 	for _, t := range s.tasks {
-		if p := t.aside; p != nil && !p.ended && !p.late && p.until.reached(now) {
+		if p := t.aside; p != nil && !p.ended && !p.late && s.suspension.since == 0 && p.until.reached(now) {
 			p.late = true
 			if err := unix.Kill(-p.pid, unix.SIGKILL); err != nil {
 				s.log.Warn("a program around a task cannot be killed", "rank", t.plan.GetRank(), "what", p.what(), "error", err)

@@ -35,6 +35,12 @@ func (s *supervisor) handle(r request) {
 	case *supervisorv1.Request_Limit:
 		s.limit = milliseconds(verb.Limit.GetTimeLimitMs())
 		s.warn(verb.Limit.GetWarnings())
+	case *supervisorv1.Request_Suspend:
+		if verb.Suspend.GetSuspended() {
+			s.suspend()
+		} else {
+			s.resume()
+		}
 	case *supervisorv1.Request_Resize:
 		if preparing {
 			s.deferred = append(s.deferred, r)

@@ -86,6 +86,7 @@ type supervisor struct {
 	witnessed   bootTime      // the last deadline that it found
 	limit       time.Duration // time limit; 0 means none
 	limitHit    bool
+	suspension  suspension
 	signals     uint32   // last ordinal
 	ending      bool     // the supervisor ends the tasks
 	noticed     bool     // the reason for the end was written
@@ -235,7 +236,7 @@ func (s *supervisor) next() bootTime {
 	if s.killed == 0 { // These lead to the first KILL only.
 		t = sooner(t, sooner(s.killAt, s.leftoverAt))
 	}
-	return sooner(sooner(t, s.killAgain), s.orphanAt)
+	return sooner(sooner(t, s.killAgain), sooner(s.orphanAt, s.suspension.again))
 }
 
 // limitAt is when the time limit is reached; 0 if it does not matter.
@@ -243,7 +244,7 @@ func (s *supervisor) limitAt() bootTime {
 	if !s.executed() || s.limit == 0 || s.limitHit || s.ending {
 		return 0
 	}
-	return s.started.add(s.limit)
+	return s.afterRunning(s.limit)
 }
 
 // tick does what is due.
@@ -259,6 +260,9 @@ func (s *supervisor) tick(now bootTime) {
 		s.log.Warn("the lease deadline passed")
 		s.say("The lease deadline of this node passed; the step was ended so that it can run elsewhere.")
 		s.end(0, s.words("DUE TO NODE FAILURE"))
+	}
+	if s.suspension.again.reached(now) {
+		s.stopAll(now)
 	}
 	s.tickWitness(now)
 	s.tickWarnings(now)
@@ -322,6 +326,7 @@ func (s *supervisor) end(grace time.Duration, line string) {
 		s.tree.signal(s.groups(), unix.SIGTERM)
 		s.tree.signal(s.groups(), unix.SIGCONT)
 	}
+	s.resume()
 }
 
 // kill sends KILL to everything; it is repeated until nothing is left, because processes may be born meanwhile.
@@ -544,7 +549,7 @@ func (s *supervisor) state() *supervisorv1.StepState {
 		Sentence: s.sentence, UsersFault: s.users, Pid: uint32(s.tree.self), SignalsDelivered: s.signals,
 		StartBootNs: int64(s.started), InputOffset: s.input.taken, PmiPort: s.mpi.told(),
 		Stuck: run.StuckProcesses(s.abandoned), EndBootNs: int64(s.finished), Warned: s.warned(), FirstFailure: s.first, Failure: s.reason,
-		AlivePort: s.alive.told(), WitnessedBootNs: int64(s.witnessed),
+		AlivePort: s.alive.told(), WitnessedBootNs: int64(s.witnessed), Suspended: s.suspension.since != 0, SuspendedNs: int64(s.suspension.before),
 	}
 	if !s.startedAt.IsZero() {
 		state.StartUnixNs = s.startedAt.UnixNano()

@@ -30,7 +30,7 @@ func (s *supervisor) warn(all []*supervisorv1.Warning) {
 			continue
 		}
 		known.Warning = w
-		if known.sent && s.executed() && !s.started.add(known.after()).reached(now()) {
+		if known.sent && s.executed() && !s.started.add(s.suspension.before+known.after()).reached(sooner(s.suspension.since, now())) {
 			known.sent, s.changed = false, true
 		}
 	}
@@ -44,7 +44,7 @@ func (s *supervisor) warnAt() bootTime {
 	}
 	for _, w := range s.warnings {
 		if !w.sent {
-			next = sooner(next, s.started.add(max(w.after(), 1)))
+			next = sooner(next, s.afterRunning(max(w.after(), 1)))
 		}
 	}
 	return next
@@ -56,7 +56,7 @@ func (s *supervisor) tickWarnings(now bootTime) {
 		return
 	}
 	for _, w := range s.warnings {
-		if w.sent || !s.started.add(w.after()).reached(now) {
+		if w.sent || !s.afterRunning(w.after()).reached(now) {
 			continue
 		}
 		w.sent, s.changed = true, true

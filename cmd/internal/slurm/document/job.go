@@ -136,6 +136,7 @@ func identity(r *record.Row) Object {
 
 func timing(r *record.Row) Object {
 	status := r.Job.GetStatus()
+	since, ranS := r.SuspendedSince()
 	limit := Infinite()
 	if seconds, ok := r.LimitSeconds(); ok {
 		limit = Number(seconds / 60)
@@ -149,11 +150,11 @@ func timing(r *record.Row) Object {
 		{"last_sched_evaluation", Number(0)},
 		{"preempt_time", Number(0)},
 		{"preemptable_time", Number(0)},
-		{"pre_sus_time", Number(0)},
+		{"pre_sus_time", Number(ranS)},
 		{"resize_time", Number(0)},
 		{"start_time", Moment(r.Start())},
 		{"submit_time", Moment(record.At(status.GetSubmitTime()))},
-		{"suspend_time", Number(0)},
+		{"suspend_time", Moment(since)},
 		{"time_limit", limit},
 		{"time_minimum", Number(0)},
 	}

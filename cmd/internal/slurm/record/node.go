@@ -279,6 +279,8 @@ func PreemptMode(p *apiv1.Partition, settings *apiv1.Settings) (mode string, gra
 		mode = "REQUEUE"
 	case apiv1.PreemptMode_PREEMPT_MODE_CANCEL:
 		mode = "CANCEL"
+	case apiv1.PreemptMode_PREEMPT_MODE_SUSPEND:
+		mode = "SUSPEND"
 	default:
 		return "OFF", 0
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // BatchStep is the id of the step in which the batch script runs.
@@ -153,7 +154,23 @@ func (r *Row) End() time.Time {
 	if start.IsZero() || !ok {
 		return time.Time{}
 	}
-	return start.Add(time.Duration(limit) * time.Second)
+	return start.Add(time.Duration(limit)*time.Second + r.Suspended())
+}
+
+// Suspended is for how long the current or last attempt was suspended.
+func (r *Row) Suspended() time.Duration {
+	if r.Pending() {
+		return 0
+	}
+	return suspension.Total(r.Job.GetStatus().GetSuspension(), r.View.Now)
+}
+
+// SuspendedSince is since when the job is suspended, and for how many seconds it ran before; zero if it is not.
+func (r *Row) SuspendedSince() (time.Time, int64) {
+	if s := r.Job.GetStatus().GetSuspension(); suspension.Holds(s) {
+		return At(s.Since), r.Used()
+	}
+	return time.Time{}, 0
 }
 
 // Used is for how long the current or last attempt has run, in seconds.
@@ -167,7 +184,7 @@ func (r *Row) Used() int64 {
 	if value.Ended(status.GetState()) {
 		end = At(status.GetEndTime())
 	}
-	return max(0, int64(end.Sub(start)/time.Second))
+	return max(0, int64((end.Sub(start)-r.Suspended())/time.Second))
 }
 
 // TimeLimit writes the limit with the given form of durations.

@@ -73,7 +73,7 @@ func (l *line) state() string {
 	case apiv1.JobState_JOB_STATE_CONFIGURING:
 		return "RUNNING"
 	default:
-		return value.StateOf(&apiv1.JobStatus{State: s}).Word
+		return value.StateOf(&apiv1.JobStatus{State: s, Suspension: l.Job.GetStatus().GetSuspension()}).Word
 	}
 }
 
@@ -145,7 +145,15 @@ func (l *line) elapsed() int64 {
 	if end.IsZero() {
 		end = l.View.Now
 	}
-	return max(0, int64(end.Sub(start)/time.Second))
+	return max(0, int64((end.Sub(start)-l.suspended())/time.Second))
+}
+
+// suspended is for how long it stood still. Of steps that is known only of the one that began with its job.
+func (l *line) suspended() time.Duration {
+	if l.Step != nil && !record.At(l.Step.GetStartTime()).Equal(l.Start()) {
+		return 0
+	}
+	return l.Suspended()
 }
 
 func (l *line) cpus() uint32 {
@@ -330,7 +338,7 @@ var fields = []field{
 		return record.At(l.Job.GetStatus().GetSubmitTime())
 	})},
 	{"SubmitLine", 20, jobOnly(func(l *line) string { return l.Command() })},
-	{"Suspended", 10, func(*line) string { return "00:00:00" }},
+	{"Suspended", 10, func(l *line) string { return value.Padded(int64(l.suspended() / time.Second)) }},
 	{"SystemComment", 19, empty}, {"SystemCPU", 10, cpuTime((*apiv1.StepUsage).GetSystemMs)},
 	{"Timelimit", 10, jobOnly(func(l *line) string { return l.TimeLimit(value.Padded) })},
 	{"TimelimitRaw", 12, jobOnly(func(l *line) string {

@@ -36,7 +36,7 @@ func times(l *line) object {
 		{Key: "elapsed", Value: l.elapsed()},
 		{Key: "end", Value: document.Moment(l.end())},
 		{Key: "start", Value: document.Moment(l.start())},
-		{Key: "suspended", Value: 0},
+		{Key: "suspended", Value: int64(l.suspended().Seconds())},
 	}
 }
 

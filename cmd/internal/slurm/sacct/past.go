@@ -38,6 +38,7 @@ func past(job *apiv1.Job, at *apiv1.Attempt, names map[uint32]string) *apiv1.Job
 		status.Reason = apiv1.WaitReason_WAIT_REASON_NODE_DOWN
 	}
 	status.Attempt, status.StartTime, status.EndTime = at.GetNumber(), at.GetStartTime(), at.GetEndTime()
+	status.Suspension = at.GetSuspension()
 	if groups := at.GetPlacement().GetGroups(); len(groups) > 0 {
 		var hosts []string
 		status.NumNodes, status.NumCpus, status.NumGpus, status.NumTasks, status.MemoryMb = 0, 0, 0, 0, 0

@@ -396,7 +396,7 @@ func (q *query) inState(r *record.Row) bool {
 			}
 		}
 	}
-	return q.states.Completing && status.GetCompleting()
+	return q.states.Completing && status.GetCompleting() || q.states.Suspended && value.StateOf(status) == value.Suspended
 }
 
 // lines asks for jobs and, unless only allocations are wanted, for their steps.

@@ -48,7 +48,7 @@ func Table() *option.Table {
 		{Long: "reservation", Short: 'R', Arity: required, Meta: "NAME", Help: "jobs that run in this reservation"},
 		{Long: "sibling", Arity: required, Refused: "there is one cluster here, and no federation"},
 		{Long: "signal", Short: 's', Arity: required, Meta: "SIGNAL", Help: "send this signal instead of ending the job"},
-		{Long: "state", Short: 't', Arity: required, Meta: "STATE", Help: "jobs in this state (PENDING, RUNNING)", Env: "SCANCEL_STATE"},
+		{Long: "state", Short: 't', Arity: required, Meta: "STATE", Help: "jobs in this state (PENDING, RUNNING, SUSPENDED)", Env: "SCANCEL_STATE"},
 		{Long: "usage", Arity: none, Help: "a short list of options"},
 		{Long: "user", Short: 'u', Arity: required, Meta: "USER", Help: "jobs of this user", Env: "SCANCEL_USER"},
 		{Long: "verbose", Short: 'v', Arity: none, Help: "say what is done", Env: "SCANCEL_VERBOSE"},

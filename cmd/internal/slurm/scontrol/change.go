@@ -31,6 +31,14 @@ func release(ctx context.Context, c *call) error {
 	return c.changeJobs(ctx, "release", &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Hold{Hold: false}})
 }
 
+func suspend(ctx context.Context, c *call) error {
+	return c.changeJobs(ctx, "suspend", &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Suspend{Suspend: true}})
+}
+
+func resume(ctx context.Context, c *call) error {
+	return c.changeJobs(ctx, "resume", &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Suspend{Suspend: false}})
+}
+
 func requeue(ctx context.Context, c *call) error {
 	return c.changeJobs(ctx, "requeue", &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}})
 }

@@ -101,6 +101,7 @@ func taskGPUs(r *record.Row) string {
 
 func timeLines(r *record.Row) []string {
 	status := r.Job.GetStatus()
+	since, ranS := r.SuspendedSince()
 	eligible := value.Stamp(record.At(status.GetEligibleTime()), "Unknown")
 	return []string{
 		fmt.Sprintf("   RunTime=%s TimeLimit=%s TimeMin=N/A", value.Padded(r.Used()), r.TimeLimit(value.Padded)),
@@ -108,7 +109,7 @@ func timeLines(r *record.Row) []string {
 		"   AccrueTime=" + eligible,
 		fmt.Sprintf("   StartTime=%s EndTime=%s Deadline=%s", value.Stamp(r.Start(), "Unknown"), value.Stamp(r.End(), "Unknown"),
 			value.Stamp(record.At(r.Job.GetSpec().GetDeadline()), "N/A")),
-		"   SuspendTime=None SecsPreSuspend=0 LastSchedEval=Unknown Scheduler=Main",
+		fmt.Sprintf("   SuspendTime=%s SecsPreSuspend=%d LastSchedEval=Unknown Scheduler=Main", value.Stamp(since, "None"), ranS),
 	}
 }
 

@@ -206,7 +206,7 @@ func (q *query) readStates() error {
 		if q.startOnly {
 			q.states, _ = value.ParseStates("PENDING")
 		} else {
-			q.states, _ = value.ParseStates("PENDING,CONFIGURING,RUNNING,COMPLETING")
+			q.states, _ = value.ParseStates("PENDING,CONFIGURING,RUNNING,SUSPENDED,COMPLETING")
 		}
 	} else {
 		var err error

@@ -79,7 +79,7 @@ func TestJobsThatDoNotExist(t *testing.T) {
 		{"-h -o %i --jobs 7,8", slurmtest.Outcome{Stdout: "7\n8\n"}},
 		{"-j abc", slurmtest.Outcome{Code: 1, Stderr: "squeue: error: Unrecognized option: abc\n"}},
 		{"-jabc", slurmtest.Outcome{Code: 1, Stderr: "squeue: error: Invalid job id: abc\n"}},
-		{"-h -t bogus", slurmtest.Outcome{Code: 1, Stderr: "squeue: error: Invalid job state specified: BOGUS\nsqueue: error: Valid job states include: PENDING,CONFIGURING,RUNNING,COMPLETED,FAILED,CANCELLED,TIMEOUT,NODE_FAIL,OUT_OF_MEMORY,DEADLINE,PREEMPTED,BOOT_FAIL,COMPLETING\n"}},
+		{"-h -t bogus", slurmtest.Outcome{Code: 1, Stderr: "squeue: error: Invalid job state specified: BOGUS\nsqueue: error: Valid job states include: PENDING,CONFIGURING,RUNNING,COMPLETED,FAILED,CANCELLED,TIMEOUT,NODE_FAIL,OUT_OF_MEMORY,DEADLINE,PREEMPTED,BOOT_FAIL,SUSPENDED,COMPLETING\n"}},
 		{"-h -O bad,jobid:.4 -j 7", slurmtest.Outcome{Stdout: "   7\n", Stderr: "squeue: error: Invalid job format specification: bad\n"}},
 		{"-h -o %?%i -j 7", slurmtest.Outcome{Stdout: "7\n"}},
 		{"--yaml", slurmtest.Outcome{Code: 1, Stderr: "squeue: error: --yaml is not supported yet: use --json\n"}},

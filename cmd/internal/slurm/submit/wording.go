@@ -35,6 +35,8 @@ var wordings = map[string]string{
 	"JOB_NOT_RUNNING":       "Job is not running",
 	"JOB_PENDING":           "Job is pending execution",
 	"JOB_NOT_PENDING":       "Job is no longer pending execution",
+	"JOB_HAS_GPUS":          "Requested operation is presently disabled",
+	"JOB_LENDS":             "Requested nodes are busy",
 	"JOB_NOT_REQUEUEABLE":   "Requested operation is presently disabled",
 	"JOB_NOT_BATCH":         "Requested operation is presently disabled",
 	"STEPS_TOO_MANY":        "Step limit reached for this job",

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // State is how a job's state is written.
@@ -34,9 +35,12 @@ var states = map[apiv1.JobState]State{
 // Completing is the state of a job whose tasks are being ended.
 var Completing = State{"CG", "COMPLETING"}
 
+// Suspended is the state of a job whose tasks are stopped.
+var Suspended = State{"S", "SUSPENDED"}
+
 // unusedStates are states of Slurm that no job of Muster is ever in; filters accept them and select nothing.
 var unusedStates = map[string]bool{
-	"S": true, "SUSPENDED": true, "ST": true, "STOPPED": true, "SI": true, "SIGNALING": true, "SE": true,
+	"ST": true, "STOPPED": true, "SI": true, "SIGNALING": true, "SE": true,
 	"SPECIAL_EXIT": true, "SO": true, "STAGE_OUT": true, "RS": true, "RESIZING": true, "RQ": true, "REQUEUED": true,
 	"RF": true, "REQUEUE_FED": true, "RH": true, "REQUEUE_HOLD": true, "RD": true, "RESV_DEL_HOLD": true,
 	"RV": true, "REVOKED": true,
@@ -46,6 +50,9 @@ var unusedStates = map[string]bool{
 func StateOf(status *apiv1.JobStatus) State {
 	if status.GetCompleting() {
 		return Completing
+	}
+	if suspension.Holds(status.GetSuspension()) {
+		return Suspended
 	}
 	return states[status.GetState()]
 }
@@ -66,8 +73,8 @@ type StateFilter struct {
 	All bool
 	// States selects jobs in these states.
 	States map[apiv1.JobState]bool
-	// Completing selects jobs that are completing.
-	Completing bool
+	// Completing selects jobs that are completing, Suspended those that are suspended.
+	Completing, Suspended bool
 }
 
 // Match tells whether a job is selected.
@@ -77,6 +84,9 @@ func (f StateFilter) Match(status *apiv1.JobStatus) bool {
 	}
 	if status.GetCompleting() {
 		return f.Completing
+	}
+	if suspension.Holds(status.GetSuspension()) {
+		return f.Suspended
 	}
 	return f.States[status.GetState()]
 }
@@ -92,6 +102,10 @@ func ParseStates(list string) (StateFilter, error) {
 		}
 		if word == Completing.Code || word == Completing.Word {
 			f.Completing = true
+			continue
+		}
+		if word == Suspended.Code || word == Suspended.Word {
+			f.Suspended = true
 			continue
 		}
 		found := unusedStates[word]
@@ -113,7 +127,7 @@ func StateWords() string {
 	for _, state := range []apiv1.JobState{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12} {
 		words = append(words, states[state].Word)
 	}
-	return strings.Join(append(words, Completing.Word), ",")
+	return strings.Join(append(words, Suspended.Word, Completing.Word), ",")
 }
 
 var reasons = map[apiv1.WaitReason]string{

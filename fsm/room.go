@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+
+	"github.com/muster-hpc/muster/fsm/reserve"
+	"github.com/muster-hpc/muster/fsm/shape"
+	"github.com/muster-hpc/muster/fsm/state"
+)
+
+// checkRoom says why a job never fits with its spares into any of its partitions, or into any of the reservations that it asks for.
+func checkRoom(v *View, spec *apiv1.JobSpec, partitions []*apiv1.Partition) *apiv1.ErrorDetail {
+	if spec.Recovery == nil && spec.Reservation == "" || v.NodeCount() == 0 {
+		return nil
+	}
+	nodes := max(shape.Of(spec.Resources).NodesMin, 1)
+	spares := uint64(spec.Recovery.GetSpares()) + (nodes*uint64(spec.Recovery.GetSparePercent())+99)/100
+	largest := slices.MaxFunc(partitions, func(a, b *apiv1.Partition) int { return v.PartitionSize(a.Name) - v.PartitionSize(b.Name) }).Name
+	if size := v.PartitionSize(largest); spares > 0 && nodes+spares > uint64(size) {
+		return refuse("NODES_TOO_MANY", "partition "+largest, "asks for %d nodes, %d of them spare; partition %s has %d", nodes+spares, spares, largest, size)
+	}
+	var first *apiv1.ErrorDetail
+	for _, name := range WantedReservations(spec) {
+		why := checkRoomIn(v, v.Entry(state.EntryReservation.Key(name)).GetReservation(), spec, partitions, nodes+spares)
+		if why == nil {
+			return nil
+		}
+		first = cmp.Or(first, why)
+	}
+	return first
+}
+
+func checkRoomIn(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, partitions []*apiv1.Partition, nodes uint64) *apiv1.ErrorDetail {
+	if r == nil || r.Flex {
+		return nil
+	}
+	subject, usable, limit := "reservation "+r.Name, uint64(0), Unlimited
+	for _, p := range partitions {
+		n := uint64(0)
+		for _, number := range r.Nodes {
+			if v.PartitionNodes(p.Name).Has(number) && !slices.Contains(spec.Resources.GetExclude(), v.Node(number).GetSpec().GetName()) {
+				n++
+			}
+		}
+		usable, limit = max(usable, min(n, uint64(max(len(r.Nodes)-int(r.Spares), 0)))), min(limit, timeLimit(spec.TimeLimitS, p))
+	}
+	if nodes > usable {
+		return refuse("NODES_TOO_MANY", subject, "asks for %d nodes; reservation %s has %d that it could use", nodes, r.Name, usable)
+	}
+	for _, name := range spec.Resources.GetNodeList() {
+		if !slices.Contains(r.Nodes, v.NodeByName(name).GetNumber()) {
+			return refuse("RESOURCES_IMPOSSIBLE", subject, "asks for node %s, which is not in reservation %s", name, r.Name)
+		}
+	}
+	span := reserve.First(r)
+	if reserve.Period(r) == 0 {
+		span.Begin = max(span.Begin, v.Now().GetSeconds())
+	}
+	if left := max(span.End-span.Begin, 0); int64(limit) > left {
+		return refuse("TIME_LIMIT_INVALID", subject, "asks for %s; reservation %s has room for %s: give it a shorter --time", duration(limit), r.Name, duration(uint32(left)))
+	}
+	return nil
+}
+
+// longestRow returns the most nodes that follow one another in the order of names, all fit, and have those among them that must be.
+func longestRow(v *View, fit map[string]bool, must []string) (longest int) {
+	var names []string
+	for n := range v.Nodes() {
+		names = append(names, n.Spec.Name)
+	}
+	slices.SortFunc(names, notation.Compare)
+	must = slices.Compact(slices.Sorted(slices.Values(must)))
+	row, found := 0, 0
+	for _, name := range names {
+		if !fit[name] {
+			row, found = 0, 0
+			continue
+		}
+		if _, named := slices.BinarySearch(must, name); named {
+			found++
+		}
+		if row++; found == len(must) {
+			longest = max(longest, row)
+		}
+	}
+	return longest
+}
+
+// spanOf counts the nodes from the first to the last of some, in the order of names.
+func spanOf(v *View, names []string) (nodes int) {
+	if len(names) == 0 {
+		return 0
+	}
+	first, last := slices.MinFunc(names, notation.Compare), slices.MaxFunc(names, notation.Compare)
+	for n := range v.Nodes() {
+		if name := n.Spec.Name; notation.Compare(name, first) >= 0 && notation.Compare(name, last) <= 0 {
+			nodes++
+		}
+	}
+	return nodes
+}

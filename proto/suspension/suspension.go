@@ -1,0 +1,30 @@
+// Package suspension is the arithmetic of time in which an attempt's processes are stopped. The state machine charges by it, the planner expects ends by
+// it, and commands show it. It is pure; a nil Suspension stands for an attempt that never was suspended.
+package suspension
+
+import (
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Holds reports whether the processes are stopped.
+func Holds(s *apiv1.Suspension) bool { return s.GetSince() != nil }
+
+// Before returns for how long they were stopped, without a suspension that still holds.
+func Before(s *apiv1.Suspension) time.Duration {
+	return time.Duration(s.GetBeforeMs()) * time.Millisecond
+}
+
+// Total returns for how long they were stopped until a time.
+func Total(s *apiv1.Suspension, until time.Time) time.Duration {
+	if !Holds(s) {
+		return Before(s)
+	}
+	return Before(s) + max(until.Sub(s.Since.AsTime()), 0)
+}
+
+// Ran returns for how long an attempt that was started has run until a time: what counts against its time limit, and as use.
+func Ran(a *apiv1.Attempt, until time.Time) time.Duration {
+	return until.Sub(a.GetStartTime().AsTime()) - Total(a.GetSuspension(), until)
+}
