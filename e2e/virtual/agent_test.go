@@ -110,8 +110,10 @@ type step struct {
 	ending    bool
 	signalled uint32
 	limitS    uint32
-	report    uint64
-	settled   time.Duration
+	// suspend was ordered; suspended: the supervisor has said that it did.
+	suspend, suspended bool
+	report             uint64
+	settled            time.Duration
 }
 
 // result is how a step ended on the node.
@@ -219,7 +221,7 @@ func (m *machine) adopt(a *attempt, x *step) {
 	case x.sup != nil && !x.sup.lost:
 		x.phase = node.PhasePrepared
 		if x.sup.started {
-			x.phase = node.PhaseRunning
+			x.phase, x.suspend, x.suspended = node.PhaseRunning, x.sup.suspended, x.sup.suspended
 		}
 	case x.sup != nil && x.sup.started:
 		// Its supervisor is gone with its tasks.
@@ -506,7 +508,7 @@ func (m *machine) local() node.Local {
 			Repeat: m.mayRepeat(a.report, a.settled)}
 		for _, x := range a.steps {
 			la.Steps = append(la.Steps, node.LocalStep{ID: x.id, Phase: x.phase, Ending: x.ending, Reported: x.reported,
-				Repeat: m.mayRepeat(x.report, x.settled), SignalsDelivered: x.signalled, LimitS: x.limitS})
+				Repeat: m.mayRepeat(x.report, x.settled), SignalsDelivered: x.signalled, LimitS: x.limitS, Suspend: x.suspend, Suspended: x.suspended})
 		}
 		l.Attempts = append(l.Attempts, la)
 	}
@@ -550,6 +552,8 @@ func (m *machine) carryOut(action node.Action) {
 	case node.ActionLimit:
 		x.limitS = action.Order.TimeLimitS
 		x.sup.setLimit(x.limitS)
+	case node.ActionSuspend, node.ActionResume:
+		m.halt(x, action.Kind == node.ActionSuspend)
 	case node.ActionReap:
 		a.reaping, a.ended = true, true
 		m.later(m.s.between(10*time.Millisecond, 2*time.Second), func() { m.reaped(a) })
@@ -614,6 +618,7 @@ func (m *machine) start(a *attempt, x *step) {
 		x.phase = node.PhaseRunning
 	}
 	m.changed()
+	m.reconcile()
 }
 
 // end ends a step.

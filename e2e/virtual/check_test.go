@@ -186,6 +186,7 @@ func (s *sim) observeAttempt(v *fsm.View, a *apiv1.Attempt) {
 	}
 	if key := (attemptKey{a.JobId, a.Number}); a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDED && s.overAt[key] == 0 {
 		s.overAt[key] = s.canonAt
+		s.checkCause(a)
 	}
 	if a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDED {
 		s.checkAccounted(a)
@@ -342,18 +343,27 @@ func (s *sim) executed(p *supervisor) {
 				o.fence.Attempt, o.m.idx)
 		}
 	}
-	for _, o := range p.m.supervisors {
-		if o.running() && o != p && o.job != p.job &&
-			(overlap(o.step.order.CpuMask, p.step.order.CpuMask) || overlap(o.step.order.GpuMask, p.step.order.GpuMask)) {
-			s.fail("G2: jobs %d and %d run on the same devices of node %d", o.job, p.job, p.m.idx)
-		}
-	}
+	s.checkDevices(p)
 	s.live[p.job] = append(s.live[p.job], p)
 	if p.fence.Attempt > s.lastRun[p.job] {
 		s.lastRun[p.job] = p.fence.Attempt
 		s.ran[p.job]++
 	}
 	s.checkGang(p)
+}
+
+// checkDevices checks that processes which begin, or go on, have their devices for themselves. Only those that lent CPUs to their job may be there too:
+// suspended, or being ended.
+func (s *sim) checkDevices(p *supervisor) {
+	for _, o := range p.m.supervisors {
+		if !o.running() || o.job == p.job {
+			continue
+		}
+		lent := (o.suspended || o.ending) && slices.Contains(s.canon.Attempt(o.job, o.fence.Attempt).GetSuspension().GetForJobs(), p.job)
+		if overlap(o.step.order.CpuMask, p.step.order.CpuMask) && !lent || overlap(o.step.order.GpuMask, p.step.order.GpuMask) {
+			s.fail("G2: jobs %d and %d run on the same devices of node %d", o.job, p.job, p.m.idx)
+		}
+	}
 }
 
 func overlap(a, b []uint64) bool {

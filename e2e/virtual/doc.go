@@ -13,6 +13,7 @@
 // CheckInvariants looks at everything and is therefore called at every checkEvery-th entry, after every restore, and at the end.
 // Jobs have spare nodes, recover in place and by rules of their own, are told of their end, and lose nodes while they train; now and then two
 // nodes in five lose the controllers, and the real node/witness says who goes on.
+// Some jobs hang; urgent ones have others suspended or queued again (standstill_test.go).
 // When the day is over the faults stop; then every job must end, with the exit code that its model process had, and nothing
 // may be left on any node.
 //
@@ -20,7 +21,8 @@
 // reading through VerifyLeader in fsm/replica, answering below what an agent has seen also in rpc/server.
 //
 //	go test ./e2e/virtual                          a dozen seeds
-//	MUSTER_CAMPAIGN=1 go test -timeout 2h ./e2e/virtual   a thousand seeds, and more runs of Raft
+//	MUSTER_CAMPAIGN=1 go test -timeout 3h ./e2e/virtual   2,000 seeds, and more runs of Raft
+//	MUSTER_SEED=1-500 go test -run Day ./e2e/virtual -day 8h   these seeds, with shorter days
 //	MUSTER_SEED=17 go test -run Day ./e2e/virtual  one seed, with its trace on stdout
 //	MUSTER_SEED=17 go test -run Raft ./e2e/virtual one run of Raft
 //

@@ -29,6 +29,8 @@ func TestPlantedBugsAreNoticed(t *testing.T) {
 		{"answer a Sync below the agent's revision", bugs{answerBelowSeen: true}, []string{"was answered at revision"}},
 		{"resume from a torn checkpoint", bugs{fsm: fsm.Faults{ResumeTorn: true}}, []string{"G4"}},
 		{"take checkpoints of dead attempts", bugs{fsm: fsm.Faults{AcceptAccounted: true}}, []string{"G4"}},
+		{"go on though another job has the CPUs", bugs{fsm: fsm.Faults{ResumeEarly: true}}, []string{"G2", "invariants"}},
+		{"start beside a job that was not stopped", bugs{neverStop: true}, []string{"G2"}},
 		{"apply unknown as no-op", bugs{fsm: fsm.Faults{UnknownIsNoOp: true}, unknownAt: 300}, []string{"G8: at index"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

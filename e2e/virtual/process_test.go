@@ -25,6 +25,7 @@ type supervisor struct {
 	limitS   uint32
 	limiting bool
 	trained  uint64 // seconds that its job was trained before
+	standstill
 }
 
 func (p *supervisor) running() bool { return p.started && !p.ended && !p.lost }
@@ -50,8 +51,11 @@ func (p *supervisor) start() bool {
 	}
 	took := plan.duration - plan.duration/20 + s.between(0, plan.duration/10)
 	took = max(took-p.train(), time.Second)
-	s.after(took, func() {
-		if p.running() && !p.ending {
+	if plan.hangs && p.fence.Attempt == 1 {
+		p.afterRunning(took/2, p.hang)
+	}
+	p.afterRunning(took, func() {
+		if p.works() {
 			exit := &apiv1.TaskExit{Code: plan.code, Signal: plan.signal}
 			if plan.heals != 0 && p.fence.Attempt >= plan.heals {
 				exit.Code = 0
@@ -160,12 +164,11 @@ func (p *supervisor) limits() {
 		return
 	}
 	p.limiting = true
-	end := p.startAt + time.Duration(p.limitS)*time.Second
-	p.m.s.after(max(0, end-p.m.s.now), func() {
+	p.afterRunning(time.Duration(p.limitS)*time.Second, func() {
 		p.limiting = false
 		switch {
 		case !p.running() || p.ending:
-		case p.m.s.now < p.startAt+time.Duration(p.limitS)*time.Second:
+		case p.ran() < time.Duration(p.limitS)*time.Second:
 			p.limits()
 		default:
 			p.ending = true

@@ -44,15 +44,18 @@ type recovered struct {
 	early, spared, held int
 	// Times at which two nodes in five lost the controllers.
 	vanished int
+	// Attempts that were ended because they hung, and for other jobs; processes that went on after a suspension.
+	hangs, preempted, continued int
 }
 
 func (r *recovered) add(o recovered) {
 	r.saves, r.torn, r.resumes, r.notices, r.stale = r.saves+o.saves, r.torn+o.torn, r.resumes+o.resumes, r.notices+o.notices, r.stale+o.stale
 	r.early, r.spared, r.held, r.vanished = r.early+o.early, r.spared+o.spared, r.held+o.held, r.vanished+o.vanished
+	r.hangs, r.preempted, r.continued = r.hangs+o.hangs, r.preempted+o.preempted, r.continued+o.continued
 }
 
 func (r *recovered) enough() bool {
-	return min(r.saves, r.torn, r.resumes, r.notices, r.stale, r.early, r.spared, r.held, r.vanished) > 0
+	return min(r.saves, r.torn, r.resumes, r.notices, r.stale, r.early, r.spared, r.held, r.vanished, r.hangs, r.preempted, r.continued) > 0
 }
 
 // note counts an attempt in a state.
@@ -120,7 +123,10 @@ func (p *supervisor) train() time.Duration {
 
 // save writes a checkpoint, and has it entered: by the training code, or by the agent that finds it. Every fourth job writes over one file.
 func (p *supervisor) save(final bool) {
-	s, step := p.m.s, p.trained+uint64((p.m.s.now-p.startAt)/time.Second)
+	if p.suspended || p.hung {
+		return
+	}
+	s, step := p.m.s, p.trained+uint64(p.ran()/time.Second)
 	path := fmt.Sprintf("/scratch/%d/step-%d", p.job, step)
 	if p.job%4 == 0 {
 		path = fmt.Sprintf("/scratch/%d/latest", p.job)
@@ -182,7 +188,7 @@ func (p *supervisor) tear() {
 		return
 	}
 	for _, f := range s.files[p.job] {
-		if f.attempt == p.fence.Attempt && f.step+uint64(saveEvery/time.Second) > p.trained+uint64((s.now-p.startAt)/time.Second) {
+		if f.attempt == p.fence.Attempt && f.step+uint64(saveEvery/time.Second) > p.trained+uint64(p.ran()/time.Second) {
 			f.whole = false
 			s.recovered.torn++
 		}

@@ -32,6 +32,8 @@ type bugs struct {
 	answerBelowSeen bool
 	// unknownAt is the index from which on one entry holds a command that only the program of controller 0 knows; 0 for none.
 	unknownAt uint64
+	// neverStop has nodes say that processes are suspended which go on.
+	neverStop bool
 	// hasty: the leader places what waits to be accounted for. That is no bug as long as the state machine refuses.
 	hasty bool
 }
@@ -168,8 +170,9 @@ func (s *sim) run() error {
 	first.elect()
 	first.propose(&logv1.Command{Principal: first.principal(), Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
 		Incarnation: 1, ClusterId: "virtual", Configuration: &apiv1.Configuration{ClusterName: "virtual",
-			Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}},
-			Settings:   &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: 300_000, FinishedJobRetentionS: 3600},
+			Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true, PreemptMode: apiv1.PreemptMode_PREEMPT_MODE_SUSPEND},
+				{Name: "urgent", Nodes: urgentNodes, PriorityTier: 9}},
+			Settings: &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: 300_000, FinishedJobRetentionS: 3600},
 		}}}}, func(r *logv1.Result, err error) {
 		if err != nil || r.Refusal != nil {
 			s.fail("the cluster was not bootstrapped: %v %v", r, err)

@@ -16,16 +16,15 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/sched/control"
 )
 
 // gangNodes is how many nodes the job has that loses one; it has a spare besides.
-const gangNodes = 3
+const gangNodes = 4
 
 // TestALeaderKilledAtEachStepOfARecovery has a node of a gang die, and the leader, a member of a real Raft group, before and after each decision that it
 // makes because of that. Exactly one attempt follows, and no process of it runs beside one of the first.
 func TestALeaderKilledAtEachStepOfARecovery(t *testing.T) {
-	points, took := loseNode(t, 0, control.Faults{})
+	points, took := loseNode(t, loss{settings: shortLeases})
 	t.Logf("%v, by way of %v", took, points)
 	for _, want := range []string{"SuspectNode", "EndAttempt", "FenceNode", "Place", "StartAttempt"} {
 		if !slices.Contains(points, "before "+want) {
@@ -34,7 +33,7 @@ func TestALeaderKilledAtEachStepOfARecovery(t *testing.T) {
 	}
 	longest := took
 	for i := range points {
-		_, took := loseNode(t, i+1, control.Faults{})
+		_, took := loseNode(t, loss{settings: shortLeases, at: i + 1})
 		longest = max(longest, took)
 		// An election, and a fresh lease and window from then on.
 		if took > 12*time.Second {
@@ -44,19 +43,63 @@ func TestALeaderKilledAtEachStepOfARecovery(t *testing.T) {
 	t.Logf("at most %v", longest)
 }
 
-// loseNode is one run, in which the leader dies at the given point of its decisions, counted from 1; 0: it does not. It returns all points and the
-// time from the death of the node to the start of the next attempt.
-func loseNode(t *testing.T, at int, faults control.Faults) (points []string, took time.Duration) {
+var shortLeases = &apiv1.Settings{LeaseMs: 2000, FenceWindowMs: 1000, LostAfterMs: 30_000}
+
+// TestARecoveryKeepsItsBounds holds the time from the death of a node to the next start against what is promised, whichever node dies at whichever moment.
+func TestARecoveryKeepsItsBounds(t *testing.T) {
+	cases := []struct {
+		name string
+		loss
+		bound time.Duration
+	}{
+		{"lease 2 s", loss{settings: shortLeases}, 5 * time.Second},
+		{"lease 2 s, and the leader dies too", loss{settings: shortLeases, together: true}, 8 * time.Second},
+		{"default bounds", loss{settings: &apiv1.Settings{}}, 20 * time.Second},
+		{"default bounds, on silence alone", loss{settings: &apiv1.Settings{}, blind: true}, 70 * time.Second},
+	}
+	took := make([][]time.Duration, len(cases))
+	first, n := seeds(t, 12, 2000)
+	for seed := first; seed < first+n && !t.Failed(); seed++ {
+		i := seed % uint64(len(cases))
+		c := cases[i]
+		c.seed = seed
+		_, d := loseNode(t, c.loss)
+		if took[i] = append(took[i], d); d > c.bound || t.Failed() {
+			t.Errorf("seed %d, %s: it took %v and may take %v", seed, c.name, d, c.bound)
+		}
+	}
+	for i, all := range took {
+		if slices.Sort(all); len(all) > 0 {
+			t.Logf("%s: median %v, at most %v in %d seeds", cases[i].name, all[len(all)/2], all[len(all)-1], len(all))
+		}
+	}
+}
+
+// loss is how a node is lost.
+type loss struct {
+	// seed chooses the node, the moment and the delays of the network.
+	seed     uint64
+	settings *apiv1.Settings
+	// at is the point of its decisions at which the leader dies, counted from 1; 0: at none. together: it dies with the node.
+	at       int
+	together bool
+	// blind: the other nodes of the gang find out nothing.
+	blind bool
+}
+
+// loseNode is one run. It returns all points and the time from the death of the node to the start of the next attempt.
+func loseNode(t *testing.T, l loss) (points []string, took time.Duration) {
+	at, rng := l.at, rand.New(rand.NewPCG(l.seed, 3))
 	synctest.Test(t, func(t *testing.T) {
-		g := &group{t: t, net: replica.NewInMemoryNetwork(), faults: faults, profile: replica.Development(), up: make([]*member, len(memberNames)),
+		g := &group{t: t, net: replica.NewInMemoryNetwork(), profile: replica.Development(), up: make([]*member, len(memberNames)),
 			digests: map[uint64]uint64{}, acked: map[string]uint32{}, runs: map[uint32][2]uint32{},
-			settings: &apiv1.Settings{LeaseMs: 2000, FenceWindowMs: 1000, LostAfterMs: 30_000}}
+			settings: l.settings}
 		var mu sync.Mutex
-		watching, killed := false, make(chan int, 1)
+		watching, leader, killed := false, 0, make(chan int, 1)
 		g.at = func(member int, point string) {
 			mu.Lock()
 			defer mu.Unlock()
-			if !watching || strings.HasSuffix(point, "Tick") || strings.HasSuffix(point, "ExplainJobs") {
+			if leader = member; !watching || strings.HasSuffix(point, "Tick") || strings.HasSuffix(point, "ExplainJobs") {
 				return
 			}
 			if points = append(points, point); len(points) != at {
@@ -73,8 +116,8 @@ func loseNode(t *testing.T, at int, faults control.Faults) (points []string, too
 			g.start(i)
 		}
 		g.bootstrap()
-		g.net.SetLatency(0, 3*time.Millisecond, 1)
-		players, stop := g.play(t.Context(), gangNodes+2)
+		g.net.SetLatency(0, 3*time.Millisecond, 1+l.seed)
+		players, stop := g.play(t.Context(), gangNodes+2, l)
 		g.eventually("all nodes have joined", func() bool { return g.view().NodeCount() == len(players) })
 		id := g.train(t.Context())
 		runs := func(attempt uint32) func() bool {
@@ -84,12 +127,14 @@ func loseNode(t *testing.T, at int, faults control.Faults) (points []string, too
 			}
 		}
 		g.eventually("the job runs", runs(1))
-		time.Sleep(3 * time.Second)
+		time.Sleep(3*time.Second + time.Duration(rng.IntN(4000))*time.Millisecond)
 
 		mu.Lock()
-		watching = true
+		if watching = true; l.together {
+			killed <- leader
+		}
 		mu.Unlock()
-		lost := g.view().Node(g.view().Attempt(id, 1).Placement.Groups[0].Nodes[1]).Spec.Name
+		lost := g.view().Node(g.view().Attempt(id, 1).Placement.Groups[0].Nodes[rng.IntN(gangNodes)]).Spec.Name
 		died := time.Now()
 		players[slices.IndexFunc(players, func(p *trainer) bool { return p.name == lost })].die()
 		deposed := -1
@@ -166,12 +211,17 @@ func (p *trainer) die() {
 }
 
 // play lets agents live whose tasks last, and who find out which of their peers are dead. stop ends them.
-func (g *group) play(ctx context.Context, n int) (all []*trainer, stop func()) {
+func (g *group) play(ctx context.Context, n int, l loss) (all []*trainer, stop func()) {
 	for i := range n {
 		life, kill := context.WithCancel(ctx)
-		p := &trainer{kill: kill, player: &player{g: g, name: fmt.Sprintf("n%d", i+1), rng: rand.New(rand.NewPCG(1, uint64(10+i))), works: map[string]*work{},
+		p := &trainer{kill: kill, player: &player{g: g, name: fmt.Sprintf("n%d", i+1), rng: rand.New(rand.NewPCG(1+l.seed, uint64(10+i))), works: map[string]*work{},
 			instance: &apiv1.Instance{BootId: "boot", Nonce: fmt.Sprint(i)}, lasting: true}}
-		p.findings = func(v *fsm.View, number uint32) []*nodev1.PeerFinding { return g.lookFor(v, number, all) }
+		p.findings = func(v *fsm.View, number uint32) []*nodev1.PeerFinding {
+			if l.blind {
+				return nil
+			}
+			return g.lookFor(v, number, all)
+		}
 		all = append(all, p)
 		defer p.left.Go(func() { p.live(life) }) // when all are known
 	}

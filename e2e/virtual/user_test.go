@@ -31,6 +31,7 @@ type plan struct {
 	heals        uint32 // attempt from which on it ends without an error; 0 if none does
 	execFails    bool
 	steps        int
+	hangs        bool // half-way through its first attempt
 }
 
 // user is a person with a script: requests are repeated with the same id until they are answered.
@@ -198,6 +199,7 @@ func (u *user) submit() {
 		spec.TimeLimitS = uint32(p.duration/time.Second)/2 + 1
 	}
 	u.recover(spec, p)
+	u.contend(spec)
 	submit := &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}}
 	if s.chance(3000) {
 		spec.Kind, spec.Args, spec.ScriptBlob = apiv1.JobKind_JOB_KIND_BATCH, nil, shellHash
@@ -228,6 +230,9 @@ func (u *user) recover(spec *apiv1.JobSpec, p *plan) {
 	if s.chance(2500) {
 		spec.Recovery.Spares = 1
 	}
+	if p.hangs = s.chance(500); p.hangs {
+		spec.TimeLimitS, spec.Recovery.Hang = fsm.Unlimited, &apiv1.HangDetection{TimeoutS: uint32(hangTimeout / time.Second)}
+	}
 	if p.code != 0 && !p.execFails && s.chance(5000) {
 		p.heals = 2
 		spec.Recovery.Rules = []*apiv1.RecoveryRule{{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Tries: 2,
@@ -240,7 +245,7 @@ func (u *user) recover(spec *apiv1.JobSpec, p *plan) {
 func (s *sim) script(p *supervisor, took time.Duration) {
 	for range s.planOf(p).steps {
 		s.after(s.between(0, took/2), func() {
-			if !p.running() || p.ending {
+			if !p.works() {
 				return
 			}
 			job := s.canon.Job(p.job)

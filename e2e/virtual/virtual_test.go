@@ -1,11 +1,14 @@
 package virtual
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,15 +22,19 @@ import (
 // days is how many days a normal run has: what 30 CPU-seconds buy.
 const days = 12
 
-// seeds returns the seeds to run: one that was asked for, a campaign, or a few.
+var dusk = flag.Duration("day", day, "for how long things go wrong in each seed")
+
+// seeds returns the seeds to run: those that were asked for, a campaign, or a few.
 func seeds(t *testing.T, few, campaign uint64) (first, n uint64) {
 	t.Helper()
 	if text := os.Getenv("MUSTER_SEED"); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatalf("MUSTER_SEED: %v", err)
+		from, to, _ := strings.Cut(text, "-")
+		seed, err := strconv.ParseUint(from, 10, 64)
+		last, errLast := strconv.ParseUint(cmp.Or(to, from), 10, 64)
+		if err != nil || errLast != nil || last < seed {
+			t.Fatalf("MUSTER_SEED is %q; it is a number, or FIRST-LAST", text)
 		}
-		return seed, 1
+		return seed, last - seed + 1
 	}
 	if os.Getenv("MUSTER_CAMPAIGN") != "" {
 		return 1, campaign
@@ -45,7 +52,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestADayKeepsItsPromisesWhateverFails(t *testing.T) {
-	first, n := seeds(t, days, 1000)
+	first, n := seeds(t, days, 2000)
 	var next atomic.Uint64
 	next.Store(first)
 	var mu sync.Mutex
@@ -60,11 +67,11 @@ func TestADayKeepsItsPromisesWhateverFails(t *testing.T) {
 					return
 				}
 				s := newSim(seed, bugs{})
-				s.verbose = n == 1
+				s.verbose, s.dusk = n == 1, *dusk
 				err := s.run()
 				mu.Lock()
 				if err != nil {
-					t.Errorf("seed %d, after %v: %v\nreplay: MUSTER_SEED=%d go test -run Day ./e2e/virtual", seed, s.now, err, seed)
+					t.Errorf("seed %d, after %v: %v\nreplay: MUSTER_SEED=%d go test -run Day ./e2e/virtual -day %v", seed, s.now, err, seed, *dusk)
 				}
 				total.starts, total.acks, total.faults = total.starts+s.starts, total.acks+s.acks, total.faults+s.faults
 				total.recovered.add(s.recovered)
@@ -77,8 +84,8 @@ func TestADayKeepsItsPromisesWhateverFails(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d days in %v: %d processes, %d acknowledgements, %d faults, %+v", n, time.Since(began), total.starts, total.acks, total.faults, total.recovered)
-	if days := int(n); total.starts < 200*days || total.acks < 150*days || total.faults < 200*days || n > 3 && !total.recovered.enough() {
+	t.Logf("%d seeds in %v: %d processes, %d acknowledgements, %d faults, %+v", n, time.Since(began), total.starts, total.acks, total.faults, total.recovered)
+	if days := int(time.Duration(n) * *dusk / day); total.starts < 200*days || total.acks < 150*days || total.faults < 200*days || n > 3 && !total.recovered.enough() {
 		t.Error("that is too little to mean anything")
 	}
 }
