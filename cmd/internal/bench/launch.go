@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -74,7 +75,7 @@ func launches(ctx context.Context, r *run) error {
 		args   []string
 	}{
 		{"sbatch", 20, []string{"sbatch", "--hold", "-o", "/dev/null", script}},
-		{"srun_4_nodes", 130, []string{"srun", "-N4", "-n4", "hostname"}},
+		{"srun_4_nodes", 100, []string{"srun", "-N4", "-n4", "hostname"}},
 		{"srun_1_task", 130, []string{"srun", "-n1", "true"}},
 	} {
 		var medians []float64
@@ -88,6 +89,49 @@ func launches(ctx context.Context, r *run) error {
 		}
 		r.add(what.name, "ms", what.target, false, medians)
 	}
+	return steps(ctx, r)
+}
+
+// steps measures steps over four nodes in an allocation that is there, and how far apart their tasks were executed.
+func steps(ctx context.Context, r *run) error {
+	api, err := r.client(ctx)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	var medians, skews []float64
+	for i := range r.Repeat {
+		r.say("steps, run %d of %d", i+1, r.Repeat)
+		name := fmt.Sprintf("steps-%d", i)
+		if _, _, err := r.command(ctx, "salloc", "-N4", "--no-shell", "-J", name); err != nil {
+			return err
+		}
+		list, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Names: []string{name}}})
+		if err != nil || len(list.Jobs) != 1 {
+			return errors.Join(err, errors.New("the allocation was not found"))
+		}
+		id := list.Jobs[0].Id
+		took, err := r.times(ctx, 20, "srun", fmt.Sprintf("--jobid=%d", id), "-N4", "-n4", "hostname")
+		if err != nil {
+			return err
+		}
+		job, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+		if err != nil {
+			return err
+		}
+		var skew []float64
+		for _, step := range job.Steps {
+			if step.EndTime != nil {
+				skew = append(skew, float64(step.StartSkewUs)/1000)
+			}
+		}
+		medians, skews = append(medians, took), append(skews, median(skew))
+		if _, _, err := r.command(ctx, "scancel", fmt.Sprint(id)); err != nil {
+			return err
+		}
+	}
+	r.add("step_4_nodes", "ms", 70, false, medians)
+	r.add("start_skew_4_nodes", "ms", 20, false, skews)
 	return nil
 }
 

@@ -1,14 +1,24 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control"
 )
 
 // What "plan" plans: a full cluster, and a queue of nearly as many shapes as jobs.
@@ -17,75 +27,71 @@ const (
 	planPending         = 10_000
 	planMany            = 1_000_000
 	planPasses          = 20
+	// planBatch is how many jobs are submitted at a time.
+	planBatch = 500
 )
 
-// planned is a cluster as the planner sees it. It plays what the state machine does with placements.
+// planned is a real state machine and the leader's planning over it, without a log and without nodes. Its time stands still.
 type planned struct {
-	view  *sched.View
-	nodes []sched.Node
-	// runs has what is placed, and last is the job that was placed last.
-	runs map[sched.JobID]sched.Placement
-	last sched.JobID
-	next sched.JobID
-	rng  *rand.Rand
+	ctx     context.Context
+	machine *fsm.Machine
+	leader  *control.Manual
+	now     time.Time
+	index   uint64
+	// placed has the jobs with nodes.
+	placed []uint32
+	rng    *rand.Rand
+	// err is the first that happened; nothing is done after it.
+	err error
 }
 
-// plan measures the planner by itself, in CPU time: a pass with one promise, one that looks for 100, one that follows a job's end, and one over a
-// million jobs.
+// plan measures in CPU time what the leader does from a changed state to its commands: it takes the changes into the planner's view, plans, and translates
+// the decisions back.
 func plan(ctx context.Context, r *run) error {
 	r.say("%d nodes with %d GPUs, full, and %d jobs that wait", planNodes, planGPUs, planPending)
-	p, err := fill(ctx)
-	if err != nil {
-		return err
+	p := newPlanned(ctx)
+	for before := -1; len(p.placed) > before; p.settle() {
+		before = len(p.placed)
+		p.submit(planBatch)
 	}
-	for range planPending {
-		p.submit()
-	}
-	easy, all := sched.DefaultLimits(), sched.DefaultLimits()
-	easy.Policy = sched.EASY
-	p.settle(all)
-	var main, promises, replan, many []float64
-	followed := 0
-	for range r.Repeat {
-		main = append(main, cpuOf(planPasses, func() { p.view.Plan(0, easy) }))
-		promises = append(promises, cpuOf(planPasses, func() {
-			p.view.Recall(&sched.Memory{})
-			p.view.Plan(0, all)
-		}))
-		spent := 0.0
-		for range planPasses {
-			if err := ctx.Err(); err != nil {
-				return context.Cause(ctx)
-			}
-			spent += cpuOf(1, func() { p.end(p.last) })
-			var d *sched.Decisions
-			spent += cpuOf(1, func() { d = p.view.Plan(0, all) })
-			followed += len(d.Placements)
-			p.start(d)
-			p.settle(all)
-		}
-		replan = append(replan, spent/planPasses)
-	}
-	if followed == 0 {
+	p.queue(planPending)
+	full := len(p.placed)
+	r.add("main_pass", "CPU ms", 10, false, p.measure(r.Repeat, planPasses, func() { p.change(sched.EASY) }))
+	r.add("100_promises", "CPU ms", 120, false, p.measure(r.Repeat, planPasses, func() {
+		p.change(sched.EASY) // It forgets them.
+		p.settle()
+		p.change(sched.Promises)
+	}))
+	r.add("after_one_end", "CPU ms", 5, false, p.measure(r.Repeat, planPasses, p.end))
+	if p.err == nil && len(p.placed) <= full-r.Repeat*planPasses {
 		return errors.New("jobs ended, and nothing followed them")
 	}
-	r.add("main_pass", "CPU ms", 10, false, main)
-	r.add("100_promises", "CPU ms", 120, false, promises)
-	r.add("after_one_end", "CPU ms", 5, false, replan)
+	r.tell("first_pass_of_a_leader", "CPU ms", p.measure(r.Repeat, 1, p.elect)...)
 	r.say("%d jobs that wait", planMany)
-	for range planMany - planPending {
-		p.submit()
-	}
-	p.settle(all)
-	for range r.Repeat {
-		many = append(many, cpuOf(3, func() { p.view.Plan(0, all) }))
-	}
-	r.add("pass_over_1000000_jobs", "CPU ms", 1000, false, many)
-	return nil
+	p.queue(planMany)
+	r.add("pass_over_1000000_jobs", "CPU ms", 1000, false, p.measure(r.Repeat, 3, p.end))
+	r.tell("first_pass_over_1000000", "CPU ms", p.measure(1, 1, p.elect)...)
+	return p.err
 }
 
-// cpuOf returns the milliseconds of CPU that a call uses, on average.
-func cpuOf(times int, f func()) float64 {
+// measure returns for each run the mean time of the passes that follow on a change.
+func (p *planned) measure(runs, passes int, change func()) (means []float64) {
+	for range runs {
+		runtime.GC() // What filling the state left is not the planner's.
+		spent := 0.0
+		for range passes {
+			p.settle()
+			change()
+			ms, _ := p.pass()
+			spent += ms
+		}
+		means = append(means, spent/float64(passes))
+	}
+	return means
+}
+
+// cpuOf returns the milliseconds of CPU that a call uses.
+func cpuOf(f func()) float64 {
 	used := func() time.Duration {
 		var u syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -94,103 +100,120 @@ func cpuOf(times int, f func()) float64 {
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
 	before := used()
-	for range times {
-		f()
-	}
-	return milliseconds(used()-before) / float64(times)
+	f()
+	return milliseconds(used() - before)
 }
 
-// fill makes a cluster in which nearly every GPU is in use.
-func fill(ctx context.Context) (*planned, error) {
-	p := &planned{view: sched.NewView(), runs: map[sched.JobID]sched.Placement{}, rng: rand.New(rand.NewPCG(1, 2)), nodes: make([]sched.Node, planNodes+1)}
-	part := sched.Partition{Name: "gpu"}
+func newPlanned(ctx context.Context) *planned {
+	p := &planned{ctx: ctx, machine: fsm.New(), now: time.Now().Truncate(time.Second), rng: rand.New(rand.NewPCG(1, 2))}
+	p.elect()
+	p.apply(&logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Incarnation: 1, ClusterId: "bench", Configuration: &apiv1.Configuration{
+		ClusterName: "bench", Partitions: []*apiv1.Partition{{Name: "gpu", Nodes: "ALL", IsDefault: true}}, Settings: &apiv1.Settings{MaxActiveJobs: 2 * planMany}}}}})
 	for i := range planNodes {
-		n := sched.Node{ID: sched.NodeID(i + 1), Name: fmt.Sprintf("node%05d", i+1), Epoch: 1, CPUs: 64, MemoryMB: 1 << 19}
-		for range planGPUs {
-			n.GPUs = append(n.GPUs, "h100")
+		name := fmt.Sprintf("node%05d", i+1)
+		spec := &apiv1.NodeSpec{Name: name, AgentAddress: name + ":1", TaskAddress: name, Cpus: 64, MemoryMb: 1 << 19}
+		for g := range uint32(planGPUs) {
+			spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: g, Type: "h100"})
 		}
-		p.nodes[n.ID] = n
-		p.view.SetNode(n)
-		part.Nodes = append(part.Nodes, n.ID)
+		p.apply(&logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{Spec: spec, Instance: &apiv1.Instance{BootId: name, Nonce: name}}}})
 	}
-	p.view.SetPartitions([]sched.Partition{part})
-	for placed := 1; placed > 0; {
-		if err := ctx.Err(); err != nil {
-			return nil, context.Cause(ctx)
+	return p
+}
+
+// elect begins a leader that knows nothing yet.
+func (p *planned) elect() { p.leader = control.NewManual("bench", 1, p.now, control.Faults{}) }
+
+// apply applies a command, which must not be refused.
+func (p *planned) apply(cmd *logv1.Command) {
+	cmd.Principal = cmp.Or(cmd.Principal, &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "bench"})
+	cmd.Level, cmd.ProposedAt = fsm.LevelOf(cmd), timestamppb.New(p.now)
+	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{cmd}})
+	if p.err = cmp.Or(p.err, err, context.Cause(p.ctx)); p.err != nil {
+		return
+	}
+	p.index++
+	results, err := p.machine.Apply(p.index, 1, entry)
+	if p.err = err; err != nil {
+		return
+	}
+	refusal := results[0].Refusal
+	for _, job := range results[0].Submitted {
+		refusal = cmp.Or(refusal, job.Refusal)
+	}
+	if refusal != nil {
+		p.err = fmt.Errorf("%T was refused: %s", cmd.Op, refusal.Sentence)
+	}
+}
+
+// pass plans once and applies what was decided. It returns the CPU time of the planning in milliseconds, and whether there is more to plan.
+func (p *planned) pass() (ms float64, more bool) {
+	var commands []*logv1.Command
+	view := p.machine.Publish()
+	ms = cpuOf(func() { commands = p.leader.Plan(view, p.now) })
+	for _, cmd := range commands {
+		if p.apply(cmd); cmd.GetPlace() != nil {
+			p.placed = append(p.placed, cmd.GetPlace().JobId)
+			p.leader.Placed(cmd.GetPlace().JobId, false, false, p.now)
 		}
-		for range 500 {
-			p.submit()
-		}
-		d := p.view.Plan(0, sched.DefaultLimits())
-		placed = len(d.Placements)
-		p.start(d)
 	}
-	return p, nil
+	return ms, len(commands) > 0
 }
 
-// submit queues a job of some shape.
-func (p *planned) submit() {
-	p.next++
-	j := sched.Job{ID: p.next, Attempt: 1, Partitions: []string{"gpu"}, TimeLimitS: 60 * (1 + p.rng.Uint32N(2000)),
-		Request: sched.Request{NodesMin: 1, GPUsPerNode: 1 + p.rng.Uint32N(planGPUs)}}
-	switch p.rng.IntN(10) {
-	case 0:
-		j.Request = sched.Request{Tasks: 1 + p.rng.Uint32N(64), CPUsPerTask: 4}
-	case 1, 2, 3:
-		j.Request = sched.Request{NodesMin: 1 + p.rng.Uint32N(64), GPUsPerNode: planGPUs}
-	}
-	j.Request.CPUsPerTask = max(j.Request.CPUsPerTask, 8*j.Request.GPUsPerNode)
-	p.view.SetJob(j)
-}
-
-// settle starts all that can start, until no promise moves.
-func (p *planned) settle(limits sched.Limits) {
-	for {
-		d := p.view.Plan(0, limits)
-		if p.start(d); len(d.Placements) == 0 && d.Complete && d.Settled {
-			return
-		}
+// settle starts what can start.
+func (p *planned) settle() {
+	for more := true; more && p.err == nil; {
+		_, more = p.pass()
 	}
 }
 
-// start plays placements.
-func (p *planned) start(d *sched.Decisions) {
-	for _, w := range d.Placements {
-		p.change(w, func(n *sched.Node, g *sched.Group) {
-			n.UsedCPUs, n.UsedGPUs, n.Owners = either(n.UsedCPUs, g.CPUs, false), either(n.UsedGPUs, g.GPUs, false), n.Owners+1
-		})
-		p.runs[w.Job], p.last = w, w.Job
-		p.view.RemoveJob(w.Job)
-		p.view.SetClaim(sched.Claim{Job: w.Job, End: sched.Time(1 + p.rng.IntN(86_400_000)), Groups: w.Groups})
-	}
+// change gives the planner a policy, and one more job as a reason to plan.
+func (p *planned) change(policy sched.Policy) {
+	p.leader.SetPolicy(policy)
+	p.submit(1)
 }
 
-// end plays the end of a job.
-func (p *planned) end(id sched.JobID) {
-	p.change(p.runs[id], func(n *sched.Node, g *sched.Group) {
-		n.UsedCPUs, n.UsedGPUs, n.Owners = either(n.UsedCPUs, g.CPUs, true), either(n.UsedGPUs, g.GPUs, true), n.Owners-1
-	})
-	p.view.RemoveClaim(id)
-	delete(p.runs, id)
-}
-
-func (p *planned) change(w sched.Placement, f func(n *sched.Node, g *sched.Group)) {
-	for i := range w.Groups {
-		for _, id := range w.Groups[i].Nodes {
-			f(&p.nodes[id], &w.Groups[i])
-			p.view.SetNode(p.nodes[id])
+// queue submits jobs until so many wait.
+func (p *planned) queue(jobs int) {
+	missing := func() int { return jobs - p.machine.Publish().JobCounts()[apiv1.JobState_JOB_STATE_PENDING] }
+	for ; p.err == nil && missing() > 0; p.settle() {
+		for p.err == nil && missing() > 0 {
+			p.submit(min(missing(), planBatch))
 		}
 	}
 }
 
-// either returns a mask with the devices of another one, or without them.
-func either(m, o sched.Mask, without bool) sched.Mask {
-	out := make(sched.Mask, max(len(m), len(o)))
-	copy(out, m)
-	for i, word := range o {
-		if out[i] |= word; without {
-			out[i] &^= word
+// submit queues jobs of some shapes.
+func (p *planned) submit(jobs int) {
+	submit := &logv1.SubmitJobs{}
+	for range jobs {
+		r := &apiv1.ResourceRequest{NodesMin: 1, GpusPerNode: 1 + p.rng.Uint32N(planGPUs)}
+		switch p.rng.IntN(10) {
+		case 0:
+			r = &apiv1.ResourceRequest{Ntasks: 1 + p.rng.Uint32N(64), CpusPerTask: 4}
+		case 1, 2, 3:
+			r = &apiv1.ResourceRequest{NodesMin: 1 + p.rng.Uint32N(64), GpusPerNode: planGPUs}
 		}
+		r.CpusPerTask = max(r.CpusPerTask, 8*r.GpusPerNode)
+		submit.Specs = append(submit.Specs, &apiv1.JobSpec{
+			Kind: apiv1.JobKind_JOB_KIND_RUN, Args: []string{"train"}, WorkDir: "/", TimeLimitS: 60 * (1 + p.rng.Uint32N(2000)), Resources: r})
 	}
-	return out
+	p.apply(&logv1.Command{Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Gid: 1000, Name: "bench"},
+		Op: &logv1.Command_SubmitJobs{SubmitJobs: submit}})
+}
+
+// end ends some job that has nodes, and has these account for it.
+func (p *planned) end() {
+	if p.err != nil {
+		return
+	}
+	i := p.rng.IntN(len(p.placed))
+	view := p.machine.Publish()
+	a := view.Attempt(p.placed[i], 1)
+	p.placed = slices.Delete(p.placed, i, i+1)
+	p.apply(&logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{a.JobId}}}})
+	for _, number := range a.Unaccounted {
+		n := view.Node(number)
+		p.apply(&logv1.Command{Op: &logv1.Command_ReportTasks{ReportTasks: &logv1.ReportTasks{Node: number, Epoch: n.Epoch, Instance: n.Instance,
+			Reports: []*logv1.TaskReport{{JobId: a.JobId, Fence: a.Fence, Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}}}}}})
+	}
 }
