@@ -40,6 +40,11 @@ type failure struct {
 	end                Time
 }
 
+// implies tells whether another asks for at least as much, on no more nodes, for at least as long.
+func (f failure) implies(o failure) bool {
+	return f.nodes <= o.nodes && f.units <= o.units && f.most >= o.most && f.end <= o.end
+}
+
 const (
 	// failuresKept bounds what is remembered of one need.
 	failuresKept = 16
@@ -71,7 +76,9 @@ func (p *pass) demandOf(s *classShape) *demand {
 
 // change notes that the room on a slot is another than before.
 func (v *View) change(n *node) {
-	n.touched = true
+	if !n.touched {
+		n.touched, v.touched = true, append(v.touched, n)
+	}
 	if v.stale {
 		return
 	}

@@ -2,28 +2,32 @@ package sched
 
 import (
 	"cmp"
+	"math"
 	"math/bits"
 	"slices"
 )
 
 // classShape is what a class asks of one of its partitions.
 type classShape struct {
-	shape
-	part *partition
-	typ  int
-	// largest is the most units that an empty node of the partition takes.
-	largest uint32
-	// include and exclude are slots.
-	include []int
-	exclude []int
+	// Most jobs fail as others did before; what it takes to see that is side by side.
+	//
 	// never is why it can't start there as the cluster is now configured; code None if it can.
 	never Reason
-	// extra are the devices that each node must have besides.
-	extra []extra
+	part  *partition
 	// demand is found by pass.demandOf.
 	demand *demand
 	// over: a quota has no room for it in this pass.
 	over bool
+	// include and exclude are slots.
+	include []int
+	exclude []int
+	// extra are the devices that each node must have besides.
+	extra []extra
+	shape
+
+	typ int
+	// largest is the most units that an empty node of the partition takes.
+	largest uint32
 	// asks is what nodes must have or be besides; nil if nothing. only, if not nil, has the slots that may be part.
 	asks *asks
 	only bitset
@@ -49,15 +53,21 @@ func (p *pass) fit(s *classShape, end Time) []pick {
 	if n.pass != p.v.passes {
 		n.pass, n.failed = p.v.passes, n.failed[:0]
 	}
+	this := failure{s.nodesMin, s.nodesMax, s.units, end}
+	if this.most >= this.units { // More nodes would not help.
+		this.most = math.MaxUint32
+	}
 	for _, f := range n.failed {
-		if f.nodes <= s.nodesMin && f.units <= s.units && (s.units == 0 || f.most >= s.nodesMax) && f.end <= end {
+		if f.implies(this) {
 			return nil
 		}
 	}
 	picks := p.search(s, end)
 	// Who has a promise leaves room that others may take: his failure is his own.
-	if picks == nil && p.ask.own == nil && len(n.failed) < failuresKept {
-		n.failed = append(n.failed, failure{s.nodesMin, s.nodesMax, s.units, end})
+	if picks == nil && p.ask.own == nil {
+		if n.failed = slices.DeleteFunc(n.failed, this.implies); len(n.failed) < failuresKept {
+			n.failed = append(n.failed, this)
+		}
 	}
 	return picks
 }

@@ -42,6 +42,7 @@ type Reservation struct {
 	Partition string
 	// Start is Never if a job without a time limit stands in the way.
 	Start Time
+	// Nodes must not be changed.
 	Nodes []NodeID
 }
 
@@ -142,7 +143,7 @@ func (v *View) order() []*class {
 			idle = append(idle, c)
 			continue
 		}
-		c.headRank, c.headID = c.queue[0].rank(), c.queue[0].ID
+		c.headRank, c.headID = c.frontRank, c.frontID
 		keys = append(keys, classAt{c.position(), int32(at)})
 	}
 	slices.SortFunc(keys, func(a, b classAt) int { return a.compare(b.position) })
@@ -239,8 +240,11 @@ const (
 // consider tries the next job of a class in its partitions. If it does not fit then nothing behind it in its class does, unless it was promised
 // nodes.
 func (p *pass) consider(c *class) outcome {
-	j := c.queue[c.next]
-	p.ask = asker{place: c.position(), limitS: j.TimeLimitS}
+	j := c.front
+	if c.next > 0 {
+		j = c.queue[c.next]
+	}
+	p.ask = asker{place: c.position(), limitS: c.limitS}
 	p.ask.own = p.promiseOf(p.ask.place)
 	shapes := p.v.shapesOf(c, j)
 	if c.blocked && p.ask.own == nil {
@@ -248,7 +252,7 @@ func (p *pass) consider(c *class) outcome {
 	}
 	p.dec.Considered++
 	c.verdict.known = true
-	end := endOf(p.now, j.TimeLimitS)
+	end := endOf(p.now, c.limitS)
 	possible, waits, over := false, false, Reason{}
 	for i := range shapes {
 		s := &shapes[i]
@@ -257,7 +261,7 @@ func (p *pass) consider(c *class) outcome {
 			continue
 		}
 		possible = true
-		fitting, why := p.within(c, s, j.TimeLimitS)
+		fitting, why := p.within(c, s, c.limitS)
 		if why.Code == None && !s.part.closed {
 			for _, in := range p.v.berthsOf(c) {
 				p.inWindow(in)

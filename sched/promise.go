@@ -16,6 +16,7 @@ type promise struct {
 	start, end Time
 	// nodes are none where only a job without a time limit stands in the way of one that is not the first of its partition: then nothing is kept for it.
 	nodes []*node
+	ids   []NodeID // of the nodes, once somebody asked
 	needs []amount
 	whole bool
 	// round in which it was last looked for; see View.round.
@@ -39,11 +40,12 @@ type booking struct {
 }
 
 func (r *promise) public() Reservation {
-	out := Reservation{Job: r.job, Partition: r.partition, Start: r.start}
-	for _, n := range r.nodes {
-		out.Nodes = append(out.Nodes, n.ID)
+	if r.ids == nil {
+		for _, n := range r.nodes {
+			r.ids = append(r.ids, n.ID)
+		}
 	}
-	return out
+	return Reservation{Job: r.job, Partition: r.partition, Start: r.start, Nodes: slices.Clip(r.ids)}
 }
 
 // meets tells whether a job that ends at the given time may still be there when it begins.
@@ -227,9 +229,10 @@ func (p *pass) settle() {
 	}
 	v.settled = !p.stale
 	p.dec.Settled = v.settled && !v.better
-	for _, n := range p.x.nodes {
+	for _, n := range v.touched {
 		n.touched = false
 	}
+	v.touched = v.touched[:0]
 }
 
 // stands tells whether a promise can be kept. One that is due moves with the time until its nodes are free.

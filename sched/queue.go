@@ -22,50 +22,59 @@ type job struct {
 	loose bool
 }
 
-// class is the jobs that ask for the same thing: where one does not fit, none behind it does.
+// class is the jobs that ask for the same thing: where one does not fit, none behind it does. What each pass reads of each class comes first, and has copies of
+// what it would read of the jobs: most of a pass is waiting for memory.
 type class struct {
+	// queue has those that may be considered, by priority and submit order; front is the first, with its rank and id.
+	queue     []*job
+	front     *job
+	frontRank uint64
+	frontID   JobID
+	tier      uint32
+	limitS    uint32
+	// headID and headRank are those of the job at the cursor.
+	headID   JobID
+	headRank uint64
+	// members counts all jobs of the class, also those that may not be considered.
+	members int
+	// next is the job whose turn it is in a pass: behind the cursor if that one is blocked.
+	cursor, next int
+	// element counts those placed of the job at the cursor.
+	element uint32
+	// ranked: it is in View.ranked.
+	ranked, blocked    bool
+	windowed, preempts bool
+	verdict            verdict
+	shapes             []classShape
+	shapeOf            int // generation of the index for which shapes were made
+	drawn              []drawn
+	quotaNames         int       // View.quotaNames for which drawn was made
+	berths             []*window // see View.berthsOf
+	berthsAt           int
+
 	key        string
 	draws      []Draw
 	windows    []string
-	windowed   bool
-	preempts   bool
-	berths     []*window // see View.berthsOf
-	berthsAt   int
-	drawn      []drawn
-	quotaNames int // View.quotaNames for which drawn was made
 	partitions []string
-	tier       uint32
-	// queue has those that may be considered, by priority and submit order.
-	queue []*job
-	// ranked: it is in View.ranked.
-	ranked bool
-	// members counts all jobs of the class, also those that may not be considered.
-	members int
-	// pass state
-	cursor int
 	// spared is one more than the round in which no claims were found that could make way for it, spareAt when to look again in that round.
 	spared  int
 	spareAt Time
-	// unlent is 1 more than the round in which no claims were found whose CPUs would do.
+	// unlent is one more than the round in which no claims were found whose CPUs would do.
 	unlent int
 	// outlasts: it does not fit beside the barred slots, as the index was in that generation; see pass.outlasts.
 	outlasts bool
 	barred   bitset
 	barredAt int
-	// next is the job whose turn it is: behind the cursor if that one is blocked.
-	next    int
-	blocked bool
-	// element counts those placed of the job at the cursor.
-	element uint32
-	// headRank and headID are those of the job at the cursor.
-	headRank uint64
-	headID   JobID
-	verdict  verdict
 	// told is the verdict on those behind the first, and head the first, when changes were asked for last.
-	told    Reason
-	head    *job
-	shapes  []classShape
-	shapeOf int // generation of the index for which shapes were made
+	told Reason
+	head *job
+}
+
+// noteFront follows on every change of the queue.
+func (c *class) noteFront() {
+	if len(c.queue) > 0 {
+		c.front, c.frontRank, c.frontID = c.queue[0], c.queue[0].rank(), c.queue[0].ID
+	}
 }
 
 // verdict is what a pass found out about a class.
@@ -99,6 +108,7 @@ func headBefore(a, b *class) bool {
 }
 
 func (c *class) insert(j *job) {
+	defer c.noteFront()
 	if n := len(c.queue); n == 0 || before(c.queue[n-1], j) < 0 {
 		c.queue = append(c.queue, j)
 		return
@@ -108,6 +118,7 @@ func (c *class) insert(j *job) {
 }
 
 func (c *class) remove(j *job) {
+	defer c.noteFront()
 	i, found := slices.BinarySearchFunc(c.queue, j, before)
 	if !found {
 		return
@@ -201,7 +212,7 @@ func (v *View) SetJob(n Job) {
 	key := classKey(&n)
 	c := v.classes[key]
 	if c == nil {
-		c = &class{key: key, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotaNames: -1,
+		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotaNames: -1,
 			windows: n.Windows, windowed: n.Windowed, preempts: len(n.Preempts) > 0}
 		v.classes[key] = c
 		v.rank(c)

@@ -259,7 +259,11 @@ func (p *pass) missing(shapes []classShape) string {
 	i := slices.IndexFunc(shapes, func(s classShape) bool { return s.never.Code == None && !s.over })
 	s := shapes[i].inAll()
 	free, units := 0, uint64(0)
-	s.part.slots.each(func(slot int) bool {
+	some := s.part.slots
+	if levels, least := p.st.levels[s.typ], int(s.least().gpus); least < len(levels) {
+		some = both(some, levels[least])
+	}
+	some.each(func(slot int) bool {
 		if p.x.takes.has(slot) && !slices.Contains(s.exclude, slot) && s.asks.admits(slot) && !p.shut(slot, p.now) {
 			if c := p.capacity(slot, s, nil); c > 0 {
 				free++

@@ -43,6 +43,8 @@ type View struct {
 	profiles   int
 	changed    []int32
 	era        int
+	// touched are the nodes that changed since the last pass.
+	touched []*node
 	// making has the claims that make way for a job.
 	making map[JobID]making
 	// exempt is when the next claim that does not make way yet will, if a job waits for which any do; else 0.

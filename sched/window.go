@@ -121,9 +121,16 @@ func (p *pass) inWindow(w *window) {
 	p.ask.in, p.closed = w, nil
 }
 
+// noBerth is shared by all classes that run in no reservation.
+var noBerth = []*window{nil}
+
 // berthsOf are the reservations in which a class may run, in the order in which they are tried; nil stands for none.
 func (v *View) berthsOf(c *class) []*window {
 	if c.berthsAt == v.idx.generation && c.berths != nil {
+		return c.berths
+	}
+	if len(c.windows) == 0 && !c.windowed {
+		c.berthsAt, c.berths = v.idx.generation, noBerth
 		return c.berths
 	}
 	c.berthsAt, c.berths = v.idx.generation, make([]*window, 0, 1)
