@@ -24,7 +24,7 @@ type livenessBatcher struct {
 }
 
 // urgentInFlight bounds the messages on their way to the leader while one of them is urgent.
-const urgentInFlight = 4
+const urgentInFlight = 16
 
 // Between two batches there is beatSpacing for each agent that syncs here, at most beatSpacingMost: each batch costs the controllers a log
 // entry, and what many agents say within moments is to share it. With few agents nothing waits.

@@ -78,6 +78,8 @@ const (
 	// patienceShare and patienceMost bound how long a batch of liveness waits for an entry that is written anyway: a twentieth of the lease.
 	// The lease runs from when the agent sent its Sync, and the answer is held for a third of it: a twentieth delays no renewal.
 	patienceShare, patienceMost = 20, 500 * time.Millisecond
+	// patienceReady is the same for nodes that prepare something: its start is such an entry. It is short because a controller has few batches on their way.
+	patienceReady = 40 * time.Millisecond
 )
 
 // patience is how long the acknowledgement of nodes that have a lease may wait.

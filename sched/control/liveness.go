@@ -105,9 +105,9 @@ func (l *liveness) joined(number, epoch uint32, instance *apiv1.Instance, at tim
 }
 
 // pressing tells whether a beat's sender is not to be kept waiting for its lease: it has none yet, or none that was renewed in time; or
-// something is being prepared there, which reports the next thing only when it was heard.
+// it tells of silent nodes.
 func (l *liveness) pressing(b *peerv1.Beat, at time.Time, renewal time.Duration) bool {
-	if b.LastGrant == 0 || len(b.Actual) > 0 || len(b.Findings) > 0 {
+	if b.LastGrant == 0 || len(b.Findings) > 0 {
 		return true
 	}
 	l.mu.Lock()
@@ -206,7 +206,8 @@ func sameInstance(a, b *apiv1.Instance) bool {
 }
 
 // ReportLiveness takes in Syncs that controllers pass on. It answers when an entry proposed after it was called has committed: within a
-// twentieth of the lease and a commit, and at once if one of the nodes has no lease or prepares something. Only then may leases be granted
+// twentieth of the lease and a commit, soon if one of the nodes prepares something, and at once if one has no lease.
+// Only then may leases be granted
 // for these beats, by a controller that has applied the index in the answer. Beats of a node's former lives are listed as refused. Errors: ErrNotLeading; a bare error of ctx.
 func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*peerv1.ReportLivenessResponse, error) {
 	r, err := c.current()
@@ -230,6 +231,7 @@ func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*pe
 		}
 	}
 	if ready {
+		patience = min(patience, patienceReady)
 		r.noteFailed(v, beats, refused)
 		r.ready.raise()
 	}

@@ -50,10 +50,16 @@ func (r *run) find(name string) (string, error) {
 	return "", fmt.Errorf("the local cluster's PATH has no %s", name)
 }
 
-// times runs a command n times and returns the median in milliseconds.
-func (r *run) times(ctx context.Context, n int, name string, args ...string) (float64, error) {
+// idleAfter is how long after a launch the cluster is idle again: its end is committed, and nodes have a supervisor ready.
+const idleAfter = 250 * time.Millisecond
+
+// times runs a command n times, each after a pause, and returns the median in milliseconds.
+func (r *run) times(ctx context.Context, n int, pause time.Duration, name string, args ...string) (float64, error) {
 	var took []float64
 	for range n {
+		if err := rest(ctx, pause); err != nil {
+			return 0, err
+		}
 		d, _, err := r.command(ctx, name, args...)
 		if err != nil {
 			return 0, err
@@ -72,16 +78,18 @@ func launches(ctx context.Context, r *run) error {
 	for _, what := range []struct {
 		name   string
 		target float64
+		pause  time.Duration
 		args   []string
 	}{
-		{"sbatch", 20, []string{"sbatch", "--hold", "-o", "/dev/null", script}},
-		{"srun_4_nodes", 100, []string{"srun", "-N4", "-n4", "hostname"}},
-		{"srun_1_task", 130, []string{"srun", "-n1", "true"}},
+		{"sbatch", 20, 0, []string{"sbatch", "--hold", "-o", "/dev/null", script}},
+		{"srun_4_nodes", 100, idleAfter, []string{"srun", "-N4", "-n4", "hostname"}},
+		{"srun_4_nodes_in_a_row", 130, 0, []string{"srun", "-N4", "-n4", "hostname"}},
+		{"srun_1_task", 130, 0, []string{"srun", "-n1", "true"}},
 	} {
 		var medians []float64
 		for i := range r.Repeat {
 			r.say("%s, run %d of %d", what.name, i+1, r.Repeat)
-			took, err := r.times(ctx, 20, what.args[0], what.args[1:]...)
+			took, err := r.times(ctx, 20, what.pause, what.args[0], what.args[1:]...)
 			if err != nil {
 				return err
 			}
@@ -111,7 +119,7 @@ func steps(ctx context.Context, r *run) error {
 			return errors.Join(err, errors.New("the allocation was not found"))
 		}
 		id := list.Jobs[0].Id
-		took, err := r.times(ctx, 20, "srun", fmt.Sprintf("--jobid=%d", id), "-N4", "-n4", "hostname")
+		took, err := r.times(ctx, 20, idleAfter, "srun", fmt.Sprintf("--jobid=%d", id), "-N4", "-n4", "hostname")
 		if err != nil {
 			return err
 		}

@@ -47,7 +47,7 @@ func list(ctx context.Context, r *run) error {
 	} {
 		var medians []float64
 		for range r.Repeat {
-			took, err := r.times(ctx, what.runs, what.args[0], what.args[1:]...)
+			took, err := r.times(ctx, what.runs, 0, what.args[0], what.args[1:]...)
 			if err != nil {
 				return err
 			}

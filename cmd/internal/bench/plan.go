@@ -50,11 +50,7 @@ type planned struct {
 func plan(ctx context.Context, r *run) error {
 	r.say("%d nodes with %d GPUs, full, and %d jobs that wait", planNodes, planGPUs, planPending)
 	p := newPlanned(ctx)
-	for before := -1; len(p.placed) > before; p.settle() {
-		before = len(p.placed)
-		p.submit(planBatch)
-	}
-	p.queue(planPending)
+	p.fill()
 	full := len(p.placed)
 	r.add("main_pass", "CPU ms", 10, false, p.measure(r.Repeat, planPasses, func() { p.change(sched.EASY) }))
 	r.add("100_promises", "CPU ms", 120, false, p.measure(r.Repeat, planPasses, func() {
@@ -118,6 +114,15 @@ func newPlanned(ctx context.Context) *planned {
 		p.apply(&logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{Spec: spec, Instance: &apiv1.Instance{BootId: name, Nonce: name}}}})
 	}
 	return p
+}
+
+// fill puts nearly every GPU to use, and makes the queue.
+func (p *planned) fill() {
+	for before := -1; len(p.placed) > before; p.settle() {
+		before = len(p.placed)
+		p.submit(planBatch)
+	}
+	p.queue(planPending)
 }
 
 // elect begins a leader that knows nothing yet.
