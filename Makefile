@@ -51,7 +51,7 @@ test-gpu: ## the tests of accelerators, also on this machine's own GPUs (needs a
 	CGO_ENABLED=1 $(GO) test -count 1 ./node/gpu/... ./cmd/muster-gpu
 
 .PHONY: campaign
-campaign: build ## the long fault campaign (50 leader kills, 1,000 virtual days, …)
+campaign: build ## the long fault campaign (50 leader kills, 2,000 virtual days, …)
 	MUSTER_CAMPAIGN=1 $(GO) test -p 1 -timeout 3h -count 1 -v ./e2e/...
 
 .PHONY: bench

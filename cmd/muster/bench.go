@@ -30,7 +30,7 @@ These take minutes, and are only run when they are named:
   wide        one task on each of --nodes declared nodes (100 of them share a process): srun, and a batch script for --batch-nodes that
               calls srun; prints the stages; the last exec and all exit codes as the controllers have them, start skew, CPU of
               each part
-  plan        the planner by itself, with 10,000 nodes of 8 GPUs and 10,000 jobs that wait: CPU of a pass, of one that looks for 100 promises,
+  plan        from the state to decisions, with 10,000 nodes of 8 GPUs and 10,000 jobs that wait: CPU of a pass, of one that looks for 100 promises,
               of one after a job's end, and of one over 1,000,000 jobs
   agents      --agents virtual agents of this process with a certificate and a TLS connection each, for a minute: CPU of leader, followers
               and agents per agent and minute, memory, log entries, leases lost
