@@ -275,3 +275,11 @@ func TestDurationsReadAsPeopleSayThem(t *testing.T) {
 		}
 	}
 }
+
+func TestASuspendedJobWaits(t *testing.T) {
+	job := &apiv1.Job{Status: &apiv1.JobStatus{SubmitTime: at(0), Attempt: 1}}
+	a := &apiv1.Attempt{Number: 1, Placement: on(1), PlaceTime: at(0), StartTime: at(0), Suspension: &apiv1.Suspension{BeforeMs: 20_000, Since: at(90)}}
+	if s := Goodput(job, []*apiv1.Attempt{a}, nil, at(100).AsTime(), 0).Split; s.UsefulMs != 70_000 || s.QueuedMs != 30_000 {
+		t.Errorf("%v", s)
+	}
+}

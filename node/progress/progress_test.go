@@ -240,3 +240,13 @@ func TestARankIsCalledLateOnlyWhenItSteadilyIs(t *testing.T) {
 		}
 	}
 }
+
+func TestASuspendedAttemptDoesNotHang(t *testing.T) {
+	b, rules := newBeats(0, nil), Rules{Hang: &apiv1.HangDetection{TimeoutS: 10}}
+	for second := range time.Duration(111) {
+		rules.Suspended = second >= 5 && second <= 100
+		if _, hung := b.due(second*time.Second, rules); (hung != nil) != (second == 110) {
+			t.Errorf("at second %d: %v", second, hung)
+		}
+	}
+}

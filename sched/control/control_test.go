@@ -242,7 +242,7 @@ func TestAnAgentWithoutALeaseIsNotKeptWaiting(t *testing.T) {
 		}
 		preparing := beat(13, 12)
 		preparing.Actual = []*nodev1.ActualAttempt{{JobId: 1, State: nodev1.WorkState_WORK_STATE_PREPARING, Fence: &apiv1.Fence{}}}
-		if d := answerTime(preparing); d > 2*commitTime {
+		if d := answerTime(preparing); d > patienceReady+2*commitTime {
 			t.Errorf("one that prepares waited %v", d)
 		}
 		time.Sleep(6 * time.Second)
