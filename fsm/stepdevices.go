@@ -20,6 +20,9 @@ const levelLaunch = 2
 // job asked for none.
 const levelStepMemory = 3
 
+// levelApart is the feature level from which a part of a step that has nodes for itself has their devices without asking for them.
+const levelApart = 5
+
 // layStep lays a step out in the attempt. At feature level 1 steps share the allocation; later each has its own devices.
 func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout, *apiv1.ErrorDetail) {
 	impossible := func(reason string, err error) *apiv1.ErrorDetail {
@@ -39,6 +42,9 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 	parts := []shape.Part{{Resources: spec.Resources, Options: spec.TaskOptions}}
 	for _, p := range spec.Parts {
 		parts = append(parts, shape.Part{Resources: p.Resources, Options: p.TaskOptions})
+	}
+	if len(parts) > 1 && m.s.Level() >= levelApart {
+		shape.SetApart(parts, shares)
 	}
 	layout, err := shape.Lay(parts, shares)
 	var busy *shape.BusyError

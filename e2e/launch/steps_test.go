@@ -138,8 +138,18 @@ func parts(t *testing.T, c *cluster.Cluster) {
 	if strings.Count(text, "0: one\n") != 1 || strings.Count(text, "1: two of ") != 1 || strings.Count(text, "2: two of ") != 1 {
 		t.Errorf("%q", text)
 	}
-	if out := c.Run(c.Dir, "srun", "true", ":", "true"); out.Code != 1 || !strings.Contains(out.Stderr, "Several parts need an allocation") {
-		t.Errorf("exit %d, %s", out.Code, out.Stderr)
+	text = batch(t, c, "-n1", "salloc -Q -n1 : -n1 --gres=gpu:2 srun -l : sh -c 'echo gpus $CUDA_VISIBLE_DEVICES'")
+	if !strings.Contains(text, "0: gpus\n") || !strings.Contains(text, "1: gpus 0,1\n") {
+		t.Errorf("a part on each component: %q", text)
+	}
+	// Outside of an allocation each part gets nodes and devices of its own, and the job ends as the step does.
+	const say = "echo $SLURMD_NODENAME $CUDA_VISIBLE_DEVICES"
+	out := c.Run(c.Dir, "srun", "-l", "-K0", "-J", "together", "-w", "n2", "sh", "-c", say, ":", "-n2", "--gres=gpu:2", "sh", "-c", say+"; exit 3")
+	if got := strings.Join(slices.Sorted(strings.Lines(out.Stdout)), ""); out.Code != 3 || got != "0: n2\n1: n1 0,1\n2: n1 0,1\n" {
+		t.Errorf("exit %d, %q, %s", out.Code, got, out.Stderr)
+	}
+	if out := c.Run(c.Dir, "sacct", "-XnP", "--name=together", "-o", "State,ExitCode"); !strings.HasPrefix(out.Stdout, "FAILED|3:0\n") {
+		t.Errorf("the job: %q %s", out.Stdout, out.Stderr)
 	}
 }
 

@@ -30,6 +30,37 @@ type Part struct {
 	Resources *apiv1.ResourceRequest
 	// Options say how its ranks are laid out.
 	Options *apiv1.TaskOptions
+	// Apart: no other part of the step is on its nodes. See [SetApart].
+	Apart bool
+}
+
+// SetApart marks the parts that name or exclude nodes so that no other part comes to theirs, as those on the components of a heterogeneous job do.
+func SetApart(parts []Part, allocation []Share) {
+	first := make(map[string]int, len(allocation)) // the first part that may come to a node; only looked up
+	for i := range parts {
+		parts[i].Apart = true
+		for _, name := range reach(parts[i].Resources, allocation) {
+			if other, taken := first[name]; !taken {
+				first[name] = i
+			} else if other != i {
+				parts[i].Apart, parts[other].Apart = false, false
+			}
+		}
+	}
+}
+
+// reach returns the names of the nodes that a part may come to.
+func reach(r *apiv1.ResourceRequest, allocation []Share) (names []string) {
+	if named := r.GetNodeList(); len(named) > 0 && int(max(r.NodesMin, r.NodesMax)) <= len(named) {
+		return named
+	}
+	excluded := slices.Sorted(slices.Values(r.GetExclude()))
+	for i := range allocation {
+		if _, out := slices.BinarySearch(excluded, allocation[i].Name); !out {
+			names = append(names, allocation[i].Name)
+		}
+	}
+	return names
 }
 
 // Layout is where the tasks of a step go.
@@ -52,8 +83,8 @@ func (e *BusyError) Error() string { return "has to wait: it " + e.why + "; now 
 // own, as Slurm 24.11 does:
 //   - without "exact" a step takes all CPUs of its nodes, and waits until no other step has any of them; with it, or when it has several
 //     parts, it takes what its tasks ask for, the free ones with the lowest numbers, those close to its GPUs first;
-//   - it takes the GPUs and other devices that it asks for; a step that asks for none takes all that its nodes have in the allocation, a step
-//     of several parts none;
+//   - it takes the GPUs and other devices that it asks for; a step that asks for none takes all that its nodes have in the allocation; so does
+//     one of several parts if it is apart, else it takes none;
 //   - it may use the memory that it asks for; if it asks for none, all of it, without keeping any from others;
 //   - with "overlap" it sees everything as free.
 //
@@ -128,7 +159,7 @@ func lay(parts []Part, allocation []Share) (*Layout, error) {
 		if i > 0 {
 			layout.PartRanks = append(layout.PartRanks, uint32(total))
 		}
-		w := want{r: p.Resources, need: Of(p.Resources), exact: p.Resources.GetExact() || len(parts) > 1, inherits: len(parts) == 1 && asksNoDevice(p.Resources)}
+		w := want{r: p.Resources, need: Of(p.Resources), exact: p.Resources.GetExact() || len(parts) > 1, inherits: (len(parts) == 1 || p.Apart) && asksNoDevice(p.Resources)}
 		var err error
 		if w.distribution, err = ParseDistribution(p.Options.GetDistribution()); err != nil {
 			return nil, err

@@ -63,7 +63,7 @@ func somePart(rng *rand.Rand) Part {
 	} else if rng.Intn(3) == 0 {
 		r.MemoryPerCpuMb = uint64(rng.Intn(100))
 	}
-	return Part{r, &apiv1.TaskOptions{Distribution: []string{"", "cyclic", "plane=3"}[rng.Intn(3)]}}
+	return Part{Resources: r, Options: &apiv1.TaskOptions{Distribution: []string{"", "cyclic", "plane=3"}[rng.Intn(3)]}}
 }
 
 // Whatever is asked for: a layout has devices of the allocation that nobody else has, as many as were asked for, and every rank exactly once; who has
@@ -216,5 +216,33 @@ func TestMemoryOfAStepIsBoundedByTheNodeWhereTheJobAskedForNone(t *testing.T) {
 	}
 	if l, err := ask(0); err != nil || l.Placement.Groups[0].MemoryMb != 0 {
 		t.Errorf("who asks for none may use all: %v, %v", l, err)
+	}
+}
+
+func TestAPartThatHasNodesForItselfHasTheirGPUs(t *testing.T) {
+	var allocation []Share
+	for i, name := range []string{"a", "b"} {
+		allocation = append(allocation, Share{Node: uint32(i + 1), Name: name, CPUMask: []uint64{15}, GPUMask: []uint64{3}})
+	}
+	for name, c := range map[string]struct {
+		first, second *apiv1.ResourceRequest
+		gpus          uint64
+	}{
+		"named":           {&apiv1.ResourceRequest{NodeList: []string{"a"}}, &apiv1.ResourceRequest{NodeList: []string{"b"}}, 2},
+		"excluded":        {&apiv1.ResourceRequest{Exclude: []string{"a"}}, &apiv1.ResourceRequest{Exclude: []string{"b"}}, 2},
+		"one is anywhere": {&apiv1.ResourceRequest{NodeList: []string{"a"}}, nil, 0},
+		"more than named": {&apiv1.ResourceRequest{NodeList: []string{"a"}, NodesMin: 2}, &apiv1.ResourceRequest{NodeList: []string{"b"}}, 0},
+	} {
+		parts := []Part{{Resources: c.first}, {Resources: c.second}}
+		SetApart(parts, allocation)
+		layout, err := Lay(parts, allocation)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		for _, g := range layout.Placement.Groups {
+			if got := Count(g.GpuMask); got != c.gpus {
+				t.Errorf("%s: %d GPUs on nodes %v, want %d", name, got, g.Nodes, c.gpus)
+			}
+		}
 	}
 }

@@ -38,6 +38,7 @@ func (r Request) components(v *vars) {
 		number("SLURM_NPROCS", uint64(c.GetNumTasks()))
 		number("SLURM_CPUS_PER_TASK", uint64(asks[i].GetCpusPerTask()))
 		number("SLURM_NTASKS_PER_NODE", uint64(asks[i].GetNtasksPerNode()))
+		number("SLURM_GPUS_PER_TASK", uint64(asks[i].GetGpusPerTask()))
 		number("SLURM_MEM_PER_NODE", asks[i].GetMemoryPerNodeMb())
 		number("SLURM_MEM_PER_CPU", asks[i].GetMemoryPerCpuMb())
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 )
 
 // Bounds; rows of docs/limits.md.
@@ -202,24 +201,7 @@ func (a *allocation) relinquish(ctx context.Context, code, signal int) {
 	a.giveBack(ctx, code, signal)
 }
 
-// giveBack ends the job as its command ended. It works after an interrupt, too.
+// giveBack ends the job as its command ended.
 func (a *allocation) giveBack(ctx context.Context, code, signal int) {
-	ctx = context.WithoutCancel(ctx)
-	request := &apiv1.CancelJobsRequest{
-		RequestId: a.s.RequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{a.id}}, Complete: true, ExitCode: uint32(code), ExitSignal: uint32(signal),
-	}
-	answer, err := a.cluster.Jobs().CancelJobs(ctx, request)
-	if reason := rpc.Reason(err); reason == "LEVEL_TOO_LOW" || reason == "UNKNOWN_FIELD" { // the controllers are older, or being upgraded
-		request = &apiv1.CancelJobsRequest{RequestId: a.s.RequestID(), Filter: request.GetFilter()}
-		answer, err = a.cluster.Jobs().CancelJobs(ctx, request)
-	}
-	if err != nil {
-		a.s.Errorf("Unable to clean up job allocation %d: %s\nIt keeps its nodes until its time limit, or until you call: scancel %d", a.id, a.s.Sentence(err), a.id)
-		return
-	}
-	for _, refusal := range answer.GetRefusals() {
-		if refusal.GetReason() != "JOB_ENDED" {
-			submit.ExplainDetail(a.s, fmt.Sprintf("Unable to clean up job allocation %d", a.id), refusal, nil)
-		}
-	}
+	request.GiveBack(ctx, a.s, a.cluster, a.id, code, signal)
 }

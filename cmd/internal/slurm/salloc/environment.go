@@ -115,7 +115,7 @@ func components(set map[string]string, now time.Time, job *apiv1.Job, shares []*
 		set["SLURM_JOB_ID"+suffix], set["SLURM_JOB_NODELIST"+suffix] = row.ID(), status.GetNodeList()
 		for name, n := range map[string]uint32{
 			"SLURM_JOB_NUM_NODES": status.GetNumNodes(), "SLURM_NTASKS": status.GetNumTasks(), "SLURM_NPROCS": status.GetNumTasks(),
-			"SLURM_CPUS_PER_TASK": ask.GetCpusPerTask(), "SLURM_NTASKS_PER_NODE": ask.GetNtasksPerNode(),
+			"SLURM_CPUS_PER_TASK": ask.GetCpusPerTask(), "SLURM_NTASKS_PER_NODE": ask.GetNtasksPerNode(), "SLURM_GPUS_PER_TASK": ask.GetGpusPerTask(),
 		} {
 			if n > 0 {
 				set[name+suffix] = strconv.FormatUint(uint64(n), 10)

@@ -19,7 +19,7 @@ const sayQueued = 300 * time.Millisecond
 // allocate submits the job, waits for its nodes and runs the program there.
 func (r *run) allocate(ctx context.Context, cluster session.Cluster) int {
 	r.runProgram(ctx, "prolog", r.prolog, nil)
-	id, _, ok := request.Allocation.Send(ctx, r.s, cluster, &apiv1.JobSubmission{Spec: r.spec, Environment: r.env})
+	id, _, ok := request.Allocation.Send(ctx, r.s, cluster, r.submission())
 	if !ok {
 		return submit.CodeRefused
 	}
@@ -44,7 +44,9 @@ func (q *queue) serve(ctx context.Context) int {
 	r := q.run
 	for attempt, step := uint32(1), q.soon(ctx); ; attempt, step = attempt+1, nil {
 		if step == nil {
-			job, err := q.await(ctx, attempt)
+			job, err := q.await(ctx, func(s *apiv1.JobStatus) bool {
+				return s.GetAttempt() >= attempt && s.GetState() != apiv1.JobState_JOB_STATE_PENDING
+			})
 			if err != nil {
 				return r.lost(err)
 			}
@@ -54,10 +56,7 @@ func (q *queue) serve(ctx context.Context) int {
 			if value.Ended(status.GetState()) && (attempt == 0 || status.GetStartTime() == nil) {
 				return q.over(job)
 			}
-			if q.said {
-				r.s.Line("job %d has been allocated resources", q.id)
-				q.said = false
-			}
+			q.allocated()
 			step, err = q.cluster.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: q.id, StepId: 0, Attempt: attempt})
 			if err != nil {
 				submit.Explain(r.s, "Unable to run the job step", err)
@@ -79,6 +78,14 @@ func (q *queue) serve(ctx context.Context) int {
 			return outcome.ExitCode
 		}
 		// The attempt ended before its program ran: the job waits for other nodes.
+	}
+}
+
+// allocated says that the job has its nodes, if it was said that it waits.
+func (q *queue) allocated() {
+	if q.said {
+		q.run.s.Line("job %d has been allocated resources", q.id)
+		q.said = false
 	}
 }
 
@@ -135,8 +142,8 @@ func (q *queue) over(job *apiv1.Job) int {
 	return submit.CodeRefused
 }
 
-// await returns the job once it has the attempt or has ended.
-func (q *queue) await(ctx context.Context, attempt uint32) (*apiv1.Job, error) {
+// await returns the job once it has ended, or has come so far.
+func (q *queue) await(ctx context.Context, far func(*apiv1.JobStatus) bool) (*apiv1.Job, error) {
 	r := q.run
 	jobs := make(chan *apiv1.Job)
 	watchCtx, cancel := context.WithCancel(ctx)
@@ -158,7 +165,7 @@ func (q *queue) await(ctx context.Context, attempt uint32) (*apiv1.Job, error) {
 				return nil, <-watched
 			}
 			status := job.GetStatus()
-			if value.Ended(status.GetState()) || status.GetAttempt() >= attempt && status.GetState() != apiv1.JobState_JOB_STATE_PENDING {
+			if value.Ended(status.GetState()) || far(status) {
 				return job, nil
 			}
 		case <-timer.C:

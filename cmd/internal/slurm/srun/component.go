@@ -61,6 +61,7 @@ func (r *run) onComponent(line, env *option.Set) (elsewhere []string, err error)
 	}
 	for _, o := range []struct{ name, variable string }{
 		{"nodes", "SLURM_JOB_NUM_NODES"}, {"ntasks", "SLURM_NTASKS"}, {"ntasks-per-node", "SLURM_NTASKS_PER_NODE"}, {"cpus-per-task", "SLURM_CPUS_PER_TASK"},
+		{"gpus-per-task", "SLURM_GPUS_PER_TASK"},
 	} {
 		env.Drop(o.name)
 		if text := r.ofGroup(o.variable, group); text != "" {
@@ -89,4 +90,12 @@ func (r *run) onFurther(line *option.Set, words []string) error {
 		}
 	}
 	return nil
+}
+
+// onOwn puts a part that names no component on the one with its own number, if the job has that.
+func (r *run) onOwn(line *option.Set, part int) error {
+	if r.job == 0 || line.Has(groupOption) || part >= count(r.s.Get("SLURM_HET_SIZE")) {
+		return nil
+	}
+	return line.Add(r.table, groupOption, strconv.Itoa(part))
 }

@@ -157,11 +157,7 @@ func count(text string) int {
 // was called with --jobid from outside.
 func (r *run) fillFromJob(ctx context.Context, cluster session.Cluster) error {
 	var job *apiv1.Job
-	asks := []*apiv1.ResourceRequest{r.spec.GetResources()}
-	for _, part := range r.parts {
-		asks = append(asks, part.GetResources())
-	}
-	for _, ask := range asks {
+	for _, ask := range r.asks() {
 		if ask.GetNodesMin() == 0 && job == nil {
 			answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
 			if err != nil {

@@ -3,6 +3,7 @@ package srun
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,22 +27,22 @@ func fatal(format string, args ...any) error {
 
 // prepare merges options and reads all values.
 func prepare(s *session.Session, table *option.Table, line *option.Set, words []string) (*run, error) {
-	pieces := split(words)
-	if len(pieces[0]) == 0 {
-		return nil, fatal("No command given to execute.")
+	pieces, err := split(table, line, words)
+	if err != nil {
+		return nil, err
 	}
+	words = pieces[0].words
 	r := &run{s: s, table: table}
 	if err := r.enclosing(line); err != nil {
 		return nil, err
 	}
-	var err error
-	if r.options, r.spec, err = r.part(line, pieces[0]); err != nil {
+	if r.options, r.spec, err = r.part(line, words); err != nil {
 		return nil, err
 	}
 	if !r.options.Has("job-name") {
-		r.spec.Name = filepath.Base(pieces[0][0])
+		r.spec.Name = filepath.Base(words[0])
 	}
-	if err := r.readRun(pieces[0]); err != nil {
+	if err := r.readRun(words); err != nil {
 		return nil, err
 	}
 	if err := r.readStreams(); err != nil {
@@ -54,7 +55,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err := r.readMPI(set); err != nil {
 		return nil, err
 	}
-	if err := r.onFurther(line, pieces[0]); err != nil {
+	if err := r.onFurther(line, words); err != nil {
 		return nil, err
 	}
 	if err := r.readParts(pieces[1:]); err != nil {
@@ -69,18 +70,38 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	return r, err
 }
 
-// split cuts the words at ":", which begins another part of the step. There is at least one piece.
-func split(words []string) [][]string {
-	pieces := [][]string{nil}
-	for _, word := range words {
-		if word == ":" {
-			pieces = append(pieces, nil)
-			continue
+// piece is what the command line says of one part of the step: its options, and its program with the arguments.
+type piece struct {
+	line  *option.Set
+	words []string
+}
+
+// split cuts what follows the first options at ":", which begins another part of the step. There is at least one piece. One without a program has
+// that of the next one (srun -n1 : -n4 hostname).
+func split(table *option.Table, line *option.Set, words []string) (pieces []piece, err error) {
+	for {
+		end := slices.Index(words, ":")
+		if end < 0 {
+			pieces = append(pieces, piece{line, words})
+			break
 		}
-		last := len(pieces) - 1
-		pieces[last] = append(pieces[last], word)
+		pieces = append(pieces, piece{line, words[:end]})
+		if line, words, err = table.Parse(words[end+1:]); err != nil {
+			return nil, err
+		}
 	}
-	return pieces
+	switch {
+	case len(words) == 0 && len(pieces) == 1:
+		return nil, fatal("No command given to execute.")
+	case len(words) == 0:
+		return nil, fatal("No command given to execute in part %d of the step.", len(pieces))
+	}
+	for i := len(pieces) - 2; i >= 0; i-- {
+		if len(pieces[i].words) == 0 {
+			pieces[i].words = pieces[i+1].words
+		}
+	}
+	return pieces, nil
 }
 
 // enclosing finds the job to run in.
@@ -204,22 +225,16 @@ func (r *run) readRun(words []string) error {
 }
 
 // readParts reads the further parts of the step. All parts share what is not about nodes, tasks and their devices.
-func (r *run) readParts(pieces [][]string) error {
-	if len(pieces) > 0 && r.job == 0 {
-		return refused("Several parts need an allocation: make one with salloc OPTIONS : OPTIONS, and call srun --het-group=0 PROGRAM : --het-group=1 PROGRAM in it")
-	}
-	for i, piece := range pieces {
-		line, words, err := r.table.Parse(piece)
-		if err != nil {
-			return err
-		}
-		if len(words) == 0 {
-			return fatal("No command given to execute in part %d of the step.", i+2)
-		}
+func (r *run) readParts(pieces []piece) error {
+	for i, p := range pieces {
+		line, words := p.line, p.words
 		for _, name := range line.Names() {
-			if !ofParts[name] {
+			if !ofParts[name] && !submit.AboutNodes(name) {
 				return refused("--%s is for the whole step: give it before the first program, not in part %d", name, i+2)
 			}
+		}
+		if err := r.onOwn(line, i+1); err != nil {
+			return err
 		}
 		if err := r.addPart(line, words); err != nil {
 			return err
@@ -254,16 +269,30 @@ var ofParts = func() map[string]bool {
 	return names
 }()
 
+// asks returns what each part of the step asks for.
+func (r *run) asks() []*apiv1.ResourceRequest {
+	asks := []*apiv1.ResourceRequest{r.spec.GetResources()}
+	for _, part := range r.parts {
+		asks = append(asks, part.GetResources())
+	}
+	return asks
+}
+
 // alone checks and completes what is asked for outside of an allocation.
 func (r *run) alone() error {
-	ask := r.spec.GetResources()
-	switch {
-	case len(ask.GetTaskNodes()) > 0:
-		return refused("Only a step in an allocation can say on which node each task is (--distribution=arbitrary, SLURM_HOSTFILE): make one with salloc or sbatch")
-	case ask.GetExclusive() && ask.GetExact():
-		return refused("--exact with --exclusive is for steps in an allocation: make one with salloc or sbatch")
+	for _, ask := range r.asks() {
+		switch {
+		case len(ask.GetTaskNodes()) > 0:
+			return refused("Only a step in an allocation can say on which node each task is (--distribution=arbitrary, SLURM_HOSTFILE): make one with salloc or sbatch")
+		case ask.GetExclusive() && ask.GetExact():
+			return refused("--exact with --exclusive is for steps in an allocation: make one with salloc or sbatch")
+		}
+		ask.Exact, ask.Overlap = false, false // it is the only step
 	}
-	ask.Exact, ask.Overlap = false, false // it is the only step
+	if len(r.parts) > 0 {
+		return r.checkTogether()
+	}
+	ask := r.spec.GetResources()
 	r.killByDefault(r.options, r.spec.GetTaskOptions(), ask)
 	if r.multiProg == "" {
 		return nil

@@ -84,9 +84,11 @@ func (r *run) connect(ctx context.Context) int {
 	defer r.terminal.Restore() // also when this panics
 	switch {
 	case r.options.Has("test-only"):
-		return request.WouldTake(ctx, s, cluster, &apiv1.JobSubmission{Spec: r.spec, Environment: r.env})
+		return request.WouldTake(ctx, s, cluster, r.submission())
 	case r.job != 0:
-		return r.step(ctx, cluster)
+		return r.step(ctx, cluster, false)
+	case len(r.parts) > 0:
+		return r.together(ctx, cluster)
 	}
 	return r.allocate(ctx, cluster)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// step runs within the enclosing job.
-func (r *run) step(ctx context.Context, cluster session.Cluster) int {
+// step runs within the enclosing job. whole tells that this is srun's own.
+func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int {
 	if err := r.fillFromJob(ctx, cluster); err != nil {
 		submit.Explain(r.s, fmt.Sprintf("Unable to confirm allocation for job %d", r.job), err)
 		return submit.CodeRefused
@@ -36,7 +36,7 @@ func (r *run) step(ctx context.Context, cluster session.Cluster) int {
 	if r.options.Has("verbose") {
 		r.s.Line("step %d.%d on %s, %d tasks", r.job, step.GetId(), step.GetNodeList(), step.GetNumTasks())
 	}
-	outcome, err := r.follow(ctx, cluster, step, answer.GetShares(), false)
+	outcome, err := r.follow(ctx, cluster, step, answer.GetShares(), whole)
 	r.runProgram(ctx, "epilog", r.epilog, step)
 	if err != nil {
 		return r.lost(err)

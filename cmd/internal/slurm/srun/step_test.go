@@ -347,7 +347,7 @@ func TestPartsOfAStep(t *testing.T) {
 				t.Errorf("%s: %+v", words, got)
 			}
 		}
-		if got := try(t, quick(t), nil, "a", ":", "b"); got.Code != 1 || !strings.Contains(got.Stderr, "Several parts need an allocation") {
+		if got := try(t, quick(t), nil, "--spares=1", "a", ":", "b"); got.Code != 1 || !strings.Contains(got.Stderr, "--spares is about a job that begins again") {
 			t.Errorf("outside: %+v", got)
 		}
 	})

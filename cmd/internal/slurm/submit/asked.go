@@ -1,6 +1,7 @@
 package submit
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -78,3 +79,6 @@ func OfStep(line, env *option.Set) string {
 	}
 	return ""
 }
+
+// AboutNodes tells whether an option is one of those that only a job, or a component of one, has.
+func AboutNodes(name string) bool { return slices.Contains(askedNames, name) }

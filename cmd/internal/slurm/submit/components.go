@@ -36,8 +36,7 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 	if len(more) == 0 {
 		return nil
 	}
-	all := &apiv1.ResourceRequest{Components: []*apiv1.ResourceRequest{spec.Resources}, Licenses: spec.Resources.Licenses}
-	spec.Resources.Licenses = nil
+	asks := []*apiv1.ResourceRequest{spec.Resources}
 	for i, o := range more {
 		for _, name := range o.Names() {
 			if !ofComponents[name] && (!first.Has(name) || first.Text(name) != o.Text(name)) {
@@ -49,9 +48,17 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 		if err != nil {
 			return err
 		}
-		all.Licenses, r.Licenses = append(all.Licenses, r.Licenses...), nil
-		all.Components = append(all.Components, r)
+		asks = append(asks, r)
 	}
-	spec.Resources = all
+	spec.Resources = Join(asks)
 	return nil
+}
+
+// Join returns the request of a heterogeneous job that has these as its components. It takes their licences from them: those are the job's.
+func Join(asks []*apiv1.ResourceRequest) *apiv1.ResourceRequest {
+	all := &apiv1.ResourceRequest{Components: asks}
+	for _, r := range asks {
+		all.Licenses, r.Licenses = append(all.Licenses, r.Licenses...), nil
+	}
+	return all
 }

@@ -1,0 +1,32 @@
+package request
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+// GiveBack ends an allocation with the exit code or the signal of what ran in it, and says so if it cannot. It works after an interrupt, too.
+func GiveBack(ctx context.Context, s *session.Session, cluster session.Cluster, id uint32, code, signal int) {
+	ctx = context.WithoutCancel(ctx)
+	ask := &apiv1.CancelJobsRequest{
+		RequestId: s.RequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{id}}, Complete: true, ExitCode: uint32(code), ExitSignal: uint32(signal),
+	}
+	answer, err := cluster.Jobs().CancelJobs(ctx, ask)
+	if reason := rpc.Reason(err); reason == "LEVEL_TOO_LOW" || reason == "UNKNOWN_FIELD" { // the controllers are older, or being upgraded
+		answer, err = cluster.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: s.RequestID(), Filter: ask.GetFilter()})
+	}
+	if err != nil {
+		s.Errorf("Unable to clean up job allocation %d: %s\nIt keeps its nodes until its time limit, or until you call: scancel %d", id, s.Sentence(err), id)
+		return
+	}
+	for _, refusal := range answer.GetRefusals() {
+		if refusal.GetReason() != "JOB_ENDED" {
+			submit.ExplainDetail(s, fmt.Sprintf("Unable to clean up job allocation %d", id), refusal, nil)
+		}
+	}
+}

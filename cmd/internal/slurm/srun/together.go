@@ -1,0 +1,88 @@
+package srun
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/cmd/internal/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// checkTogether checks and completes a step with several parts for which srun makes the allocation.
+func (r *run) checkTogether() error {
+	for _, o := range recovery.Options {
+		if r.options.Has(o.Name) {
+			return refused("--%s is about a job that begins again, and srun runs several programs (A : B) once: give it to sbatch OPTIONS : OPTIONS", o.Name)
+		}
+	}
+	if !r.options.Has("kill-on-bad-exit") && slices.ContainsFunc(r.asks(), asksGPUs) { // each part has nodes of its own: see killByDefault
+		r.spec.TaskOptions.KillOnBadExit = true
+	}
+	return nil
+}
+
+// submission is the job that srun asks for: one that runs the program, or for several parts an allocation with a component for each.
+func (r *run) submission() *apiv1.JobSubmission {
+	if len(r.parts) == 0 {
+		return &apiv1.JobSubmission{Spec: r.spec, Environment: r.env}
+	}
+	asks := r.asks()
+	for i := range asks {
+		asks[i] = proto.CloneOf(asks[i])
+	}
+	spec := proto.CloneOf(r.spec)
+	spec.Kind, spec.Resources, spec.Args, spec.TaskOptions = apiv1.JobKind_JOB_KIND_ALLOCATION, submit.Join(asks), nil, &apiv1.TaskOptions{}
+	return &apiv1.JobSubmission{Spec: spec}
+}
+
+// together makes a heterogeneous allocation, runs each part of the step on its component, and gives the nodes back.
+func (r *run) together(ctx context.Context, cluster session.Cluster) (code int) {
+	id, _, ok := request.Allocation.Send(ctx, r.s, cluster, r.submission())
+	if !ok {
+		return submit.CodeRefused
+	}
+	defer func() { request.GiveBack(ctx, r.s, cluster, id, code, 0) }()
+	q := &queue{run: r, cluster: cluster, id: id, since: r.s.Now()}
+	job, err := q.await(ctx, func(s *apiv1.JobStatus) bool { return s.GetState() == apiv1.JobState_JOB_STATE_RUNNING })
+	if err != nil {
+		return r.lost(err)
+	}
+	if value.Ended(job.GetStatus().GetState()) {
+		return q.over(job)
+	}
+	q.allocated()
+	answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+	if err != nil {
+		submit.Explain(r.s, "Unable to look up the allocation", err)
+		return submit.CodeRefused
+	}
+	r.job, r.attempt = id, job.GetStatus().GetAttempt()
+	r.spec.TimeLimitS, r.spec.WarnSignal = 0, nil // the job has them
+	r.spec.Resources = onShares(r.spec.GetResources(), 0, answer.GetShares())
+	for i, part := range r.parts {
+		part.Resources = onShares(part.GetResources(), uint32(i+1), answer.GetShares())
+	}
+	return r.step(ctx, cluster, true)
+}
+
+// onShares returns what a part of the step asks for that has all of the component which was asked for so.
+func onShares(asked *apiv1.ResourceRequest, component uint32, shares []*apiv1.NodeShare) *apiv1.ResourceRequest {
+	ask := &apiv1.ResourceRequest{
+		NtasksPerNode: asked.GetNtasksPerNode(), CpusPerTask: asked.GetCpusPerTask(), Overcommit: asked.GetOvercommit(),
+		GpusPerTask: asked.GetGpusPerTask(), GpusPerNode: asked.GetGpusPerNode(), GpusTotal: asked.GetGpusTotal(), GpusOption: asked.GetGpusOption(),
+		GpuType: asked.GetGpuType(), NtasksPerGpu: asked.GetNtasksPerGpu(), CpusPerGpu: asked.GetCpusPerGpu(), Gres: asked.GetGres(),
+	}
+	for _, share := range shares {
+		if share.GetComponent() == component {
+			ask.NodeList, ask.Ntasks = append(ask.NodeList, share.GetNode()), ask.Ntasks+share.GetTasks()
+		}
+	}
+	ask.NodesMin, ask.NodesMax = uint32(len(ask.NodeList)), uint32(len(ask.NodeList))
+	return ask
+}
