@@ -211,6 +211,7 @@ func TestAccountsChangeAsAWholeOrNotAtAll(t *testing.T) {
 		"below itself":   {&apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{{Name: "physics", Parent: "lab"}}}, "ACCOUNTS_INVALID"},
 		"unknown parent": {&apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{{Name: "bio"}, {Name: "x", Parent: "y"}}}, "ACCOUNTS_INVALID"},
 		"unknown qos":    {&apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{{Name: "bio", Qos: []string{"x"}}}}, "ACCOUNTS_INVALID"},
+		"a circle":       {&apiv1.ChangeAccountsRequest{Qos: []*apiv1.Qos{{Name: "a", Preempts: []string{"b"}}, {Name: "b", Preempts: []string{"a"}}}}, "ACCOUNTS_INVALID"},
 		"upper case":     {&apiv1.ChangeAccountsRequest{Accounts: []*apiv1.Account{{Name: "Bio"}}}, "ACCOUNTS_INVALID"},
 		"slash":          {&apiv1.ChangeAccountsRequest{Users: []*apiv1.User{{Name: "a/b"}}}, "ACCOUNTS_INVALID"},
 		"has accounts":   {&apiv1.ChangeAccountsRequest{Remove: []string{"account/physics"}}, "ACCOUNTS_INVALID"},

@@ -72,12 +72,11 @@ func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv
 	rules := preempt.Of(&m.s.View, book)
 	job := m.s.Job(by)
 	y := rules.Yield(a)
-	kinds := rules.Preempts(job, Enterable(&m.s.View, book, job))
 	switch {
 	case rules.Left(job) == 0:
 		return refuse("PREEMPTION_BUDGET", jobSubject(by), "%d GPU-hours of others were ended for job %d, which made no progress since; it waits for free nodes",
 			job.Status.PreemptedGpuS/3600, by)
-	case y == nil || y.Suspends != suspended || !slices.ContainsFunc(y.Kinds, func(k string) bool { return slices.Contains(kinds, k) }):
+	case y == nil || y.Suspends != suspended || !y.To(rules.Preempts(job), Enterable(&m.s.View, book, job)):
 		return refuse("PREEMPTION_FORBIDDEN", subject, "job %d does not make way for job %d", a.JobId, by)
 	case m.now().Seconds < y.From:
 		return refuse("PREEMPTION_EXEMPT", subject, "job %d does not make way before %s", a.JobId, clock(y.From))

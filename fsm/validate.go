@@ -294,6 +294,9 @@ func checkComponent(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv
 		}
 	}
 	need := shape.Of(r)
+	if v.Level() >= levelBundles && r.GetNodesMin()+r.GetNodesMax()+r.GetNtasks() == 0 && need.GPUsPerTask+need.TasksPerGPU+r.GetMemoryPerGpuMb() == 0 {
+		need.NodesMax = max(need.NodesMax, need.GPUsTotal) // --gpus alone: as many nodes as it takes
+	}
 	size := v.PartitionSize(p.Name)
 	if size > 0 && excluded(v, r, p) >= size {
 		return refuse("RESOURCES_IMPOSSIBLE", "partition "+p.Name, "excludes every node of partition %s", p.Name)
@@ -457,7 +460,44 @@ func checkMachines(v *View, r *apiv1.ResourceRequest, need shape.Need, p *apiv1.
 		return impossible("asks for %d nodes with %d CPUs, %d GPUs%s and %d MiB of memory each; partition %s has %d such nodes",
 			need.NodesMin, one.cpus, one.gpus, kind, one.memory, p.Name, nodes)
 	}
-	return checkTotals(r, need, fitting, p, impossible)
+	if refusal := checkTotals(r, need, fitting, p, impossible); refusal != nil || v.Level() < levelBundles {
+		return refusal
+	}
+	return checkBundles(r, need, fitting, impossible)
+}
+
+// levelBundles is the feature level from which a number of GPUs in all is checked as the planner spreads it.
+const levelBundles = 5
+
+// checkBundles checks that a number of GPUs in all can be spread: each node gets one at least, and where tasks are counted it gets tasks and GPUs in
+// the ratio of the whole job.
+func checkBundles(r *apiv1.ResourceRequest, need shape.Need, fitting []state.Class, impossible func(string, ...any) *apiv1.ErrorDetail) *apiv1.ErrorDetail {
+	if need.GPUsTotal == 0 || need.GPUsPerTask+need.GPUsPerNode > 0 {
+		return nil
+	}
+	nodes := min(need.NodesMin, need.Tasks)
+	if need.GPUsTotal < nodes {
+		return impossible("asks for %d GPUs on %d nodes; each node has one at least: ask for fewer nodes, or for GPUs per node", need.GPUsTotal, nodes)
+	}
+	if r.GetNtasks() == 0 {
+		return nil
+	}
+	bundles := need.Tasks // their greatest common divisor
+	for rest := need.GPUsTotal; rest != 0; {
+		bundles, rest = rest, bundles%rest
+	}
+	tasks, gpus := need.Tasks/bundles, need.GPUsTotal/bundles
+	room := func(c state.Class) uint64 {
+		if r.GetOvercommit() {
+			return gpusOf(c, r.GetGpuType()) / gpus
+		}
+		return min(gpusOf(c, r.GetGpuType())/gpus, c.CPUs/need.CPUsPerTask/tasks)
+	}
+	if bundles < nodes || best(fitting, need.NodesMax, room) < bundles {
+		return impossible("its %d tasks and %d GPUs go to nodes in bundles of %d tasks with %d GPUs, which does not work out; ask for GPUs per node or per task",
+			need.Tasks, need.GPUsTotal, tasks, gpus)
+	}
+	return nil
 }
 
 // checkTotals compares what a request asks for in all with the most that as many nodes as it allows could give.

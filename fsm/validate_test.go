@@ -178,3 +178,21 @@ func testStepsStayWithinTheAllocation(t *testing.T, level uint32) {
 	}
 	r.check()
 }
+
+func TestGPUsInAllAreTakenIfTheyCanBeSpread(t *testing.T) {
+	r := reservedRig(t, 2) // 8 CPUs and 4 GPUs each
+	for _, c := range []struct {
+		gpus, nodes, tasks uint32
+		refusal            string
+	}{
+		{8, 0, 0, ""}, {5, 0, 0, ""}, {5, 2, 0, ""}, {6, 0, 2, ""}, {3, 0, 2, ""},
+		{9, 0, 0, "has 8"}, {5, 1, 0, "at most 1 nodes"}, {1, 2, 0, "each node has one"}, {5, 0, 2, "bundles of 2 tasks with 5 GPUs"}, {1, 0, 16, "bundles"},
+	} {
+		spec := runSpec()
+		spec.Resources = &apiv1.ResourceRequest{GpusTotal: c.gpus, NodesMin: c.nodes, NodesMax: c.nodes, Ntasks: c.tasks}
+		got := r.must(alice, &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}}).Submitted[0].Refusal.GetSentence()
+		if (got == "") != (c.refusal == "") || !strings.Contains(got, c.refusal) {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}

@@ -33,9 +33,9 @@ func (p *pass) slotsOf(c *Claim) func(func(int) bool) {
 	}
 }
 
-// mayLend returns the claims that may be suspended for the present job. Each ends later by as long as that lasts, on all of its nodes: this must delay no
-// promise to a job before it.
-func (p *pass) mayLend(j *job) (may []yielder) {
+// mayLend returns the claims that may be suspended for the present job at a time. Each ends later by as long as that lasts, on all of its nodes: this must
+// delay no promise to a job before it.
+func (p *pass) mayLend(j *job, at Time) (may []yielder) {
 	delays := func(y yielder) bool {
 		end := p.endAt(max(y.End, p.now))
 		for slot := range p.slotsOf(y.Claim) {
@@ -49,7 +49,7 @@ func (p *pass) mayLend(j *job) (may []yielder) {
 		if !y.Yields.Suspends {
 			break // They come first.
 		}
-		if y.yieldsTo(j) && !delays(y) {
+		if y.yieldsTo(j, p.ask.in, at) && !delays(y) {
 			may = append(may, y)
 		}
 	}
@@ -59,7 +59,7 @@ func (p *pass) mayLend(j *job) (may []yielder) {
 // borrow starts a job that does not fit on the CPUs of claims that are suspended for it, as few as will do.
 func (p *pass) borrow(c *class, j *job, shapes []classShape, end Time) bool {
 	own := p.ask.own
-	if p.limits.Policy != Promises || c.unlent == p.v.round+1 && (own == nil || !own.firm) {
+	if p.limits.Policy != Promises || c.unlent == p.v.round+1 && !p.ask.firm && !p.due(own) {
 		return false
 	}
 	if all := p.yielders(); len(all) == 0 || !all[0].Yields.Suspends {
@@ -72,14 +72,19 @@ func (p *pass) borrow(c *class, j *job, shapes []classShape, end Time) bool {
 	if p.ask.own = nil; own != nil { // It heeds only those before it.
 		p.drop(own)
 	}
-	may := p.mayLend(j)
+	p.ask.passing = j
+	defer func() { p.ask.passing = nil }()
 	for i := range shapes {
-		if s := &shapes[i]; len(may) == 0 || s.never.Code != None || s.over || s.part.closed {
+		if s := &shapes[i]; s.never.Code != None || s.over || s.part.closed {
 			continue
 		}
 		s, _ := p.within(c, &shapes[i], j.TimeLimitS)
-		for _, in := range p.v.berthsOf(c) {
+		for _, in := range p.berthsFor(c, own) {
 			p.inWindow(in)
+			may := p.mayLend(j, p.now)
+			if len(may) == 0 {
+				continue
+			}
 			if lenders, _ := p.victims(s.inAll(), p.now, may); len(lenders) > 0 && p.placeOn(lenders, c, j, s, end) {
 				return true
 			}

@@ -106,8 +106,11 @@ func TestTheEndOfAnExemptTimeIsForeseenAndWakesThePlanner(t *testing.T) {
 	if d.NextWake != 20_000 || len(d.Preemptions) > 0 {
 		t.Fatalf("%+v", d)
 	}
-	if f = v.Later(DefaultLimits(), 10, f); f.Start != 50_000 || !slices.Equal(f.Victims, []JobID{1}) {
+	if f.Start != 50_000 || !slices.Equal(f.Victims, []JobID{1}) {
 		t.Errorf("%+v", f)
+	}
+	if d = v.Plan(d.NextWake, DefaultLimits()); len(d.Preemptions) != 1 {
+		t.Errorf("then: %+v", d)
 	}
 }
 

@@ -46,7 +46,7 @@ type pick struct {
 // fit finds nodes on which a job that ends at the given time can start now, without delaying a reservation. It returns nil if there are
 // none. The result is valid until the next call.
 func (p *pass) fit(s *classShape, end Time) []pick {
-	if len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 {
+	if len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 || p.ask.firm || p.ask.passing != nil {
 		return p.search(s, end)
 	}
 	n := p.demandOf(s)

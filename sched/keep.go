@@ -61,7 +61,7 @@ func (p *pass) resume(before position) {
 	for len(p.keeps) > 0 && p.keeps[0].placeOf().compare(before) <= 0 {
 		j := p.keeps[0]
 		p.keeps = p.keeps[1:]
-		p.ask = asker{place: j.placeOf(), limitS: j.TimeLimitS}
+		p.ask = asker{place: j.placeOf(), limitS: j.TimeLimitS, keeps: true, firm: j.way == j.Attempt}
 		p.inWindow(nil)
 		if len(j.Keep.Groups) > 0 {
 			if w := p.v.berthOn(&j.Job, j.Keep.Groups[0].Nodes[0]); w != nil && (j.Windowed || w.admits(p.now, p.endAt(p.now))) {

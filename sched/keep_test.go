@@ -219,6 +219,9 @@ func TestAnotherMakesWayForAJobThatLostANode(t *testing.T) {
 	n.UsedCPUs, n.UsedGPUs, n.Owners = nil, nil, 0
 	v.SetNode(n)
 	v.RemoveClaim(5)
+	back := gang(5, 1, 8, Unlimited) // It does not get its node back, though it comes first.
+	back.Ahead, back.Priority = true, ^uint32(0)
+	v.SetJob(back)
 	if d := v.Plan(32_000, DefaultLimits()); len(d.Placements) != 1 || !slices.Equal(flat(d.Placements[0].Groups), []NodeID{1, 4, 3}) {
 		t.Fatalf("%+v, reason %v", d.Placements, d.Reason(1))
 	}

@@ -120,6 +120,11 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 	p.keeps = v.keepers()
 	queue := v.order()
 	p.load()
+	for _, j := range p.keeps {
+		if j.way == j.Attempt { // Its turn is before that of those who left for it, whatever their place.
+			p.resume(j.placeOf())
+		}
+	}
 	p.run(queue)
 	p.resume(position{^uint64(0), ^JobID(0)})
 	p.settle()
@@ -246,6 +251,7 @@ func (p *pass) consider(c *class) outcome {
 	}
 	p.ask = asker{place: c.position(), limitS: c.limitS}
 	p.ask.own = p.promiseOf(p.ask.place)
+	p.ask.firm = p.ask.own != nil && p.ask.own.firm
 	shapes := p.v.shapesOf(c, j)
 	if c.blocked && p.ask.own == nil {
 		return p.block(c, j, shapes)
@@ -263,12 +269,16 @@ func (p *pass) consider(c *class) outcome {
 		possible = true
 		fitting, why := p.within(c, s, c.limitS)
 		if why.Code == None && !s.part.closed {
-			for _, in := range p.v.berthsOf(c) {
+			for _, in := range p.berthsFor(c, p.ask.own) {
 				p.inWindow(in)
+				if c.preempts && slices.ContainsFunc(p.v.promises, func(r *promise) bool { return p.passes(j, r) && p.heeds(r) }) {
+					p.ask.passing = j
+				}
 				placed := false
 				if placed, why = p.try(c, j, fitting, p.fit(fitting, end), end); placed {
 					return outcomePlaced
 				}
+				p.ask.passing = nil
 			}
 		}
 		s.over = why.Code != None
@@ -367,17 +377,27 @@ func (p *pass) blockWindowed(c *class, j *job, shapes []classShape) outcome {
 // promiseOrPreempt promises nodes to a job, and has others make way for it if that is allowed and brings it nodes earlier.
 func (p *pass) promiseOrPreempt(c *class, j *job, shapes []classShape, first bool) *promise {
 	r := p.promise(j, shapes, first)
-	if r != nil && r.firm || p.limits.Policy != Promises {
+	if r != nil && r.firm || p.limits.Policy != Promises || !p.looksForWay(c, j, r) {
 		return r
 	}
-	if firm := p.preempt(c, j, shapes); firm != nil {
-		if r != nil {
-			p.drop(r)
-		}
-		p.enter(firm)
-		return firm
+	p.ask.own = nil
+	better := p.preempt(j, shapes)
+	if better == nil && r != nil && r.without == nil {
+		better = p.foresee(j, shapes, r.start)
 	}
-	return r
+	if better == nil && !p.due(r) {
+		return r
+	}
+	if r != nil {
+		p.drop(r)
+	}
+	if better == nil { // Those on whom it counted do not make way after all.
+		p.firsts -= boolInt(first)
+		return p.promise(j, shapes, first)
+	}
+	c.spared, p.ask.firm = 0, better.firm
+	p.enter(better)
+	return better
 }
 
 // endOf returns when a job that starts now reaches its limit.

@@ -17,7 +17,7 @@ const (
 	restartS = 60
 )
 
-// yielder is a claim that could make way now.
+// yielder is a claim that could make way, now or when it is no longer exempt.
 type yielder struct {
 	*Claim
 	// lost are the GPU-seconds that its end costs, and restart those that beginning again costs in any case.
@@ -37,7 +37,6 @@ func (p *pass) yielders() []yielder {
 		}
 		if y.From > p.now {
 			p.v.exempt = min(cmp.Or(p.v.exempt, Never), y.From)
-			continue
 		}
 		since := y.SavedAt
 		if y.Cancelled {
@@ -67,9 +66,13 @@ func (p *pass) yielders() []yielder {
 	return p.makeWay
 }
 
-// yieldsTo tells whether a claim is of a kind that makes way for a job.
-func (y yielder) yieldsTo(j *job) bool {
-	return slices.ContainsFunc(y.Yields.Kinds, func(kind string) bool { return slices.Contains(j.Preempts, kind) })
+// yieldsTo tells whether a claim makes way at a time for a job that runs in a reservation; nil is none.
+func (y yielder) yieldsTo(j *job, in *window, at Time) bool {
+	if y.Yields.From > at || y.Yields.Within != "" && (in == nil || in.Name != y.Yields.Within) {
+		return false
+	}
+	return in != nil && slices.Contains(y.Yields.Loans, in.Name) ||
+		slices.ContainsFunc(y.Yields.Kinds, func(kind string) bool { return slices.Contains(j.Preempts, kind) })
 }
 
 func jobsOf(claims []yielder) map[JobID]bool {
@@ -80,20 +83,37 @@ func jobsOf(claims []yielder) map[JobID]bool {
 	return jobs
 }
 
-// mayGo returns the claims that are ended for a job, and when the last of them would be gone.
-func (p *pass) mayGo(j *job) (may []yielder, at Time) {
-	grace := uint32(0)
+// mayGo returns the claims that may be told at a time to end for the present job.
+func (p *pass) mayGo(j *job, at Time) (may []yielder) {
 	for _, y := range p.yielders() {
-		if y.lost <= j.PreemptS && !p.goes[y.Job] && !y.Yields.Suspends && y.yieldsTo(j) {
-			may, grace = append(may, y), max(grace, y.Yields.GraceS)
+		if y.lost <= j.PreemptS && !p.goes[y.Job] && !y.Yields.Suspends && y.yieldsTo(j, p.ask.in, at) {
+			may = append(may, y)
 		}
 	}
-	return may, p.now + Time(max(grace, 1))*1000
+	return may
+}
+
+// graceOf returns how long it takes until the last of some claims has made way, in milliseconds.
+func graceOf(claims []yielder) (grace Time) {
+	for _, y := range claims {
+		if !y.Yields.Suspends {
+			grace = max(grace, Time(max(y.Yields.GraceS, 1))*1000)
+		}
+	}
+	return grace
+}
+
+// lossOf returns the GPU-seconds that the end of some claims costs.
+func lossOf(claims []yielder) (sum uint64) {
+	for _, y := range claims {
+		sum += y.lost
+	}
+	return sum
 }
 
 // makeRoom looks for claims whose end gives a job nodes in place of lost ones, where none is free before. free is when some are.
 func (p *pass) makeRoom(j *job, s *classShape, free Time) {
-	if len(j.Preempts) == 0 || j.PreemptS == 0 || p.preempts >= preemptions {
+	if j.PreemptS == 0 || p.preempts >= preemptions {
 		return
 	}
 	for _, m := range p.v.making {
@@ -101,19 +121,18 @@ func (p *pass) makeRoom(j *job, s *classShape, free Time) {
 			return
 		}
 	}
-	may, at := p.mayGo(j)
+	may := p.mayGo(j, p.now)
+	at := p.now + graceOf(may)
 	if len(may) == 0 || free <= at || at >= j.Keep.Until {
 		return
 	}
 	p.preempts++
 	victims, picks := p.victims(s, at, may)
 	d := Preemption{Job: j.ID, Attempt: j.Attempt}
-	sum := uint64(0)
 	for _, y := range victims {
-		sum += y.lost
 		d.Victims = append(d.Victims, y.Job)
 	}
-	if len(victims) == 0 || sum > j.PreemptS {
+	if len(victims) == 0 || lossOf(victims) > j.PreemptS {
 		return
 	}
 	for _, id := range d.Victims {
@@ -125,64 +144,108 @@ func (p *pass) makeRoom(j *job, s *classShape, free Time) {
 	p.dec.Preemptions = append(p.dec.Preemptions, d)
 }
 
-// preempt looks for claims whose end makes room for a job that does not fit. The nodes are promised to it then, whoever comes before it.
-func (p *pass) preempt(c *class, j *job, shapes []classShape) *promise {
-	if !c.preempts || j.PreemptS == 0 || c.spared == p.v.round+1 && p.now < c.spareAt {
-		return nil
+// due tells whether nothing stands in the way of a promise any more but the claims on whose leaving it counted.
+func (p *pass) due(r *promise) bool { return r != nil && r.without != nil && r.start <= p.now }
+
+// looksForWay tells whether claims that make way are looked for now for a job that has a promise or none, and counts that.
+func (p *pass) looksForWay(c *class, j *job, r *promise) bool {
+	if !c.preempts || c.spared == p.v.round+1 && p.now < c.spareAt && !p.due(r) {
+		return false
 	}
 	if p.preempts >= preemptions {
 		p.stale = p.stale || c.spared == 0 // It never had its turn, and nothing need change until it has.
-		return nil
+		return false
 	}
-	may, at := p.mayGo(j)
-	if len(may) == 0 {
-		return nil
+	ever := func(in *window) bool {
+		return slices.ContainsFunc(p.yielders(), func(y yielder) bool { return y.yieldsTo(j, in, Never) })
+	}
+	if !p.due(r) && !slices.ContainsFunc(p.v.berthsOf(c), ever) {
+		return false
 	}
 	p.preempts++
 	c.spared, c.spareAt = p.v.round+1, p.now+preemptAgainS*1000
-	p.ask.own = nil
-	may = append(p.mayLend(j), may...)
-	for i := range shapes {
-		if shapes[i].never.Code != None || shapes[i].over {
-			continue
-		}
-		s := shapes[i].inAll()
-		for _, in := range p.v.berthsOf(c) {
-			p.inWindow(in)
-			victims, picks := p.victims(s, at, may)
-			// Those who lend are suspended only when the job is placed.
-			if victims = slices.DeleteFunc(victims, func(y yielder) bool { return y.Yields.Suspends }); len(victims) == 0 {
+	return true
+}
+
+// ways yields the shapes that a job may have, spares included, once for each reservation in which it may run; that is the present one then.
+func (p *pass) ways(j *job, shapes []classShape) func(func(*classShape) bool) {
+	return func(yield func(*classShape) bool) {
+		for i := range shapes {
+			if shapes[i].never.Code != None || shapes[i].over {
 				continue
 			}
-			sum := uint64(0)
-			for _, y := range victims {
-				sum += y.lost
+			for _, in := range p.v.berthsOf(j.class) {
+				if p.inWindow(in); !yield(shapes[i].inAll()) {
+					return
+				}
 			}
-			if sum > j.PreemptS {
-				continue
-			}
-			r := p.promiseWith(j, s, at, picks)
-			r.firm = true
-			d := Preemption{Job: j.ID, Attempt: j.Attempt}
-			for _, y := range victims {
-				d.Victims = append(d.Victims, y.Job)
-				p.goes[y.Job] = true
-			}
-			c.spared = 0
-			for _, n := range r.nodes {
-				d.Nodes = append(d.Nodes, n.ID)
-			}
-			p.dec.Preemptions = append(p.dec.Preemptions, d)
-			return r
 		}
 	}
+}
+
+// preempt looks for claims whose end makes room for a job that does not fit. The nodes are promised to it then, whoever comes before it.
+func (p *pass) preempt(j *job, shapes []classShape) *promise {
+	p.ask.passing = j
+	defer func() { p.ask.passing = nil }()
+	for s := range p.ways(j, shapes) {
+		may := p.mayGo(j, p.now)
+		if len(may) == 0 {
+			continue
+		}
+		at := p.now + graceOf(may)
+		victims, picks := p.victims(s, at, append(p.mayLend(j, p.now), may...))
+		// Those who lend are suspended only when the job is placed.
+		victims = slices.DeleteFunc(victims, func(y yielder) bool { return y.Yields.Suspends })
+		if len(victims) == 0 || lossOf(victims) > j.PreemptS {
+			continue
+		}
+		r := p.promiseWith(j, s, at, picks)
+		r.firm = true
+		d := Preemption{Job: j.ID, Attempt: j.Attempt, Nodes: r.public().Nodes}
+		for _, y := range victims {
+			d.Victims = append(d.Victims, y.Job)
+			p.goes[y.Job] = true
+		}
+		p.dec.Preemptions = append(p.dec.Preemptions, d)
+		return r
+	}
 	return nil
+}
+
+// foresee promises nodes to a job before a time if claims can make way for it later: when those that do not have ended, or they are no longer exempt. Without
+// that it would be promised the ends of them all, and whoever is shorter would pass it. Nobody is told anything until the promise is due.
+func (p *pass) foresee(j *job, shapes []classShape, before Time) (best *promise) {
+	for s := range p.ways(j, shapes) {
+		eligible, ok := p.eligible(s, p.lessSpares(p.x.takes))
+		if !ok {
+			continue
+		}
+		ever, times := append(p.mayLend(j, Never), p.mayGo(j, Never)...), append(p.moments(eligible), p.now)
+		for _, y := range ever {
+			times = append(times, max(y.Yields.From, p.now))
+		}
+		may := func(at Time) []yielder {
+			return slices.DeleteFunc(slices.Clone(ever), func(y yielder) bool { return y.Yields.From > at })
+		}
+		at, picks := p.firstOf(slices.DeleteFunc(times, func(at Time) bool { return at >= before && at > p.now }), func(at Time) []pick {
+			p.gone = jobsOf(may(at))
+			return p.picksAt(s, eligible, at)
+		})
+		if p.gone = nil; picks == nil || at == p.now { // It was tried just now.
+			continue
+		}
+		if victims, picks := p.victims(s, at, may(at)); len(victims) > 0 && lossOf(victims) <= j.PreemptS && at+graceOf(victims) < before {
+			best, before = p.promiseWith(j, s, at, picks), at
+			best.without, best.grace = jobsOf(victims), graceOf(victims)
+		}
+	}
+	return best
 }
 
 // victims returns claims without which a shape fits at a time, and its nodes then; none if it fits with them, or even without all. With none of them
 // less it would fit, as far as that was tried.
 func (p *pass) victims(s *classShape, at Time, may []yielder) ([]yielder, []pick) {
-	eligible, ok := p.eligible(s, p.x.takes)
+	eligible, ok := p.eligible(s, p.lessSpares(p.x.takes))
 	if !ok {
 		return nil, nil
 	}
@@ -252,11 +315,13 @@ func (p *pass) keepWay() {
 	for _, m := range p.v.making {
 		if j := p.v.jobs[m.way]; j != nil && j.Keep == nil && j.wake == 0 && !slices.Contains(jobs, j) {
 			jobs = append(jobs, j)
+		} else if j != nil && j.Keep != nil {
+			j.way = j.Attempt
 		}
 	}
 	slices.SortFunc(jobs, func(a, b *job) int { return a.placeOf().compare(b.placeOf()) })
 	for _, j := range jobs {
-		p.ask = asker{place: j.placeOf(), limitS: j.TimeLimitS}
+		p.ask = asker{place: j.placeOf(), limitS: j.TimeLimitS, firm: true}
 		if r := p.promiseOf(p.ask.place); r != nil && r.firm {
 			continue
 		} else if r != nil {
@@ -270,12 +335,13 @@ func (p *pass) keepWay() {
 			}
 			for _, in := range p.v.berthsOf(j.class) {
 				p.inWindow(in)
+				p.gone = jobsOf(p.mayLend(j, p.now))
 				if r := p.reserve(j, &shapes[i]); r != nil && r.start != Never && (best == nil || r.start < best.start) {
 					best = r
 				}
 			}
 		}
-		if best != nil {
+		if p.gone = nil; best != nil {
 			best.firm = true
 			p.enter(best)
 		}

@@ -145,7 +145,8 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 	if slices.ContainsFunc(s.include, func(slot int) bool { return !eligible.has(slot) }) {
 		return 0, nil
 	}
-	if s.units <= 1 && s.asks == nil {
+	equal := s.asks == nil && len(p.gone) == 0 // What is known of when slots have room counts all claims.
+	if s.units <= 1 && equal {
 		return p.earliestEqual(s, eligible)
 	}
 	moments := 0
@@ -153,9 +154,14 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 		moments += len(p.x.nodes[slot].holds) + len(p.later[slot]) + len(p.booked[slot])
 		return moments <= manyTimes
 	})
-	if moments > manyTimes && s.asks == nil {
+	if moments > manyTimes && equal {
 		return p.earliestShares(s, eligible)
 	}
+	return p.firstOf(p.moments(eligible), func(at Time) []pick { return p.picksAt(s, eligible, at) })
+}
+
+// moments returns the times at which some slots may get room, in no order.
+func (p *pass) moments(eligible bitset) []Time {
 	times := []Time{p.now + soon, Never}
 	eligible.each(func(slot int) bool {
 		for _, list := range [2][]hold{p.x.nodes[slot].holds, p.later[slot]} {
@@ -169,6 +175,11 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 		times = p.openings(slot, times)
 		return true
 	})
+	return times
+}
+
+// firstOf returns the first of some times, not in the past, at which there are nodes for a job, and these.
+func (p *pass) firstOf(times []Time, picksAt func(Time) []pick) (Time, []pick) {
 	slices.Sort(times)
 	if times = slices.Compact(times); times[0] < p.now {
 		i, _ := slices.BinarySearch(times, p.now+1)
@@ -176,7 +187,7 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 	}
 	if len(times) <= fewTimes {
 		for _, at := range times {
-			if picks := p.picksAt(s, eligible, at); picks != nil {
+			if picks := picksAt(at); picks != nil {
 				return at, picks
 			}
 		}
@@ -184,7 +195,7 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 	}
 	// Between promises a job may fit earlier than this finds: then it begins earlier.
 	i, _ := slices.BinarySearchFunc(times, true, func(at Time, _ bool) int {
-		if p.picksAt(s, eligible, at) != nil {
+		if picksAt(at) != nil {
 			return 0
 		}
 		return -1
@@ -192,7 +203,7 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 	if i == len(times) {
 		return 0, nil
 	}
-	return times[i], p.picksAt(s, eligible, times[i])
+	return times[i], picksAt(times[i])
 }
 
 const (

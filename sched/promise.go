@@ -10,8 +10,9 @@ type promise struct {
 	job       JobID
 	class     *class
 	partition string
-	// window is the reservation in which it runs; empty if none.
+	// window is the reservation in which it runs; empty if none. lends tells that this one does.
 	window string
+	lends  bool
 	// start is Never if a job without a time limit stands in the way. end follows from it and the time limit.
 	start, end Time
 	// nodes are none where only a job without a time limit stands in the way of one that is not the first of its partition: then nothing is kept for it.
@@ -23,6 +24,9 @@ type promise struct {
 	round int
 	// firm: others make way for the job. Nobody gets its nodes, whatever his place.
 	firm bool
+	// without are claims that will have to make way for it, and are told when it is due; grace is the time that they have then. Nil if there are none.
+	without map[JobID]bool
+	grace   Time
 	// seen: the job had its turn since a pass began at the front of the order.
 	seen bool
 	// place of the job in the order, as the present pass sees it; was is how many promises were before this one in the order of the last.
@@ -45,7 +49,7 @@ func (r *promise) public() Reservation {
 			r.ids = append(r.ids, n.ID)
 		}
 	}
-	return Reservation{Job: r.job, Partition: r.partition, Start: r.start, Nodes: slices.Clip(r.ids)}
+	return Reservation{Job: r.job, Partition: r.partition, Start: r.start + r.grace, Nodes: slices.Clip(r.ids)}
 }
 
 // meets tells whether a job that ends at the given time may still be there when it begins.
@@ -60,11 +64,33 @@ type asker struct {
 	limitS uint32
 	// in is the reservation in which it is to run; nil if none.
 	in *window
+	// firm: others make way for it. It heeds only those for whom that is done, too.
+	firm bool
+	// keeps: it has lost nodes and keeps the others. Spares of its reservation are for it.
+	keeps bool
+	// passing is the job while it tries to get nodes before those who would have to make way for it as soon as they had begun; else nil.
+	passing *job
+}
+
+// passes tells whether the job of a promise will make way for another one that runs in the present reservation.
+func (p *pass) passes(j *job, r *promise) bool {
+	if in := p.ask.in; r.lends || in != nil && in.Lend {
+		if in == nil || in.Name != r.window {
+			return !r.lends
+		}
+	}
+	return r.class.kind != "" && slices.Contains(j.Preempts, r.class.kind)
 }
 
 // heeds tells whether the present job must leave a promise alone. One without a time, of a job behind it, may be waiting for the end of just this job.
 func (p *pass) heeds(r *promise) bool {
-	return r != p.ask.own && (p.ask.own != nil && r.start != Never || r.firm || r.place.compare(p.ask.place) < 0)
+	switch {
+	case r == p.ask.own:
+		return false
+	case r.firm, p.ask.firm, p.ask.passing != nil && p.passes(p.ask.passing, r):
+		return r.firm
+	}
+	return p.ask.own != nil && r.start != Never || r.place.compare(p.ask.place) < 0
 }
 
 // load takes the promises of the passes before that can be kept still.
@@ -97,7 +123,7 @@ func (p *pass) load() {
 	waiting = v.overtaking(waiting)
 	for _, r := range waiting {
 		j := v.jobs[r.job]
-		p.ask = asker{place: r.place, limitS: j.TimeLimitS}
+		p.ask = asker{place: r.place, limitS: j.TimeLimitS, firm: r.firm}
 		if r.window != "" {
 			i := slices.IndexFunc(p.x.windows, func(w *window) bool { return w.Name == r.window })
 			if i < 0 {
@@ -123,7 +149,7 @@ func (p *pass) load() {
 func (v *View) overtaking(ordered []*promise) []*promise {
 	least := int(^uint(0) >> 1)
 	for i, r := range slices.Backward(ordered) {
-		if r.was > least {
+		if r.was > least && !r.firm {
 			ordered[i] = nil
 			v.better = true
 		}
@@ -135,6 +161,13 @@ func (v *View) overtaking(ordered []*promise) []*promise {
 // promise returns what a job that does not fit is promised, nil if nothing. The first of a partition comes before all bounds.
 func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 	own := p.ask.own
+	if own != nil && own.firm {
+		own.seen = true
+		if first {
+			p.firsts++
+		}
+		return own
+	}
 	most := p.limits.Reservations
 	if n := len(p.v.promises); !first && own == nil && n >= most+p.firsts && p.v.promises[n-1].place.compare(p.ask.place) < 0 {
 		return nil // Most jobs are behind all who have one.
@@ -151,10 +184,6 @@ func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 			p.drop(own)
 		}
 		return nil
-	}
-	if own != nil && own.firm {
-		own.seen = true
-		return own
 	}
 	if own != nil && own.start == Never && first != (len(own.nodes) > 0) {
 		p.drop(own)
@@ -237,9 +266,9 @@ func (p *pass) settle() {
 
 // stands tells whether a promise can be kept. One that is due moves with the time until its nodes are free.
 func (p *pass) stands(r *promise, j *job) bool {
-	if r.firm { // Others are suspended for it when those who were told have left.
-		p.gone = jobsOf(p.mayLend(j))
-		defer func() { p.gone = nil }()
+	defer func() { p.gone = nil }()
+	if p.gone = r.without; r.firm { // Others are suspended for it when those who were told have left.
+		p.gone = jobsOf(p.mayLend(j, p.now))
 	}
 	if r.start <= p.now {
 		for _, r.start = range []Time{p.now, p.now + soon} {
@@ -339,7 +368,9 @@ func (p *pass) displace(slot int) {
 		p.ask = was
 		if f.cpus < int(b.need.cpus) || f.gpus < int(b.need.gpus) || f.memory < b.need.memory || b.whole && !f.idle {
 			p.drop(b.promise)
-			i--
+			if i--; b.without != nil {
+				b.class.spared = 0
+			}
 		}
 	}
 }
@@ -384,7 +415,7 @@ func (p *pass) blockedFor(end Time) bitset {
 		return nil
 	}
 	s := &p.shade[i-1]
-	if p.ask.own == nil && p.v.promises[len(p.v.promises)-1].place.compare(p.ask.place) < 0 { // It heeds all.
+	if p.ask.own == nil && !p.ask.firm && p.ask.passing == nil && p.v.promises[len(p.v.promises)-1].place.compare(p.ask.place) < 0 { // It heeds all.
 		p.noGPU, p.noCPU = s.noGPU, s.noCPU
 	}
 	return s.slots
@@ -446,7 +477,7 @@ func (p *pass) eligible(s *classShape, of bitset) (bitset, bool) {
 // reserve finds the earliest time at which a job fits, as running jobs' limits and the promises that it heeds tell. It returns nil if there is none.
 func (p *pass) reserve(j *job, s *classShape) *promise {
 	s = s.inAll()
-	eligible, ok := p.eligible(s, p.x.up)
+	eligible, ok := p.eligible(s, p.lessSpares(p.x.up))
 	if !ok {
 		return nil
 	}
@@ -463,7 +494,7 @@ func (p *pass) promiseWith(j *job, s *classShape, start Time, picks []pick) *pro
 	caps := s.ranked(picks)
 	r := &promise{job: j.ID, class: j.class, place: p.ask.place, partition: s.part.Name, start: start, end: Never, whole: s.whole, round: p.v.round}
 	if p.ask.in != nil {
-		r.window = p.ask.in.Name
+		r.window, r.lends = p.ask.in.Name, p.ask.in.Lend
 	}
 	if start != Never {
 		r.end = endOf(start, j.TimeLimitS)

@@ -16,6 +16,8 @@ type job struct {
 	// alarm is when a job that keeps nodes is to be looked at again though nothing changes, and why is its reason; see again.
 	alarm Time
 	why   Reason
+	// way is the last attempt of it for which claims were seen to make way while it kept nodes.
+	way uint32
 	// deferred is a back-off that the caller set; see View.Defer.
 	deferred Time
 	// loose: the reason to show is to be looked at; it is in View.loose then.
@@ -52,7 +54,7 @@ type class struct {
 	berths             []*window // see View.berthsOf
 	berthsAt           int
 
-	key        string
+	key, kind  string
 	draws      []Draw
 	windows    []string
 	partitions []string
@@ -143,7 +145,8 @@ func classKey(j *Job) string {
 		b = append(b, '&')
 		b = strconv.AppendUint(strconv.AppendQuote(b, d.Quota), d.Units, 36)
 	}
-	b = strconv.AppendBool(b, j.Windowed)
+	b = strconv.AppendBool(strconv.AppendBool(b, j.Windowed), j.PreemptS > 0)
+	b = strconv.AppendQuote(b, j.Kind)
 	for _, list := range [][]string{j.Windows, j.Preempts} {
 		b = append(b, '|')
 		for _, s := range list {
@@ -213,7 +216,7 @@ func (v *View) SetJob(n Job) {
 	c := v.classes[key]
 	if c == nil {
 		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotaNames: -1,
-			windows: n.Windows, windowed: n.Windowed, preempts: len(n.Preempts) > 0}
+			windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind}
 		v.classes[key] = c
 		v.rank(c)
 	}

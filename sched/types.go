@@ -166,9 +166,12 @@ type Job struct {
 	// Windows names reservations in which it may run. With Windowed it runs in one of them, tried in this order, and nowhere else.
 	Windows  []string
 	Windowed bool
-	// Preempts names the kinds of claims that make way for it, and PreemptS is how many GPU-seconds of them may still be ended for it.
+	// Preempts names the kinds of claims that make way for it, and PreemptS is how many GPU-seconds of claims may still be ended for it; with 0
+	// none makes way.
 	Preempts []string
 	PreemptS uint64
+	// Kind is one that its own claim will be of; empty if none is known. Who preempts that need not wait for this job to begin.
+	Kind string
 	// Keep is what it still has of its last attempt; nil if nothing. It begins again there, and is not placed in any other way.
 	Keep *Keep
 	// Shown is the reason that the cluster shows now: Decisions.Changes leaves it out where it still holds.
@@ -191,6 +194,9 @@ type Claim struct {
 type Yield struct {
 	// Kinds are what it is of: a job that names one of these in Preempts may have its nodes.
 	Kinds []string
+	// Loans are the reservations whose nodes it has on loan: so may a job that runs in one of these. With Within only jobs that run in that one may.
+	Loans  []string
+	Within string
 	// From is when it may be ended first.
 	From Time
 	// GraceS is the time in seconds between the notice and the end.

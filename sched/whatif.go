@@ -84,6 +84,11 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 			f.Victims = append(f.Victims, p.Victims...)
 		}
 	}
+	for _, r := range v.promises {
+		if r.job == id {
+			f.Victims = slices.AppendSeq(f.Victims, maps.Keys(r.without))
+		}
+	}
 	for victim, m := range v.making {
 		if m.way == id {
 			f.Victims = append(f.Victims, victim)
@@ -91,24 +96,6 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 	}
 	slices.Sort(f.Victims)
 	return f, d
-}
-
-// exemptions bounds the ends of exempt times that Later looks at.
-const exemptions = 8
-
-// Later improves on the last forecast for a job if claims will make way for it that are exempt now. It moves the view's time on: ask it last.
-func (v *View) Later(limits Limits, id JobID, f Forecast) Forecast {
-	for range exemptions {
-		if j := v.jobs[id]; j == nil || len(j.Preempts) == 0 || len(f.Victims) > 0 || v.exempt == 0 || v.exempt >= f.Start {
-			break
-		}
-		v.settled = true // The end of an exemption begins a round.
-		if then, _ := v.Forecast(v.exempt, limits, id); len(then.Victims) > 0 && then.Start < f.Start {
-			then.Reason = f.Reason
-			return then
-		}
-	}
-	return f
 }
 
 // cpusOn is how many CPUs a job will have on nodes that it is promised.

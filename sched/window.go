@@ -145,6 +145,18 @@ func (v *View) berthsOf(c *class) []*window {
 	return c.berths
 }
 
+// berthsFor are those in which a job of a class with a promise, or none, may start. If way is made for it in a reservation that lends it is that one: as
+// a borrower it would have to make way for those who just did.
+func (p *pass) berthsFor(c *class, own *promise) []*window {
+	all := p.v.berthsOf(c)
+	if own != nil && own.firm && own.lends {
+		if i := slices.IndexFunc(all, func(w *window) bool { return w != nil && w.Name == own.window }); i >= 0 {
+			return all[i : i+1]
+		}
+	}
+	return all
+}
+
 // berthOn is the reservation in which a job runs that has a node.
 func (v *View) berthOn(j *Job, id NodeID) *window {
 	n := v.nodes[id]
@@ -249,16 +261,37 @@ func (p *pass) close(end Time) bitset {
 	return out
 }
 
-// spareFrom closes the last idle nodes of a reservation: they are for its jobs that lose one.
+// spareFrom closes the last nodes of a reservation that are idle or lent: they are for its jobs that lose one.
 func (p *pass) spareFrom(in *window, out bitset) {
+	stays := func(h hold) bool { return p.v.claims[h.job].Window == in.Name }
 	left := int(in.Spares)
 	for w := len(in.slots) - 1; w >= 0 && left > 0; w-- {
-		for word := in.slots[w] & p.st.idle[w] & p.x.takes[w]; word != 0 && left > 0; left-- {
+		word := in.slots[w] & p.x.takes[w]
+		if !in.Lend {
+			word &= p.st.idle[w]
+		}
+		for word != 0 && left > 0 {
 			bit := 63 - bits.LeadingZeros64(word)
-			out[w] |= 1 << bit
 			word &^= 1 << bit
+			if !slices.ContainsFunc(p.x.nodes[w<<6|bit].holds, stays) { // Its own jobs of this pass have left these nodes alone.
+				out[w] |= 1 << bit
+				left--
+			}
 		}
 	}
+}
+
+// lessSpares returns some slots without those that the present reservation keeps as spares now.
+func (p *pass) lessSpares(of bitset) bitset {
+	if p.ask.in == nil || p.ask.in.Spares == 0 || p.ask.keeps {
+		return of
+	}
+	rest := newBitset(len(p.x.nodes))
+	p.spareFrom(p.ask.in, rest)
+	for w := range rest {
+		rest[w] = of[w] &^ rest[w]
+	}
+	return rest
 }
 
 // awaits says why a job that runs only in reservations does not start: code None if nodes are all that is missing.
@@ -294,6 +327,9 @@ func stampOf(at Time) string {
 
 // reservedWords says how many nodes of a shape are kept from a job by reservations: ", 2 are reserved (maint, from 2026-01-01 00:00:00 UTC)".
 func (p *pass) reservedWords(s *classShape) string {
+	if in := p.ask.in; in != nil && in.Spares > 0 {
+		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose one", isAre(int(in.Spares)), in.Name)
+	}
 	if p.x.windows == nil || p.ask.in != nil {
 		return ""
 	}

@@ -113,3 +113,13 @@ func TestWhatAReservationLendsIsFreeForAllAndItsSparesAreNot(t *testing.T) {
 		t.Fatalf("%+v", d.Placements)
 	}
 }
+
+func TestASpareIsPromisedToNobody(t *testing.T) {
+	v := cluster(2, 8)
+	v.SetWindows([]Window{{Name: "course", Spans: []Span{{0, 9 * hour}}, Nodes: []NodeID{1, 2}, Spares: 1}})
+	v.SetJob(windowed(1, 1, 3600, "course"))
+	v.SetJob(windowed(2, 1, 60, "course"))
+	if f, _ := v.Forecast(0, DefaultLimits(), 2); f.Start != hour || f.Nodes[0] != 1 || !strings.Contains(f.Reason.Sentence, "kept free") {
+		t.Errorf("%+v", f)
+	}
+}

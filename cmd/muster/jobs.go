@@ -152,12 +152,8 @@ func jobRow(j *apiv1.Job, now time.Time) []string {
 	if st.NumGpus > 0 {
 		gpus = strconv.Itoa(int(st.NumGpus))
 	}
-	start := st.StartTime
-	if st.State == apiv1.JobState_JOB_STATE_PENDING {
-		start = nil
-	}
 	return []string{
-		jobName(j), j.Spec.Name, j.Owner.GetUser(), st.Partition, jobState(j), elapsed(start, st.EndTime, now), nodes, gpus, exit, where,
+		jobName(j), j.Spec.Name, j.Owner.GetUser(), st.Partition, jobState(j), ran(st, now), nodes, gpus, exit, where,
 	}
 }
 

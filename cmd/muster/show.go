@@ -208,7 +208,7 @@ func jobFields(j *apiv1.Job, now time.Time) *fields {
 	f.add("Started", "%s", moment(st.StartTime))
 	f.add("Ended", "%s", moment(st.EndTime))
 	if st.State != apiv1.JobState_JOB_STATE_PENDING { // It has the start of the attempt before.
-		f.add("Run time", "%s", elapsed(st.StartTime, st.EndTime, now))
+		f.add("Run time", "%s", ran(st, now))
 		if st.Suspension != nil {
 			f.add("Suspended", "%s of that", clock(suspension.Total(st.Suspension, now)))
 		}

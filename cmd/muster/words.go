@@ -127,3 +127,11 @@ func clock(d time.Duration) string {
 }
 
 func exitText(code, signal uint32) string { return fmt.Sprintf("%d:%d", code, signal) }
+
+// ran writes for how long a job's last attempt has run, without the time for which it was suspended.
+func ran(st *apiv1.JobStatus, now time.Time) string {
+	if st.StartTime == nil || st.State == apiv1.JobState_JOB_STATE_PENDING {
+		return ""
+	}
+	return elapsed(timestamppb.New(st.StartTime.AsTime().Add(suspension.Total(st.Suspension, now))), st.EndTime, now)
+}

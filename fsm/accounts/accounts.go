@@ -247,6 +247,11 @@ func (c *catalogue) checkQos(q *apiv1.Qos) *apiv1.ErrorDetail {
 	if refusal := c.checkQosList(subject, q.Preempts, ""); refusal != nil {
 		return refusal
 	}
+	if c.v.Level() >= preempt.LevelSuspend && !slices.Equal(q.Preempts, c.v.Entry(subject).GetQos().GetPreempts()) {
+		if circle := preempt.Circle(q, func(name string) *apiv1.Qos { return c.qos[name] }); circle != nil {
+			return bad(subject, "jobs would end each other for ever: %s; take one of these out", strings.Join(circle, " preempts "))
+		}
+	}
 	if q.PreemptMode == "suspend" && c.v.Level() < preempt.LevelSuspend { // The sentence is part of the state at those levels.
 		return bad(subject, "jobs are not suspended: their memory would stay on the GPUs; use requeue or cancel")
 	}

@@ -27,6 +27,8 @@ const (
 	LevelSuspend = 5
 	// restartS is what a job loses at least by beginning again, in seconds: it loads its program and its checkpoint.
 	restartS = 60
+	// loanGraceS is the most time to save that a job has on nodes which a reservation lends, in seconds.
+	loanGraceS = 5
 )
 
 // Modes are the names of how jobs make way, as a quality of service has them.
@@ -42,6 +44,8 @@ type Rules struct {
 	modes bool
 	// lends: there are reservations that lend.
 	lends bool
+	// circular are the qualities of service that preempt themselves, through others or not: they preempt none. Only looked up.
+	circular map[string]bool
 }
 
 // At returns the same rules for the jobs of a later view, whose configuration, qualities of service and reservations are the same.
@@ -72,6 +76,12 @@ func Of(v *state.View, book *reserve.Book) *Rules {
 	if !r.modes {
 		return r
 	}
+	r.circular = map[string]bool{}
+	for e := range v.Entries(state.EntryQos) {
+		if q := e.GetQos(); v.Level() >= LevelSuspend && Circle(q, r.qos) != nil {
+			r.circular[q.Name] = true
+		}
+	}
 	slices.Sort(tiers)
 	tiers = slices.Compact(tiers)
 	for i, t := range tiers {
@@ -80,6 +90,57 @@ func Of(v *state.View, book *reserve.Book) *Rules {
 		}
 	}
 	return r
+}
+
+func (r *Rules) qos(name string) *apiv1.Qos { return r.v.Entry(state.EntryQos.Key(name)).GetQos() }
+
+// Circle returns qualities of service of which each preempts the next, from one back to itself; nil if there is no such way. Their jobs would end
+// each other for ever.
+func Circle(from *apiv1.Qos, named func(string) *apiv1.Qos) []string {
+	seen := map[string]bool{} // only looked up
+	var back func(q *apiv1.Qos) []string
+	back = func(q *apiv1.Qos) []string {
+		for _, name := range q.GetPreempts() {
+			if name == from.Name {
+				return []string{q.Name, name}
+			}
+			if seen[name] {
+				continue
+			}
+			seen[name] = true
+			if way := back(named(name)); way != nil {
+				return slices.Insert(way, 0, q.Name)
+			}
+		}
+		return nil
+	}
+	return back(from)
+}
+
+// kindOfQos is the kind of the jobs of a quality of service in a tier. The tier counts first: else a job of a high tier and one of a high quality would
+// end each other in turn.
+func (r *Rules) kindOfQos(name string, tier uint32) string {
+	if r.v.Level() < LevelSuspend {
+		return "qos " + name
+	}
+	return "qos " + name + " in " + kindOfTier(tier)
+}
+
+// mode returns how the jobs of a quality of service make way in a partition.
+func (r *Rules) mode(qos *apiv1.Qos, part *apiv1.Partition) apiv1.PreemptMode {
+	return cmp.Or(Modes[qos.GetPreemptMode()], part.GetPreemptMode(), r.v.Settings().GetPreemptMode(), off)
+}
+
+// Kind returns as what a job makes way for others of its tier; empty if it may not.
+func (r *Rules) Kind(j *apiv1.Job) string {
+	if !r.modes || j.Spec.Qos == "" || len(j.Spec.Partitions) > 1 {
+		return ""
+	}
+	part := r.v.Partition(j.Status.Partition)
+	if r.mode(r.qos(j.Spec.Qos), part) == off {
+		return ""
+	}
+	return r.kindOfQos(j.Spec.Qos, tierOf(part))
 }
 
 // tierOf returns a partition's tier; one that was not given is 1, as it is shown.
@@ -91,6 +152,10 @@ func kindOfTier(tier uint32) string { return "tier " + strconv.FormatUint(uint64
 type Yield struct {
 	// Kinds are what it is of: jobs that preempt one of these may have its nodes.
 	Kinds []string
+	// Loans are the reservations of which it has nodes on loan: it makes way for jobs that run in one of these.
+	Loans []string
+	// Within is the reservation that lends and in which it runs itself: it makes way only for jobs that do so, too. Empty if there is none.
+	Within string
 	// From is when it may be ended first, in seconds since 1970.
 	From int64
 	// GraceS is the time from the notice to the end, in seconds.
@@ -109,8 +174,8 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 		return nil
 	}
 	set, part := r.v.Settings(), r.v.Partition(job.Status.Partition)
-	qos := r.v.Entry(state.EntryQos.Key(job.Spec.Qos)).GetQos()
-	mode := cmp.Or(Modes[qos.GetPreemptMode()], part.GetPreemptMode(), set.GetPreemptMode(), off)
+	qos := r.qos(job.Spec.Qos)
+	mode := r.mode(qos, part)
 	began := a.StartTime
 	if began == nil {
 		began = a.PlaceTime
@@ -120,15 +185,20 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 		Cancelled: mode == cancel || !job.Spec.Requeue || job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION,
 	}
 	if r.lends {
-		y.Kinds = r.lenders(a)
+		if y.Loans = r.lenders(a); len(y.Loans) > 0 {
+			y.GraceS = min(y.GraceS, loanGraceS)
+		}
+		if r.v.Level() >= LevelSuspend && r.book.Named(a.Reservation).GetLend() {
+			y.Within = a.Reservation
+		}
 	}
 	if mode == off {
-		if len(y.Kinds) == 0 {
+		if len(y.Loans) == 0 {
 			return nil
 		}
 		return y
 	}
-	if len(y.Kinds) == 0 { // What is lent is given back at once.
+	if len(y.Loans) == 0 { // What is lent is given back at once.
 		exempt := set.GetPreemptExemptS()
 		if qos != nil && qos.PreemptExemptS != nil {
 			exempt = *qos.PreemptExemptS
@@ -141,30 +211,43 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 	}
 	y.Kinds = append(y.Kinds, kindOfTier(tierOf(part)))
 	if job.Spec.Qos != "" {
-		y.Kinds = append(y.Kinds, "qos "+job.Spec.Qos)
+		y.Kinds = append(y.Kinds, r.kindOfQos(job.Spec.Qos, tierOf(part)))
+	}
+	for _, id := range a.Suspension.GetForJobs() { // Who may suspend a borrower gets the CPUs that it borrowed.
+		if other := r.v.Job(id); y.Suspends && other != nil && other.Status.NumGpus == 0 && r.mode(r.qos(other.Spec.Qos), r.v.Partition(other.Status.Partition)) == suspend {
+			if kind := r.Kind(other); kind != "" && !slices.Contains(y.Kinds, kind) {
+				y.Kinds = append(y.Kinds, kind)
+			}
+		}
 	}
 	return y
 }
 
-// lenders are the reservations of which an attempt has nodes on loan, as kinds.
+// To reports whether the attempt makes way for a job that preempts some kinds, and may use some reservations.
+func (y *Yield) To(kinds, may []string) bool {
+	among := func(some, all []string) bool {
+		return slices.ContainsFunc(some, func(one string) bool { return slices.Contains(all, one) })
+	}
+	return (y.Within == "" || slices.Contains(may, y.Within)) && (among(y.Kinds, kinds) || among(y.Loans, may))
+}
+
+// lenders are the reservations of which an attempt has nodes on loan.
 func (r *Rules) lenders(a *apiv1.Attempt) []string {
-	var kinds []string
+	var names []string
 	in := r.book.Named(a.Reservation)
 	for _, g := range a.Placement.GetGroups() {
 		for _, n := range g.Nodes {
-			if lender := r.book.Lender(n, in); lender != nil && !slices.Contains(kinds, kindOfLoan(lender)) {
-				kinds = append(kinds, kindOfLoan(lender))
+			if lender := r.book.Lender(n, in); lender != nil && !slices.Contains(names, lender.Name) {
+				names = append(names, lender.Name)
 			}
 		}
 	}
-	return kinds
+	return names
 }
 
-func kindOfLoan(r *apiv1.Reservation) string { return "loan of " + r.Name }
-
-// Preempts returns the kinds of attempts that make way for a waiting job; nil if none does, or its budget is used up. may are the reservations that it may
-// use. A job that may run in several partitions has the right of the lowest.
-func (r *Rules) Preempts(j *apiv1.Job, may []string) []string {
+// Preempts returns the kinds of attempts that make way for a waiting job; nil if none does, or its budget is used up. A job that may run in several
+// partitions has the right of the lowest.
+func (r *Rules) Preempts(j *apiv1.Job) []string {
 	if r.Left(j) == 0 {
 		return nil
 	}
@@ -177,18 +260,18 @@ func (r *Rules) Preempts(j *apiv1.Job, may []string) []string {
 			}
 		}
 		kinds = slices.Clip(r.lower[tier])
-		for _, name := range r.v.Entry(state.EntryQos.Key(j.Spec.Qos)).GetQos().GetPreempts() {
-			kinds = append(kinds, "qos "+name)
-		}
-	}
-	if r.lends {
-		for _, name := range may {
-			if lender := r.book.Named(name); lender.GetLend() {
-				kinds = append(kinds, kindOfLoan(lender))
+		for _, name := range r.qos(j.Spec.Qos).GetPreempts() {
+			if !r.circular[j.Spec.Qos] {
+				kinds = append(kinds, r.kindOfQos(name, tier))
 			}
 		}
 	}
 	return kinds
+}
+
+// Lend reports whether any of some reservations lends.
+func (r *Rules) Lend(names []string) bool {
+	return r.lends && slices.ContainsFunc(names, func(name string) bool { return r.book.Named(name).GetLend() })
 }
 
 // Left returns how many GPU-seconds of others may still be ended for a job.

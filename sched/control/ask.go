@@ -203,13 +203,8 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	}
 	until := time.Now().Add(remediesFor)
 	remedies := view.Remedies(a.now, limits, id, f.Start, a.elsewhere(job), func() bool { return a.ctx.Err() == nil && time.Now().Before(until) })
-	f = view.Later(limits, id, f)
-	answer.Expected = expectedStart(a.v, job.Id, f.Start, f.Partition, f.Nodes)
 	answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f), "; ")
 	for _, r := range remedies {
-		if r.Start >= f.Start {
-			continue
-		}
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
@@ -262,7 +257,8 @@ func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJob
 	}
 	waiting := a.m.waiting(a.v, job)
 	a.m.fill(a.v)
-	a.m.view.SetJob(waiting)
+	begin := waiting.BeginAt // Nothing is planned for a job before that.
+	waiting.BeginAt = 0
 	f := a.m.view.Try(a.now, a.r.c.limits, waiting)
 	answer := &apiv1.TryJobResponse{Sentence: f.Reason.Sentence}
 	if f.Start == sched.Never && (f.Reason.Code == sched.Priority || f.Reason.Code == sched.Resources) {
@@ -271,7 +267,7 @@ func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJob
 		f = a.m.view.Try(a.now, a.r.c.limits, waiting)
 		answer.Sentence = "more jobs wait before it than are planned for: it begins at that time at the earliest"
 	}
-	f = a.m.view.Later(a.r.c.limits, waiting.ID, f)
+	f.Start = max(f.Start, begin)
 	if answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f), "; "); tooLate(job, f.Start) {
 		f.Start = sched.Never
 	}

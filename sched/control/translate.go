@@ -1,6 +1,8 @@
 package control
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -203,6 +205,9 @@ func waitingJob(v *fsm.View, j *apiv1.Job) sched.Job {
 	}
 	if len(job.Partitions) == 0 {
 		job.Partitions = []string{s.Partition}
+	} else if len(job.Partitions) > 1 { // As in Slurm, higher tiers are tried first.
+		tier := func(name string) uint32 { return max(1, v.Partition(name).GetPriorityTier()) }
+		job.Partitions = slices.SortedStableFunc(slices.Values(job.Partitions), func(a, b string) int { return cmp.Compare(tier(b), tier(a)) })
 	}
 	until := func(asked *sched.Request, r *apiv1.ResourceRequest) {
 		if asked.Switches > 0 {

@@ -70,7 +70,8 @@ func (m *mirror) entitle(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	if job.Windowed && len(job.Windows) == 1 && j.Status.Attempt > 0 && v.Attempt(j.Id, j.Status.Attempt).GetReservation() == job.Windows[0] {
 		job.TimeLimitS = leftOf(v, c.book, j, job.TimeLimitS)
 	}
-	if job.Preempts = c.rules.Preempts(j, job.Windows); len(job.Preempts) > 0 {
+	job.Kind = c.rules.Kind(j)
+	if job.Preempts = c.rules.Preempts(j); len(job.Preempts) > 0 || c.rules.Lend(job.Windows) {
 		job.PreemptS = c.rules.Left(j)
 	}
 }
@@ -99,7 +100,7 @@ func (m *mirror) yield(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 		started = millis(a.PlaceTime)
 	}
 	out := &sched.Yield{Kinds: y.Kinds, From: sched.Time(y.From) * 1000, GraceS: y.GraceS, SavedAt: started, Cancelled: y.Cancelled, Started: started, For: sched.JobID(by),
-		Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
+		Loans: y.Loans, Within: y.Within, Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
 	if saved := preempt.Saved(v, a); saved != nil {
 		out.SavedAt = millis(saved)
 	}

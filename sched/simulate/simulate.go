@@ -96,6 +96,11 @@ func Run(cfg *Config) (*Result, error) {
 // strand notes for whom it waits that it does so for ever.
 func (w *world) strand() {
 	for id, j := range w.jobs {
-		w.out.Outcomes[j.index].Refused = "it waits for ever: " + w.view.Job(id).GetStatus().GetSentence()
+		status := w.view.Job(id).GetStatus()
+		why := status.GetSentence()
+		if why == "" && status.GetHeld() != 0 {
+			why = "it is held"
+		}
+		w.out.Outcomes[j.index].Refused = "it waits for ever: " + why
 	}
 }

@@ -173,7 +173,7 @@ func seconds(s float64) string {
 	}
 	d := time.Duration(math.Round(s)) * time.Second
 	if d < 24*time.Hour {
-		return strings.TrimSuffix(d.String(), "0s")
+		return strings.Replace(d.String(), "m0s", "m", 1)
 	}
 	return strconv.FormatFloat(d.Hours()/24, 'f', 1, 64) + " d"
 }
