@@ -294,7 +294,7 @@ func checkComponent(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv
 		}
 	}
 	need := shape.Of(r)
-	if v.Level() >= levelBundles && r.GetNodesMin()+r.GetNodesMax()+r.GetNtasks() == 0 && need.GPUsPerTask+need.TasksPerGPU+r.GetMemoryPerGpuMb() == 0 {
+	if v.Level() >= levelBundles && r.GetNodesMin()+r.GetNodesMax()+r.GetNtasks() == 0 && need.GPUsPerTask+need.TasksPerGPU == 0 {
 		need.NodesMax = max(need.NodesMax, need.GPUsTotal) // --gpus alone: as many nodes as it takes
 	}
 	size := v.PartitionSize(p.Name)
@@ -342,7 +342,7 @@ type perNode struct{ cpus, gpus, memory uint64 }
 
 func needOfNode(r *apiv1.ResourceRequest, need shape.Need) perNode {
 	n := perNode{cpus: need.TasksPerNode() * need.CPUsPerTask, gpus: max(need.GPUsPerNode, need.TasksPerNode()*need.GPUsPerTask)}
-	if need.Tasks == 1 && need.NodesMin == 1 && (r.GetNtasks() == 1 || r.GetMemoryPerGpuMb() > 0 && r.GetNtasks() == 0 && r.GetNodesMax() <= 1) {
+	if need.Tasks == 1 && need.NodesMin == 1 && (r.GetNtasks() == 1 || r.GetMemoryPerGpuMb() > 0 && r.GetNtasks() == 0 && need.NodesMax == 1) {
 		n.gpus = max(n.gpus, need.GPUsTotal) // One task has all its GPUs on its node.
 	}
 	if r.GetOvercommit() {

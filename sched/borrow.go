@@ -86,6 +86,7 @@ func (p *pass) borrow(c *class, j *job, shapes []classShape, end Time) bool {
 				continue
 			}
 			if lenders, _ := p.victims(s.inAll(), p.now, may); len(lenders) > 0 && p.placeOn(lenders, c, j, s, end) {
+				p.keepRest(own)
 				return true
 			}
 		}

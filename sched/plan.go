@@ -67,6 +67,8 @@ type pass struct {
 	makeWay    []yielder
 	goes, gone map[JobID]bool
 	preempts   int
+	// leaving are claims that are gone as well, because they make way for the present job.
+	leaving map[JobID]bool
 	// loans counts the jobs for which CPUs to borrow were looked for; borrowed tells that one got some.
 	loans    int
 	borrowed bool
@@ -112,7 +114,7 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 		v.work.candidates, v.work.blocked = make(bitset, words), make(bitset, words)
 	}
 	for _, q := range v.quotas {
-		q.given = Use{}
+		q.given, q.held = Use{}, nil
 	}
 	for _, part := range v.partitions {
 		part.head, part.behind, part.closed = 0, "", false
@@ -433,6 +435,7 @@ func (p *pass) place(j *job, s *classShape, picks, spares []pick, end Time) {
 	p.dec.placed[j.ID] = true
 	if p.ask.own != nil {
 		p.drop(p.ask.own)
+		p.keepRest(p.ask.own)
 	}
 }
 

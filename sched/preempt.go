@@ -13,6 +13,8 @@ const (
 	preemptAgainS = 60
 	// fewerTries bounds how often it is tried to do with a victim less.
 	fewerTries = 64
+	// elementWork bounds the elements of an array for which way is made at a time, times the nodes of the cluster.
+	elementWork = 100_000
 	// restartS is what a claim loses at least by its end, in seconds: less does not count when victims are chosen.
 	restartS = 60
 )
@@ -183,33 +185,71 @@ func (p *pass) ways(j *job, shapes []classShape) func(func(*classShape) bool) {
 	}
 }
 
-// preempt looks for claims whose end makes room for a job that does not fit. The nodes are promised to it then, whoever comes before it.
+// preempt looks for claims whose end makes room for a job that does not fit, or for several elements of an array. The nodes and its part of its quotas
+// are promised to it then, whoever comes before it.
 func (p *pass) preempt(j *job, shapes []classShape) *promise {
-	p.ask.passing = j
-	defer func() { p.ask.passing = nil }()
+	p.ask.passing, p.leaving = j, map[JobID]bool{}
+	defer func() { p.ask.passing, p.leaving = nil, nil }()
 	for s := range p.ways(j, shapes) {
-		may := p.mayGo(j, p.now)
-		if len(may) == 0 {
-			continue
+		at := p.now + graceOf(p.mayGo(j, p.now))
+		d, left := Preemption{Job: j.ID, Attempt: j.Attempt}, j.PreemptS
+		var each []*promise
+		for at > p.now && len(each) < max(1, min(int(j.Elements)-int(j.class.element), elementWork/len(p.x.nodes))) {
+			victims, picks := p.victims(s, at, append(p.mayLend(j, p.now), p.mayGo(j, p.now)...))
+			// Those who lend are suspended only when the job is placed.
+			victims = slices.DeleteFunc(victims, func(y yielder) bool { return y.Yields.Suspends })
+			if picks == nil || len(victims)+len(each) == 0 || lossOf(victims) > left {
+				break
+			}
+			r := p.promiseWith(j, s, at, picks)
+			if p.exceeds(j.class, r.use).Code != None {
+				break
+			}
+			p.book(r)
+			each, left = append(each, r), left-lossOf(victims)
+			for _, y := range victims {
+				d.Victims = append(d.Victims, y.Job)
+				p.goes[y.Job], p.leaving[y.Job] = true, true
+			}
 		}
-		at := p.now + graceOf(may)
-		victims, picks := p.victims(s, at, append(p.mayLend(j, p.now), may...))
-		// Those who lend are suspended only when the job is placed.
-		victims = slices.DeleteFunc(victims, func(y yielder) bool { return y.Yields.Suspends })
-		if len(victims) == 0 || lossOf(victims) > j.PreemptS {
-			continue
+		if len(each) > 0 {
+			r := p.merge(each)
+			d.Nodes = r.all()
+			p.dec.Preemptions = append(p.dec.Preemptions, d)
+			return r
 		}
-		r := p.promiseWith(j, s, at, picks)
-		r.firm = true
-		d := Preemption{Job: j.ID, Attempt: j.Attempt, Nodes: r.public().Nodes}
-		for _, y := range victims {
-			d.Victims = append(d.Victims, y.Job)
-			p.goes[y.Job] = true
-		}
-		p.dec.Preemptions = append(p.dec.Preemptions, d)
-		return r
 	}
 	return nil
+}
+
+// merge takes the promises to elements of an array out, and returns one for them all.
+func (p *pass) merge(each []*promise) *promise {
+	all := *each[0]
+	all.nodes, all.needs, all.idx, all.more = nil, nil, nil, len(each)-1
+	for _, r := range each {
+		p.drop(r)
+		all.nodes, all.needs = append(all.nodes, r.nodes...), append(all.needs, r.needs...)
+	}
+	return &all
+}
+
+// keepRest books what a promise, or none, has for further elements of its array, after one was placed.
+func (p *pass) keepRest(r *promise) {
+	if r == nil || r.more == 0 {
+		return
+	}
+	rest := *r
+	rest.nodes, rest.needs, rest.idx, rest.ids, rest.more, rest.seen = slices.Clone(r.nodes), slices.Clone(r.needs), nil, nil, r.more-1, true
+	for _, g := range p.dec.Placements[len(p.dec.Placements)-1].Groups {
+		for _, id := range g.Nodes {
+			if i := slices.Index(rest.nodes, p.v.nodes[id]); i >= 0 {
+				rest.nodes, rest.needs = slices.Delete(rest.nodes, i, i+1), slices.Delete(rest.needs, i, i+1)
+			}
+		}
+	}
+	if len(rest.nodes) > rest.more {
+		p.book(&rest)
+	}
 }
 
 // foresee promises nodes to a job before a time if claims can make way for it later: when those that do not have ended, or they are no longer exempt. Without
@@ -242,8 +282,8 @@ func (p *pass) foresee(j *job, shapes []classShape, before Time) (best *promise)
 	return best
 }
 
-// victims returns claims without which a shape fits at a time, and its nodes then; none if it fits with them, or even without all. With none of them
-// less it would fit, as far as that was tried.
+// victims returns claims without which a shape fits at a time, and its nodes then; no claims if it fits with them, no nodes if it does not even
+// without all. With none of them less it would fit, as far as that was tried.
 func (p *pass) victims(s *classShape, at Time, may []yielder) ([]yielder, []pick) {
 	eligible, ok := p.eligible(s, p.lessSpares(p.x.takes))
 	if !ok {
@@ -254,8 +294,8 @@ func (p *pass) victims(s *classShape, at Time, may []yielder) ([]yielder, []pick
 		p.gone = jobsOf(without)
 		return slices.Clone(p.picksAt(s, eligible, at))
 	}
-	if fits(nil) != nil || fits(may) == nil {
-		return nil, nil
+	if picks := fits(nil); picks != nil || fits(may) == nil {
+		return nil, picks
 	}
 	n := 1 + sort.Search(len(may)-1, func(i int) bool { return fits(may[:i+1]) != nil })
 	chosen := slices.Clone(may[:n])
@@ -342,7 +382,6 @@ func (p *pass) keepWay() {
 			}
 		}
 		if p.gone = nil; best != nil {
-			best.firm = true
 			p.enter(best)
 		}
 	}

@@ -174,3 +174,27 @@ func TestWhoCanBeginAgainGoesFirst(t *testing.T) {
 		t.Errorf("%+v", d.Preemptions)
 	}
 }
+
+func TestAQuotaIsKeptForTheJobForWhichWayIsMade(t *testing.T) {
+	v := cluster(4, 8)
+	for id := range JobID(3) {
+		runs(v, id+1, Never, Yield{GraceS: 30}, NodeID(id+1))
+	}
+	v.SetQuota(Quota{Name: "q", Code: ArrayLimit, Most: Use{Jobs: 1, Nodes: NoLimit, CPUs: NoLimit, GPUs: NoLimit, MemoryMB: NoLimit, GPUSeconds: NoLimit, CPUSeconds: NoLimit}})
+	for _, j := range []Job{high(10, 1, 60), high(11, 1, 60), high(12, 1, 90), gang(13, 1, 8, 60)} {
+		if j.Draws = []Draw{{Quota: "q"}}; j.PreemptS > 0 {
+			j.Request.Exclude = []string{v.nodes[4].Name}
+		}
+		v.SetJob(j)
+	}
+	d := v.Plan(1000, DefaultLimits())
+	if len(d.Preemptions) != 1 || len(d.Placements) > 0 {
+		t.Fatalf("%+v", d)
+	}
+	victim := d.Preemptions[0].Victims[0]
+	runs(v, victim, Never, Yield{GraceS: 30, For: 10}, NodeID(victim))
+	v.Recall(&Memory{}) // as for a new leader
+	if d = v.Plan(2000, DefaultLimits()); len(d.Preemptions)+len(d.Placements) > 0 {
+		t.Errorf("during the grace: %+v", d)
+	}
+}

@@ -10,7 +10,7 @@ const soon Time = 1000
 
 // until is when a claim is expected to be gone.
 func (p *pass) until(h *hold) Time {
-	if p.gone != nil && p.gone[h.job] && !h.lends {
+	if p.gone != nil && p.gone[h.job] && !h.lends || p.leaving != nil && p.leaving[h.job] {
 		return p.now
 	}
 	if h.end > p.now {

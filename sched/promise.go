@@ -24,6 +24,9 @@ type promise struct {
 	round int
 	// firm: others make way for the job. Nobody gets its nodes, whatever his place.
 	firm bool
+	// use is what the job of a firm one counts against its quotas. more is for how many further elements of its array it has nodes, one after the other.
+	use  Use
+	more int
 	// without are claims that will have to make way for it, and are told when it is due; grace is the time that they have then. Nil if there are none.
 	without map[JobID]bool
 	grace   Time
@@ -43,13 +46,18 @@ type booking struct {
 	need amount
 }
 
-func (r *promise) public() Reservation {
+// all returns its nodes, which must not be changed.
+func (r *promise) all() []NodeID {
 	if r.ids == nil {
 		for _, n := range r.nodes {
 			r.ids = append(r.ids, n.ID)
 		}
 	}
-	return Reservation{Job: r.job, Partition: r.partition, Start: r.start + r.grace, Nodes: slices.Clip(r.ids)}
+	return r.ids
+}
+
+func (r *promise) public() Reservation {
+	return Reservation{Job: r.job, Partition: r.partition, Start: r.start + r.grace, Nodes: slices.Clip(r.all()[:len(r.nodes)/(1+r.more)])}
 }
 
 // meets tells whether a job that ends at the given time may still be there when it begins.
@@ -269,6 +277,9 @@ func (p *pass) stands(r *promise, j *job) bool {
 	defer func() { p.gone = nil }()
 	if p.gone = r.without; r.firm { // Others are suspended for it when those who were told have left.
 		p.gone = jobsOf(p.mayLend(j, p.now))
+		for id, m := range p.v.making {
+			p.gone[id] = m.way == j.ID
+		}
 	}
 	if r.start <= p.now {
 		for _, r.start = range []Time{p.now, p.now + soon} {
@@ -331,6 +342,7 @@ func (p *pass) book(r *promise) {
 	}
 	at, _ := slices.BinarySearchFunc(p.v.promises, r, func(a, b *promise) int { return a.place.compare(b.place) })
 	p.v.promises = slices.Insert(p.v.promises, at, r)
+	p.v.hold(r, true)
 	p.shade = p.shade[:0]
 }
 
@@ -340,6 +352,7 @@ func (p *pass) drop(r *promise) {
 		p.booked[n.slot] = slices.DeleteFunc(p.booked[n.slot], func(b booking) bool { return b.promise == r })
 	}
 	p.v.promises = slices.DeleteFunc(p.v.promises, func(o *promise) bool { return o == r })
+	p.v.hold(r, false)
 	p.shade = p.shade[:0]
 }
 
@@ -498,6 +511,9 @@ func (p *pass) promiseWith(j *job, s *classShape, start Time, picks []pick) *pro
 	}
 	if start != Never {
 		r.end = endOf(start, j.TimeLimitS)
+	}
+	if r.firm = p.ask.firm && j.Keep == nil || p.ask.passing != nil; r.firm {
+		r.use = p.useOf(s, picks, nil, j.TimeLimitS)
 	}
 	for i, c := range picks {
 		n := p.x.nodes[c.slot]

@@ -11,6 +11,40 @@ import (
 type quota struct {
 	Quota
 	given Use
+	// held is what is kept for jobs for which others make way.
+	held []held
+}
+
+// held is what a firm promise keeps of a quota, for each of its elements.
+type held struct {
+	by  *promise
+	use Use
+}
+
+// taken returns what a job with a promise, or none, can't have of the quota.
+func (q *quota) taken(own *promise) Use {
+	sum := q.Used
+	sum.add(&q.given)
+	for i := range q.held {
+		for h, n := &q.held[i], 0; h.by != own && n <= h.by.more; n++ {
+			sum.add(&h.use)
+		}
+	}
+	return sum
+}
+
+// hold keeps what a firm promise needs of its quotas, or lets it go.
+func (v *View) hold(r *promise, keep bool) {
+	if !r.firm {
+		return
+	}
+	for _, d := range v.drawsOf(r.class) {
+		if d.held = slices.DeleteFunc(d.held, func(h held) bool { return h.by == r }); keep {
+			use := r.use
+			use.Units = d.units
+			d.held = append(d.held, held{r, use})
+		}
+	}
 }
 
 // SetQuota adds or replaces a quota.
@@ -109,14 +143,15 @@ func (m *measure) say(n uint64) string {
 
 // over returns the reason of a job that a quota has no room for now; None if it fits. What its sentence says before the semicolon does not change with
 // the use.
-func (q *quota) over(need *Use) Reason {
+func (q *quota) over(need *Use, own *promise) Reason {
+	taken := q.taken(own)
 	for i := range measures {
 		m := &measures[i]
 		most := m.of(&q.Most)
 		if most == NoLimit {
 			continue
 		}
-		used, asked := plus(m.of(&q.Used), m.of(&q.given)), m.of(need)
+		used, asked := m.of(&taken), m.of(need)
 		if asked == 0 || plus(used, asked) <= most {
 			continue
 		}
@@ -207,11 +242,11 @@ func (p *pass) within(c *class, s *classShape, limitS uint32) (*classShape, Reas
 	most := uint64(s.nodesMax)
 	for _, d := range draws {
 		need.Units = d.units
-		if why := d.over(&need); why.Code != None {
+		if why := d.over(&need, p.ask.own); why.Code != None {
 			return nil, why
 		}
 		if d.Most.Nodes != NoLimit {
-			most = min(most, d.Most.Nodes-plus(d.Used.Nodes, d.given.Nodes)-(need.Nodes-uint64(s.nodesMin)))
+			most = min(most, d.Most.Nodes-d.taken(p.ask.own).Nodes-(need.Nodes-uint64(s.nodesMin)))
 		}
 	}
 	if most < uint64(s.nodesMax) {
@@ -222,16 +257,23 @@ func (p *pass) within(c *class, s *classShape, limitS uint32) (*classShape, Reas
 	return s, Reason{}
 }
 
-// draw counts a placement against its quotas, or says which of them has no room for it: then nothing is counted.
-func (p *pass) draw(c *class, use *Use) Reason {
-	draws := p.v.drawsOf(c)
-	for _, d := range draws {
+// exceeds says which quota of a class has no room for a use; None if all have.
+func (p *pass) exceeds(c *class, use Use) Reason {
+	for _, d := range p.v.drawsOf(c) {
 		use.Units = d.units
-		if why := d.over(use); why.Code != None {
+		if why := d.over(&use, p.ask.own); why.Code != None {
 			return why
 		}
 	}
-	for _, d := range draws {
+	return Reason{}
+}
+
+// draw counts a placement against its quotas, or says which of them has no room for it: then nothing is counted.
+func (p *pass) draw(c *class, use *Use) Reason {
+	if why := p.exceeds(c, *use); why.Code != None {
+		return why
+	}
+	for _, d := range p.v.drawsOf(c) {
 		use.Units = d.units
 		d.given.add(use)
 	}

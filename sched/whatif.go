@@ -35,7 +35,7 @@ func (v *View) Memory() *Memory {
 	for _, r := range v.promises {
 		c := *r
 		c.class, c.nodes, c.idx, c.slots, c.noGPU, c.noCPU = &class{key: r.class.key}, nil, nil, nil, nil, nil
-		m.promises, m.nodes = append(m.promises, c), append(m.nodes, r.public().Nodes)
+		m.promises, m.nodes = append(m.promises, c), append(m.nodes, r.all())
 	}
 	return m
 }

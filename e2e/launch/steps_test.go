@@ -33,6 +33,7 @@ func TestStepsShareAnAllocation(t *testing.T) {
 		{"each rank runs its program, on two nodes", multiProg},
 		{"a host file says where each rank is", hostFile},
 		{"a step can have several parts", parts},
+		{"tasks and nodes follow from GPUs", byGPUs},
 		{"a terminal is shown with its size, and put back", terminal},
 		{"the first bad exit ends the others", killOnBadExit},
 		{"signals come within a second of their time", warnings},
@@ -150,6 +151,16 @@ func parts(t *testing.T, c *cluster.Cluster) {
 	}
 	if out := c.Run(c.Dir, "sacct", "-XnP", "--name=together", "-o", "State,ExitCode"); !strings.HasPrefix(out.Stdout, "FAILED|3:0\n") {
 		t.Errorf("the job: %q %s", out.Stdout, out.Stderr)
+	}
+}
+
+func byGPUs(t *testing.T, c *cluster.Cluster) {
+	const each, all = "n1 0\nn1 1\nn2 0\nn2 1\n", "n1 0,1\nn2 0,1\n"
+	for flags, want := range map[string]string{"-G4 --gpus-per-task=1": each, "-N2 --gres=gpu:2 --ntasks-per-gpu=1": each, "-G4": all,
+		"-G4 --mem-per-gpu=1G": all, "-N2 --gres=gpu:2 --mem-per-gpu=1G --cpus-per-gpu=2": all} {
+		if got := batch(t, c, flags, "srun -N1 -n1 true && srun sh -c 'echo $SLURMD_NODENAME $CUDA_VISIBLE_DEVICES' | sort"); got != want {
+			t.Errorf("%s: %q", flags, got)
+		}
 	}
 }
 

@@ -226,7 +226,7 @@ func (r Request) batchStep(v *vars) {
 	v.setIf("SLURM_TASKS_PER_NODE", r.Order.GetTasksPerNode())
 	v.set("SLURM_NODEID", "0")
 	v.set("SLURM_GTIDS", "0")
-	if res.GetNtasks() > 0 || res.GetNtasksPerNode() > 0 {
+	if res.GetNtasks()+res.GetNtasksPerNode()+res.GetNtasksPerGpu()+res.GetGpusPerTask() > 0 {
 		v.setNumber("SLURM_NTASKS", uint64(r.Order.GetNumTasks()))
 		v.setNumber("SLURM_NPROCS", uint64(r.Order.GetNumTasks()))
 	}

@@ -38,7 +38,7 @@ func lending() *apiv1.Reservation {
 	return &apiv1.Reservation{Name: "a", StartTime: stamp(time.Now()), EndTime: stamp(time.Now().Add(24 * time.Hour)), NodeList: "ALL", Users: []string{"alice"}, Lend: true}
 }
 
-// contend submits a job for all CPUs of its nodes, and gives the planner a second. Its words are p(artitions), q(os), r(eservation), N(odes), t(ime in
+// contend submits a job for all CPUs of its nodes, and gives the planner a second. Its words are p(artitions), q(os), a(rray), r(eservation), N(odes), t(ime in
 // minutes) and g(pus on each node), each followed by the value.
 func (r *rig) contend(words string) uint32 {
 	s := allCPUs(fsm.Unlimited)
@@ -50,6 +50,8 @@ func (r *rig) contend(words string) uint32 {
 			s.Partitions = strings.Split(word[1:], ",")
 		case 'q':
 			s.Qos = word[1:]
+		case 'a':
+			s.Array = word[1:]
 		case 'r':
 			s.Reservation = word[1:]
 		case 'N':
@@ -142,6 +144,19 @@ func TestAPromiseCountsOnThoseWhoWillMakeWay(t *testing.T) {
 	}
 }
 
+func TestWayIsMadeForTheElementsOfAnArrayAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := contested(t, 5, waysToYield[0])
+		defer r.end()
+		for _, words := range []string{"qscav", "qscav", "qscav", "N2 qscav", "a0-3 qurgent"} {
+			r.contend(words)
+		}
+		if time.Sleep(12 * time.Second); r.log.View().Job(8) == nil || r.standing(8) != "R1 P1 P1 P1 R1 R1 R1 R1" {
+			t.Errorf("after one grace: %s", r.standing(5))
+		}
+	})
+}
+
 // Whatever rights jobs have against each other: when none comes and none ends, nobody is ended any more after a while, and somebody runs.
 func TestPreemptionComesToRest(t *testing.T) {
 	for seed := range uint64(150) {
@@ -159,15 +174,15 @@ func TestPreemptionComesToRest(t *testing.T) {
 			}
 			jobs := make([]string, 6)
 			for i := range jobs {
-				jobs[i] = oneOf("N1", "N2", "N3") + oneOf("", "", "pmid", "phigh", "plow,high") + oneOf("", "qscav", "qurgent", "qtop") + oneOf("", "", "g1") + oneOf(limits...)
+				jobs[i] = oneOf("N1", "N2", "N3") + oneOf("", "", "pmid", "phigh", "plow,high") + oneOf("", "qscav", "qurgent", "qtop") + oneOf("", "", "g1", "a0-1") + oneOf(limits...)
 				if strings.Contains(jobs[i], " ra ") {
 					jobs[i] = strings.Replace(jobs[i], "N3", "N2", 1) // One may be a spare.
 				}
 				r.contend(jobs[i])
 			}
-			time.Sleep(150 * time.Second)
-			before := r.standing(len(jobs))
-			if time.Sleep(90 * time.Second); r.standing(len(jobs)) != before || !strings.Contains(before, "R") {
+			time.Sleep(200 * time.Second)
+			before := r.standing(r.log.View().ActiveJobCount())
+			if time.Sleep(90 * time.Second); r.standing(r.log.View().ActiveJobCount()) != before || !strings.Contains(before, "R") {
 				t.Errorf("seed %d, %q: %s, then %s", seed, jobs, before, r.standing(len(jobs)))
 			}
 		})

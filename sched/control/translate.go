@@ -250,11 +250,6 @@ func request(r *apiv1.ResourceRequest) sched.Request {
 	for _, g := range r.GetGres() {
 		asked.Gres = append(asked.Gres, sched.Gres{Name: g.Name, Type: g.Type, Count: g.Count})
 	}
-	// One task with memory for each of its GPUs has them on one node: so fsm checks and shows it.
-	if asked.MemoryPerGPUMB > 0 && asked.GPUsTotal > 0 && asked.GPUsPerTask == 0 && asked.GPUsPerNode == 0 && asked.Tasks == 0 &&
-		asked.TasksPerNode == 0 && asked.NodesMin == 0 && asked.NodesMax == 0 && len(asked.Include) <= 1 {
-		asked.NodesMax = 1
-	}
 	return asked
 }
 

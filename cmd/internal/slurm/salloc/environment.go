@@ -74,7 +74,7 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 			number(name, n)
 		}
 	}
-	if ask.GetNtasks() > 0 || ask.GetNtasksPerNode() > 0 {
+	if ask.GetNtasks()+ask.GetNtasksPerNode()+ask.GetNtasksPerGpu()+ask.GetGpusPerTask() > 0 {
 		number("SLURM_NTASKS", uint64(status.GetNumTasks()))
 		number("SLURM_NPROCS", uint64(status.GetNumTasks()))
 	}

@@ -3,6 +3,7 @@ package srun
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -64,7 +65,12 @@ func (r *run) within(line, env *option.Set) error {
 		}
 	}
 	r.bindsGPUs = r.bindsGPUs || count(r.s.Get("SLURM_GPUS_ON_NODE")) > 0
-	return r.inherit(line, env)
+	err := r.inherit(line, env)
+	if !slices.ContainsFunc(gpuNames, func(name string) bool { return line.Has(name) || env.Has(name) }) || submit.NoGres(line) {
+		env.Drop("mem-per-gpu") // It counts no GPUs, and may use what its nodes have.
+		env.Drop("cpus-per-gpu")
+	}
+	return err
 }
 
 // inherit takes the shape of the job where the command line says nothing else.
@@ -83,6 +89,9 @@ func (r *run) inherit(line, env *option.Set) error {
 		return nil
 	}
 	placed := line.Has("nodes") || named || line.Has("relative") || line.Has("exclude")
+	if placed || line.Has("ntasks") {
+		env.Drop("gpus") // those of all nodes and tasks; it has what its own nodes have
+	}
 	nodes, tasks := count(env.Text("nodes")), count(env.Text("ntasks"))
 	switch {
 	case line.Has("ntasks"):

@@ -161,6 +161,9 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 		none.GpusPerNode, none.GpusTotal, none.GpusPerTask, none.GpusOption = 0, 0, 0, ""
 		none.Gres = []*apiv1.GresRequest{{Name: "gpu"}}
 	}
+	if n := spec.Resources.NtasksPerGpu; n > 0 && spec.TaskOptions.GpuBind == "" {
+		spec.TaskOptions.GpuBind = fmt.Sprintf("single:%d", n)
+	}
 	return options, spec, r.readTaskOptions(options, spec.GetTaskOptions())
 }
 
