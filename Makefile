@@ -52,7 +52,7 @@ test-gpu: ## the tests of accelerators, also on this machine's own GPUs (needs a
 
 .PHONY: campaign
 campaign: build ## the long fault campaign (50 leader kills, 2,000 virtual days, …)
-	MUSTER_CAMPAIGN=1 $(GO) test -p 1 -timeout 3h -count 1 -v ./e2e/...
+	MUSTER_CAMPAIGN=1 $(GO) test -p 1 -timeout 3h -count 1 -v ./e2e/... ./node/run/supervise
 
 .PHONY: bench
 bench: build ## the benchmarks that the claims stand on

@@ -198,3 +198,25 @@ func TestAQuotaIsKeptForTheJobForWhichWayIsMade(t *testing.T) {
 		t.Errorf("during the grace: %+v", d)
 	}
 }
+
+// BenchmarkMakingWay is the pass that looks for victims on 10,000 full nodes: for a gang of 64 now, for one later, and for an array.
+func BenchmarkMakingWay(b *testing.B) {
+	for name, c := range map[string]struct {
+		from            Time
+		nodes, elements uint32
+	}{"now": {0, 64, 1}, "later": {hour, 64, 1}, "array": {0, 1, 1000}} {
+		b.Run(name, func(b *testing.B) {
+			v := cluster(10_000, 8)
+			for id := range JobID(10_000) {
+				runs(v, id+1, 9*hour+Time(id)*1000, Yield{From: c.from, GraceS: 30}, NodeID(id+1))
+			}
+			j := high(20_000, c.nodes, 3600)
+			j.Elements = c.elements
+			for b.Loop() {
+				if f := v.Try(1000, DefaultLimits(), j); len(f.Victims) == 0 {
+					b.Fatalf("%+v", f)
+				}
+			}
+		})
+	}
+}
