@@ -99,7 +99,10 @@ func TestStepsOfAJobShareWhatOthersDoNotSee(t *testing.T) {
 		}
 	}
 	for mount := range bytes.Lines(mounts(t)) {
-		// The tests of checkpoint/store mount a file system that hangs, perhaps just now.
+		// Tests of other packages mount things in their own directories, perhaps just now.
+		if bytes.Contains(mount, []byte("/Test")) && !bytes.Contains(mount, []byte(t.Name())) {
+			continue
+		}
 		if !bytes.Contains(before, mount) && !bytes.Contains(mount, []byte(" fuse muster-test ")) {
 			t.Errorf("the node has another mount: %s", mount)
 		}

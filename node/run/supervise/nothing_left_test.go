@@ -173,7 +173,10 @@ func TestStepsLeaveNothing(t *testing.T) {
 		t.Errorf("groups %v, error %v", names, err)
 	}
 	for mount := range strings.Lines(mounts()) {
-		// The tests of checkpoint/store mount a file system that hangs, perhaps just now.
+		// Tests of other packages mount things in their own directories, perhaps just now.
+		if strings.Contains(mount, "/Test") && !strings.Contains(mount, t.Name()) {
+			continue
+		}
 		if !strings.Contains(mountsBefore, mount) && !strings.Contains(mount, " fuse muster-test ") {
 			t.Errorf("there is a mount left: %s", mount)
 		}
