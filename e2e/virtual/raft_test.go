@@ -288,7 +288,24 @@ func (p *player) live(ctx context.Context) {
 			}
 			break
 		}
-		rest(ctx, time.Duration(100+p.rng.IntN(400))*time.Millisecond)
+		p.hold(ctx, m, time.Duration(100+p.rng.IntN(400))*time.Millisecond)
+	}
+}
+
+// hold waits for a time. Where recoveries are timed it ends when an attempt has changed, as a Sync does that a controller holds.
+func (p *player) hold(ctx context.Context, m *member, d time.Duration) {
+	if !p.lasting {
+		rest(ctx, d)
+		return
+	}
+	const look = 20 * time.Millisecond
+	for ; d > 0 && ctx.Err() == nil; d -= look {
+		rest(ctx, min(d, look))
+		for a := range m.replica.View().LiveAttempts() {
+			if compareRevisions(a.Revision, p.seen) > 0 {
+				return
+			}
+		}
 	}
 }
 
