@@ -30,6 +30,8 @@ type gate struct {
 
 	mu    sync.Mutex
 	peers map[raft.ServerID]peerNews
+	// pipelines are those that are open.
+	pipelines []*gatedPipeline
 }
 
 // peerNews is the last that a peer has answered.
@@ -104,33 +106,7 @@ func (g *gate) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress) (ra
 	if err != nil {
 		return nil, err
 	}
-	return &gatedPipeline{AppendPipeline: p, g: g}, nil
-}
-
-// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new; a row of docs/limits.md.
-const repeatEvery = 250 * time.Millisecond
-
-// gatedPipeline is the way of entries to one peer. hashicorp/raft sends on it once in each commit interval, also when there is nothing to say: with
-// the short interval that makes followers apply at once, most of the load of an idle cluster. Heartbeats go another way. One goroutine uses it.
-type gatedPipeline struct {
-	raft.AppendPipeline
-	g *gate
-	// at is when something was sent last, committed what was said to be committed then.
-	at        time.Time
-	committed uint64
-}
-
-// AppendEntries sends entries, or that more of them are committed. The answer comes to the pipeline's consumer; the future is nil if nothing was sent.
-func (p *gatedPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.g.shut.Load() > 0 {
-		return nil, errShut
-	}
-	now := time.Now()
-	if len(q.Entries) == 0 && q.LeaderCommitIndex == p.committed && now.Sub(p.at) < repeatEvery {
-		return nil, nil // raft looks at the error alone
-	}
-	p.at, p.committed = now, q.LeaderCommitIndex
-	return p.AppendPipeline.AppendEntries(q, r)
+	return g.open(p), nil
 }
 
 // RequestVote asks for a vote.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,7 +43,7 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if size := entrySize(len(data)); size > maxEntryBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, an entry has at most %d; large contents are uploaded in pieces", ErrTooLarge, size, maxEntryBytes)
 	}
-	p := &proposal{data: data, done: make(chan outcome, 1)}
+	p := &proposal{data: data, launches: launches(cmd), done: make(chan outcome, 1)}
 	if err := m.queue.put(p); err != nil {
 		return nil, err
 	}
@@ -63,6 +64,15 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 			return nil, fmt.Errorf("%w: the caller gave up: %w", ErrOutcomeUnknown, ctx.Err())
 		}
 	}
+}
+
+// launches tells whether a command is a stage of a launch, for which nodes wait at all members. To announce every commit would slow submissions.
+func launches(cmd *logv1.Command) bool {
+	switch cmd.Op.(type) {
+	case *logv1.Command_Place, *logv1.Command_StartAttempt, *logv1.Command_CreateStep, *logv1.Command_StartStep:
+		return true
+	}
+	return false
 }
 
 func (m *Member[V]) mayPropose() error {
@@ -117,9 +127,10 @@ type outcome struct {
 }
 
 type proposal struct {
-	data  []byte
-	done  chan outcome // capacity 1; written once
-	state atomic.Int32
+	data     []byte
+	launches bool
+	done     chan outcome // capacity 1; written once
+	state    atomic.Int32
 }
 
 // queue holds the commands that wait to be written.
@@ -226,10 +237,14 @@ func (m *Member[V]) writeEntry(batch []*proposal) {
 		entry = protowire.AppendTag(entry, 1, protowire.BytesType)
 		entry = protowire.AppendBytes(entry, p.data)
 	}
+	term := m.raft.CurrentTerm()
 	f := m.raft.Apply(entry, enqueueTimeout)
 	if err := f.Error(); err != nil {
 		answer(batch, nil, m.outcomeOf(err))
 		return
+	}
+	if slices.ContainsFunc(batch, func(p *proposal) bool { return p.launches }) && m.raft.CurrentTerm() == term {
+		m.gate.announce(commit{f.Index(), term})
 	}
 	switch r := f.Response().(type) {
 	case []*logv1.Result:
