@@ -2,6 +2,9 @@ module github.com/muster-hpc/muster
 
 go 1.26.0
 
+// Nobody dials with multipath TCP, and such a listener costs each step a third of a millisecond.
+godebug multipathtcp=0
+
 require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	go.etcd.io/bbolt v1.4.3

@@ -472,11 +472,14 @@ func (a *Agent) reconcile(ctx context.Context) {
 	a.log.Error("reconciling does not come to an end; it goes on at the next change")
 }
 
-// local describes the node for Reconcile. Attempts that are settled and of which no order speaks are left out.
+// local describes the node for Reconcile. Attempts and steps that are settled and of which no order speaks are left out.
 func (a *Agent) local() Local {
-	spoken := make(map[uint32]bool, len(a.control.desired))
+	spoken, named := make(map[uint32]bool, len(a.control.desired)), map[uint32]bool{}
 	for _, order := range a.control.desired {
 		spoken[order.GetJob().GetId()] = true
+		for _, want := range order.GetSteps() {
+			named[want.GetStep().GetId()] = true
+		}
 	}
 	l := Local{Node: a.control.number, Leased: a.leased()}
 	for key, at := range a.attempts {
@@ -488,6 +491,9 @@ func (a *Agent) local() Local {
 			Reaping: at.reaping, Reaped: at.record.GetReaped(), Repeat: a.mayRepeat(at.report, at.settled),
 		}
 		for id, s := range at.steps {
+			if s.phase.over() && s.reported && !named[id] {
+				continue // a long script has thousands of them
+			}
 			la.Steps = append(la.Steps, LocalStep{
 				ID: id, Phase: s.phase, Ending: s.end != nil, Reported: s.reported, Repeat: a.mayRepeat(s.report, s.settled),
 				SignalsDelivered: s.signalled, LimitS: s.limitS, Suspend: s.halt.wanted, Suspended: s.halt.done,

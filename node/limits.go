@@ -17,6 +17,8 @@ const (
 	syncSlackMost = 4 * time.Second
 	// syncSpacing is the least time between two Syncs that local changes cause, so that changes travel together.
 	syncSpacing = 3 * time.Millisecond
+	// readySoon is how long the Sync that follows an order to prepare waits for news: that it is done would overtake it.
+	readySoon = 30 * time.Millisecond
 	// syncRetryMin and syncRetryMax bound the back-off once every controller has failed.
 	syncRetryMin = 50 * time.Millisecond
 	syncRetryMax = time.Second

@@ -375,6 +375,9 @@ func (t *talk) handle(ctx context.Context, ans answer) error {
 	if idle && x.hold > idleSpacing && a.boot()-x.sentAt < idleSpacing/2 && !sleep(ctx, idleSpacing) {
 		return ctx.Err()
 	}
+	if a.prepares(ans.res.GetDesired()) {
+		t.awaitNews(ctx, min(readySoon, x.hold/4))
+	}
 	every := warmEvery
 	if x.relayed {
 		every = directEvery
@@ -385,6 +388,34 @@ func (t *talk) handle(ctx context.Context, ans answer) error {
 	}
 	t.send(ctx, false)
 	return nil
+}
+
+// awaitNews waits a moment for something to tell.
+func (t *talk) awaitNews(ctx context.Context, most time.Duration) {
+	select {
+	case <-t.a.news:
+	case <-time.After(most):
+	case <-ctx.Done():
+	}
+}
+
+// prepares tells whether orders have steps to prepare, and none that is ready: the order to start that one must not wait.
+func (a *Agent) prepares(desired []*nodev1.DesiredAttempt) (some bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, order := range desired {
+		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
+		for _, want := range order.GetSteps() {
+			if want.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED {
+				continue
+			}
+			if id := want.GetStep().GetId(); at != nil && at.steps[id] != nil && at.steps[id].phase != PhasePreparing {
+				return false
+			}
+			some = true
+		}
+	}
+	return some
 }
 
 // failed turns to the next controller, at once unless all of them have failed in turn.

@@ -19,6 +19,9 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
+// firstPiece is the size of pieces until there is more to read at once: most steps say little.
+const firstPiece = 4 << 10
+
 // source is one stream of one task, being read.
 type source struct {
 	rank   uint32
@@ -52,7 +55,7 @@ func (s *nodeService) ReadOutput(ctx context.Context, req *nodev1.ReadOutputRequ
 	if err != nil {
 		return err
 	}
-	r := &reader{s: s, req: req, send: stream.Send, step: step, buffer: make([]byte, maxPiece), ended: map[uint32]bool{}}
+	r := &reader{s: s, req: req, send: stream.Send, step: step, buffer: make([]byte, firstPiece), ended: map[uint32]bool{}}
 	defer r.close()
 	return r.run(ctx)
 }
@@ -190,10 +193,14 @@ func (r *reader) pass(ctx context.Context) (moved bool, err error) {
 		more = false
 		for _, src := range r.sources {
 			n, err := r.piece(src)
+			full := n == len(r.buffer)
 			if err != nil {
 				return moved, err
 			}
-			moved, more = moved || n > 0, more || n == maxPiece
+			moved, more = moved || n > 0, more || full
+			if full && n < maxPiece {
+				r.buffer = make([]byte, maxPiece)
+			}
 		}
 		if ctx.Err() != nil {
 			return moved, ctx.Err()

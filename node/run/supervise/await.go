@@ -5,12 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"net"
 	"os"
+	"os/signal"
 	"runtime"
 	"strings"
 	"unsafe"
 
 	"github.com/muster-hpc/muster/node/run"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 )
@@ -68,7 +72,7 @@ func warm() error {
 		return err
 	}
 	task := &supervisorv1.TaskPlan{Args: []string{"true"}, Env: []string{"A=b"}}
-	state := &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_PREPARED, Tasks: []*supervisorv1.TaskState{{Rank: 1}}}
+	state := &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_PREPARED, Tasks: []*supervisorv1.TaskState{{Rank: 1, Exit: &apiv1.TaskExit{}, Usage: measured(nil, &unix.Rusage{})}}}
 	start := &supervisorv1.Request{Verb: &supervisorv1.Request_Start{Start: &supervisorv1.Start{Env: []string{"A=b"}}}}
 	var buffer bytes.Buffer
 	if err := errors.Join(
@@ -79,6 +83,12 @@ func warm() error {
 	); err != nil {
 		return fmt.Errorf("making ready: %w", err)
 	}
+	// The first call for a signal waits for another thread, and the first listener finds out what the kernel has.
+	signal.Notify(make(chan os.Signal, 1), unix.SIGCHLD, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
+	if l, err := net.Listen("tcp", "127.0.0.1:0"); err == nil {
+		_ = l.Close()
+	}
+	slog.New(slog.NewTextHandler(io.Discard, nil)).Info("idle", "pid", os.Getpid())
 	newTree()
 	a, err := newAlarm()
 	if err != nil {
