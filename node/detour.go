@@ -42,7 +42,10 @@ type detour struct {
 
 // mayHelp reports whether a call that failed could succeed through a peer: the controller did not answer, and nobody said that it is not there.
 func (a *Agent) mayHelp(err error) bool {
-	return err != nil && a.cfg.Detour != nil && a.cfg.Refusal(err) == nil && !errors.Is(err, syscall.ECONNREFUSED)
+	a.mu.Lock()
+	peers := len(a.alone.record.GetBook().GetPeers())
+	a.mu.Unlock()
+	return err != nil && a.cfg.Detour != nil && peers > 0 && a.cfg.Refusal(err) == nil && !errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // detouring reports whether controllers are called through other nodes now.
@@ -68,7 +71,7 @@ func (t *talk) failedDirectly(ctx context.Context, x *exchange, err error) {
 		a.setDetour(false, x.address)
 		a.cfg.Detour.Turn()
 	}
-	if d.trying || a.boot() < d.next || !a.mayHelp(err) || len(a.Ways()) == 0 {
+	if d.trying || a.boot() < d.next || !a.mayHelp(err) {
 		return
 	}
 	d.trying = true
@@ -117,16 +120,16 @@ func (a *Agent) setDetour(on bool, address string) bool {
 // Ways are the nodes through which controllers may be reached: those of gangs on this node first, because they are there and share its networks.
 func (a *Agent) Ways() []*nodev1.Peer {
 	a.mu.Lock()
-	defer a.mu.Unlock()
+	desired, peers := a.control.desired, slices.Clone(a.alone.record.GetBook().GetPeers())
+	a.mu.Unlock()
 	gang := map[string]bool{}
-	for _, order := range a.control.desired {
+	for _, order := range desired {
 		if names, err := notation.Expand(order.GetNodeList()); err == nil {
 			for _, name := range names {
 				gang[name] = true
 			}
 		}
 	}
-	peers := slices.Clone(a.alone.record.GetBook().GetPeers())
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	slices.SortStableFunc(peers, func(x, y *nodev1.Peer) int {
 		switch {

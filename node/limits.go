@@ -15,6 +15,8 @@ const (
 	// all of them were too slow in turn, and halved by each answer: asking again what is only slow makes it slower.
 	syncSlack     = time.Second
 	syncSlackMost = 4 * time.Second
+	// syncLate is for how long after that its answer is still taken.
+	syncLate = 3 * time.Second
 	// syncSpacing is the least time between two Syncs that local changes cause, so that changes travel together.
 	syncSpacing = 3 * time.Millisecond
 	// readySoon is how long the Sync that follows an order to prepare waits for news: that it is done would overtake it.

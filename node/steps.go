@@ -297,6 +297,11 @@ func (a *Agent) tell(s *step, state *supervisorv1.StepState) {
 // command tells the supervisor everything that is ordered and was not told.
 func (a *Agent) command(ctx context.Context, s *step, handle *run.Handle) {
 	a.mu.Lock()
+	if s.phase == PhaseStarting && s.end == nil {
+		a.mu.Unlock()
+		defer a.supervisors.Turn(ctx)()
+		a.mu.Lock()
+	}
 	var deadline time.Duration
 	if s.deadline > s.extended {
 		deadline = s.deadline

@@ -95,7 +95,7 @@ func (a *Agent) join(ctx context.Context) error {
 		callCtx, cancel := context.WithTimeout(ctx, joinTimeout)
 		res, err := a.cfg.Controllers.Join(callCtx, address, req)
 		cancel()
-		if a.mayHelp(err) && len(a.Ways()) > 0 {
+		if a.mayHelp(err) {
 			callCtx, cancel = context.WithTimeout(ctx, joinTimeout)
 			res, err = a.cfg.Detour.Join(callCtx, address, req)
 			cancel()
@@ -310,12 +310,18 @@ func (t *talk) post(ctx context.Context, x *exchange) {
 	if !x.warm {
 		t.newest = x
 	}
-	callCtx, cancel := context.WithTimeout(ctx, x.hold+slack)
+	callCtx, cancel := context.WithTimeout(ctx, x.hold+slack+syncLate)
 	x.cancel = cancel
+	// There is room for one answer of each: at most maxOutstanding+1 are out.
+	overdue := time.AfterFunc(x.hold+slack, func() { t.answers <- answer{x, nil, context.DeadlineExceeded} })
 	a.wg.Go(func() {
 		res, err := through.Sync(callCtx, x.address, req)
 		cancel()
-		t.answers <- answer{x, res, err} // has room: at most maxOutstanding+1 are out
+		if overdue.Stop() {
+			t.answers <- answer{x, res, err}
+		} else if err == nil { // Another controller is being asked, and may be as busy.
+			a.take(x, res)
+		}
 	})
 }
 

@@ -84,7 +84,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		Log:      log,
 	})
 	c.http = server.NewHTTPServer(c.server.Handler(), log)
-	c.http.TLSConfig = identity.ServerTLS()
+	c.http.TLSConfig = server.PaceHandshakes(identity.ServerTLS())
 	return c.serve(ctx, listener, stdout)
 }
 

@@ -35,6 +35,10 @@ type Handle struct {
 	readerDone chan struct{}
 	events     chan *supervisorv1.StepState
 
+	// silent ends with the first state, or with the connection.
+	silent context.Context
+	spoke  context.CancelFunc
+
 	// write has room for the one who writes. Not a mutex, so that waiting for it ends with a context.
 	write chan struct{}
 
@@ -54,6 +58,7 @@ func newHandle(conn net.Conn) *Handle {
 		write:      make(chan struct{}, 1),
 		waiting:    make(map[uint64]chan *supervisorv1.Event),
 	}
+	h.silent, h.spoke = context.WithCancel(context.Background())
 	go h.read()
 	// The answer to this request, like every state, goes to events. An empty socket takes it at once; if the connection
 	// is broken the reader finds out.
@@ -266,6 +271,7 @@ func (h *Handle) call(ctx context.Context, r *supervisorv1.Request) (*supervisor
 func (h *Handle) read() {
 	defer close(h.readerDone)
 	defer close(h.events)
+	defer h.spoke()
 	for {
 		e := new(supervisorv1.Event)
 		if err := ReadFrame(h.conn, e); err != nil {
@@ -285,6 +291,7 @@ func (h *Handle) read() {
 		h.mu.Unlock()
 		if fresh {
 			h.publish(e.GetState())
+			h.spoke()
 		}
 		if answer != nil {
 			answer <- e

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,6 +26,8 @@ const (
 	IdleFD = 3
 	// refillAfter is how long after the last launch missing supervisors are started: not while a step is being launched.
 	refillAfter = 100 * time.Millisecond
+	// longestTurn is after how long a supervisor is taken to wait for something else than a processor.
+	longestTurn = 250 * time.Millisecond
 )
 
 // Pool has supervisors that were started ahead: what a process needs to begin is behind them, and a step gets one at once.
@@ -36,6 +39,7 @@ type Pool struct {
 	program string
 	size    int
 	log     *slog.Logger
+	turns   chan struct{}
 
 	mu     sync.Mutex
 	idle   []*spare
@@ -53,7 +57,20 @@ type spare struct {
 // NewPool returns a pool that holds up to size supervisors of the program, an absolute path. It is empty until Fill; with
 // size 0 every launch starts a process. Close ends what is idle.
 func NewPool(program string, size int, log *slog.Logger) *Pool {
-	return &Pool{program: program, size: size, log: log}
+	return &Pool{program: program, size: size, log: log, turns: make(chan struct{}, max(1, runtime.NumCPU()/2))}
+}
+
+// Turn waits until one more supervisor may be given work, and returns what to call, once or more often, when that is done. Hundreds at a time would be no
+// faster, and leave the agent no processor to keep its lease. A turn ends by itself after a moment; nothing is waited for after the end of ctx.
+func (p *Pool) Turn(ctx context.Context) (done func()) {
+	select {
+	case p.turns <- struct{}{}:
+	case <-ctx.Done():
+		return func() {}
+	}
+	end := sync.OnceFunc(func() { <-p.turns })
+	timer := time.AfterFunc(longestTurn, end)
+	return func() { timer.Stop(); end() }
 }
 
 // Fill starts the supervisors that are missing. One that cannot be started is told in the log and not tried again before the
@@ -133,9 +150,10 @@ func (p *Pool) take() *spare {
 	return nil
 }
 
-// Launch is as the function Launch, with a supervisor that was started ahead if there is one.
+// Launch is as the function Launch, with a supervisor that was started ahead if there is one. It takes a turn until that has prepared.
 func (p *Pool) Launch(ctx context.Context, dir string, plan *supervisorv1.StepPlan) (*Handle, error) {
-	return launchIn(ctx, dir, plan, func(fds *inheritance) error {
+	done := p.Turn(ctx)
+	h, err := launchIn(ctx, dir, plan, func(fds *inheritance) error {
 		if s := p.take(); s != nil {
 			if s.give(dir, fds) {
 				return nil
@@ -144,6 +162,12 @@ func (p *Pool) Launch(ctx context.Context, dir string, plan *supervisorv1.StepPl
 		}
 		return spawn(dir, p.program, fds)
 	})
+	if err != nil {
+		done()
+		return nil, err
+	}
+	context.AfterFunc(h.silent, done)
+	return h, nil
 }
 
 // give hands a step's directory over; false if the supervisor has ended. From then on it is not the pool's.

@@ -15,6 +15,8 @@ import (
 // in a publication that the hub has yet to see.
 type hub struct {
 	replica Replica
+	// crowd is for agents that are woken together.
+	crowd turnstile
 
 	mu    sync.Mutex
 	nodes map[uint32]map[*waiter]struct{}
@@ -26,7 +28,7 @@ type hub struct {
 type waiter struct{ wake chan struct{} }
 
 func newHub(r Replica) *hub {
-	return &hub{replica: r, nodes: map[uint32]map[*waiter]struct{}{}, jobs: map[uint32]map[*waiter]struct{}{}}
+	return &hub{replica: r, crowd: newTurnstile(), nodes: map[uint32]map[*waiter]struct{}{}, jobs: map[uint32]map[*waiter]struct{}{}}
 }
 
 // node registers for changes of what a node shall do; call the returned function when done.

@@ -264,6 +264,9 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 		}
 		select {
 		case <-waiter.wake:
+			if view.NodeCount() > scatterAbove && !h.server.hub.crowd.pass(timer.C) {
+				return h.answer(h.server.replica.View()), nil
+			}
 		case <-h.session.wake:
 		case <-timer.C:
 			return h.answer(h.server.replica.View()), nil

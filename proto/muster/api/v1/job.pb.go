@@ -5883,106 +5883,6 @@ func (x *StepSpec) GetNoKill() bool {
 	return false
 }
 
-// TaskExit is the end of a range of tasks.
-type TaskExit struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// First rank.
-	FirstRank uint32 `protobuf:"varint,1,opt,name=first_rank,json=firstRank,proto3" json:"first_rank,omitempty"`
-	// Number of consecutive ranks that ended in the same way.
-	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	// Exit code.
-	Code uint32 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`
-	// Signal; 0 if none.
-	Signal uint32 `protobuf:"varint,4,opt,name=signal,proto3" json:"signal,omitempty"`
-	// What went wrong before or at exec ("execve(): /no/such: No such file or directory"); empty otherwise.
-	LaunchError string `protobuf:"bytes,5,opt,name=launch_error,json=launchError,proto3" json:"launch_error,omitempty"`
-	// Killed for memory.
-	OutOfMemory bool `protobuf:"varint,6,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
-	// Ended by the supervisor, not by itself: time limit, deadline, cancel, bad exit of a peer.
-	EndedBySupervisor bool `protobuf:"varint,7,opt,name=ended_by_supervisor,json=endedBySupervisor,proto3" json:"ended_by_supervisor,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
-}
-
-func (x *TaskExit) Reset() {
-	*x = TaskExit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TaskExit) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TaskExit) ProtoMessage() {}
-
-func (x *TaskExit) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TaskExit.ProtoReflect.Descriptor instead.
-func (*TaskExit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
-}
-
-func (x *TaskExit) GetFirstRank() uint32 {
-	if x != nil {
-		return x.FirstRank
-	}
-	return 0
-}
-
-func (x *TaskExit) GetCount() uint32 {
-	if x != nil {
-		return x.Count
-	}
-	return 0
-}
-
-func (x *TaskExit) GetCode() uint32 {
-	if x != nil {
-		return x.Code
-	}
-	return 0
-}
-
-func (x *TaskExit) GetSignal() uint32 {
-	if x != nil {
-		return x.Signal
-	}
-	return 0
-}
-
-func (x *TaskExit) GetLaunchError() string {
-	if x != nil {
-		return x.LaunchError
-	}
-	return ""
-}
-
-func (x *TaskExit) GetOutOfMemory() bool {
-	if x != nil {
-		return x.OutOfMemory
-	}
-	return false
-}
-
-func (x *TaskExit) GetEndedBySupervisor() bool {
-	if x != nil {
-		return x.EndedBySupervisor
-	}
-	return false
-}
-
 // StepUsage is what tasks of a step used.
 type StepUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6006,7 +5906,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6018,7 +5918,7 @@ func (x *StepUsage) String() string {
 func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6031,7 +5931,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -6143,7 +6043,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6055,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6168,7 +6068,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -6365,7 +6265,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6377,7 +6277,7 @@ func (x *CreateStepRequest) String() string {
 func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6390,7 +6290,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -6443,7 +6343,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6455,7 +6355,7 @@ func (x *CreateStepResponse) String() string {
 func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6468,7 +6368,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -6515,7 +6415,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6527,7 +6427,7 @@ func (x *GetStepRequest) String() string {
 func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6540,7 +6440,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -6609,7 +6509,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6621,7 +6521,7 @@ func (x *GetStepResponse) String() string {
 func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6634,7 +6534,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -6683,7 +6583,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6695,7 +6595,7 @@ func (x *PublishOutputsRequest) String() string {
 func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6708,7 +6608,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -6750,7 +6650,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6762,7 +6662,7 @@ func (x *PublishOutputsResponse) String() string {
 func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6775,7 +6675,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -6802,7 +6702,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6714,7 @@ func (x *GetOutputsRequest) String() string {
 func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6727,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -6873,7 +6773,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6885,7 +6785,7 @@ func (x *GetOutputsResponse) String() string {
 func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6898,7 +6798,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -6940,7 +6840,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6952,7 +6852,7 @@ func (x *Suspension) String() string {
 func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6965,7 +6865,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -7000,7 +6900,7 @@ var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\"\x92\x01\n" +
+	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\"\x92\x01\n" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
@@ -7509,16 +7409,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05parts\x18\x0e \x03(\v2\x17.muster.api.v1.StepSpecR\x05parts\x12:\n" +
 	"\vwarn_signal\x18\x0f \x01(\v2\x19.muster.api.v1.WarnSignalR\n" +
 	"warnSignal\x12\x17\n" +
-	"\ano_kill\x18\x10 \x01(\bR\x06noKill\"\xe2\x01\n" +
-	"\bTaskExit\x12\x1d\n" +
-	"\n" +
-	"first_rank\x18\x01 \x01(\rR\tfirstRank\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\x12\x12\n" +
-	"\x04code\x18\x03 \x01(\rR\x04code\x12\x16\n" +
-	"\x06signal\x18\x04 \x01(\rR\x06signal\x12!\n" +
-	"\flaunch_error\x18\x05 \x01(\tR\vlaunchError\x12\"\n" +
-	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\x12.\n" +
-	"\x13ended_by_supervisor\x18\a \x01(\bR\x11endedBySupervisor\"\xdb\x01\n" +
+	"\ano_kill\x18\x10 \x01(\bR\x06noKill\"\xdb\x01\n" +
 	"\tStepUsage\x12\x14\n" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x17\n" +
 	"\auser_ms\x18\x02 \x01(\x04R\x06userMs\x12\x1b\n" +
@@ -7747,7 +7638,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -7805,28 +7696,28 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*WatchJobsRequest)(nil),       // 53: muster.api.v1.WatchJobsRequest
 	(*WatchJobsResponse)(nil),      // 54: muster.api.v1.WatchJobsResponse
 	(*StepSpec)(nil),               // 55: muster.api.v1.StepSpec
-	(*TaskExit)(nil),               // 56: muster.api.v1.TaskExit
-	(*StepUsage)(nil),              // 57: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 58: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 59: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 60: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 61: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 62: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 63: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 64: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 65: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 66: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 67: muster.api.v1.Suspension
-	nil,                            // 68: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 69: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 70: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 71: muster.api.v1.Revision
-	(*Fence)(nil),                  // 72: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 73: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 74: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 75: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 76: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 77: muster.api.v1.Page
+	(*StepUsage)(nil),              // 56: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 57: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 58: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 59: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 60: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 61: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 62: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 63: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 64: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 65: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 66: muster.api.v1.Suspension
+	nil,                            // 67: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 68: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 69: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 70: muster.api.v1.Revision
+	(*Fence)(nil),                  // 71: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 72: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 73: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 74: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 75: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 76: muster.api.v1.Page
+	(*TaskExit)(nil),               // 77: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -7834,12 +7725,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	9,   // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	10,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	5,   // 4: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	69,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	69,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	68,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	68,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 7: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	69,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	69,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	69,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	68,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	68,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	68,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	18,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	17,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	16,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
@@ -7848,140 +7739,140 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 16: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	16,  // 17: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	19,  // 18: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	69,  // 19: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	68,  // 19: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	22,  // 20: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	11,  // 21: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	70,  // 22: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	69,  // 22: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	24,  // 23: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	69,  // 24: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	68,  // 24: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	6,   // 25: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 26: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 27: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	69,  // 28: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	69,  // 29: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	69,  // 30: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	69,  // 31: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	69,  // 32: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	68,  // 28: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	68,  // 29: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	68,  // 30: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	68,  // 31: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	68,  // 32: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	13,  // 33: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	27,  // 34: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	67,  // 35: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	71,  // 36: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	66,  // 35: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	70,  // 36: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
 	23,  // 37: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
 	25,  // 38: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
 	26,  // 39: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
 	30,  // 40: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
 	29,  // 41: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	71,  // 42: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	72,  // 43: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	70,  // 42: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	71,  // 43: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	7,   // 44: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
 	31,  // 45: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
 	32,  // 46: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	69,  // 47: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	69,  // 48: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	69,  // 49: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	68,  // 47: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	68,  // 48: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	68,  // 49: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 50: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
 	33,  // 51: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 52: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
 	36,  // 53: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
 	35,  // 54: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
 	36,  // 55: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	69,  // 56: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	73,  // 57: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	68,  // 56: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	72,  // 57: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 58: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	69,  // 59: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	68,  // 59: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
 	12,  // 60: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
 	14,  // 61: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	69,  // 62: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	67,  // 63: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	68,  // 62: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	66,  // 63: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
 	30,  // 64: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
 	38,  // 65: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
 	23,  // 66: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
 	40,  // 67: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	71,  // 68: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	74,  // 69: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	70,  // 68: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	73,  // 69: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
 	44,  // 70: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	74,  // 71: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	71,  // 72: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	73,  // 71: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	70,  // 72: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
 	1,   // 73: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	69,  // 74: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	69,  // 75: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	68,  // 74: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	68,  // 75: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
 	43,  // 76: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
 	46,  // 77: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	69,  // 78: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	69,  // 79: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	68,  // 78: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	68,  // 79: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
 	16,  // 80: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
 	43,  // 81: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
 	24,  // 82: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	74,  // 83: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	71,  // 84: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	75,  // 85: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	73,  // 83: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	70,  // 84: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	74,  // 85: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
 	28,  // 86: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
 	34,  // 87: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	58,  // 88: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	76,  // 89: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	57,  // 88: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	75,  // 89: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
 	50,  // 90: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	68,  // 91: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	67,  // 91: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
 	44,  // 92: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	77,  // 93: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	75,  // 94: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	76,  // 93: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	74,  // 94: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
 	28,  // 95: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	58,  // 96: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	76,  // 97: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	57,  // 96: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	75,  // 97: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
 	44,  // 98: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	71,  // 99: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	70,  // 99: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
 	28,  // 100: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	58,  // 101: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	71,  // 102: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	57,  // 101: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	70,  // 102: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
 	16,  // 103: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	19,  // 104: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
 	55,  // 105: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
 	22,  // 106: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	71,  // 107: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	70,  // 107: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
 	55,  // 108: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
 	8,   // 109: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
 	31,  // 110: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	56,  // 111: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	69,  // 112: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	69,  // 113: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	69,  // 114: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	77,  // 111: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	68,  // 112: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	68,  // 113: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	68,  // 114: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
 	32,  // 115: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
 	8,   // 116: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	57,  // 117: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	69,  // 118: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	69,  // 119: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	56,  // 117: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	68,  // 118: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	68,  // 119: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
 	15,  // 120: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
 	55,  // 121: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	58,  // 122: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	57,  // 122: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
 	50,  // 123: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	71,  // 124: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	75,  // 125: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	58,  // 126: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	70,  // 124: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	74,  // 125: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	57,  // 126: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
 	50,  // 127: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	76,  // 128: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 129: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	75,  // 130: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	76,  // 131: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	69,  // 132: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	75,  // 128: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	70,  // 129: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	74,  // 130: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	75,  // 131: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	68,  // 132: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
 	37,  // 133: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
 	41,  // 134: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
 	45,  // 135: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
 	48,  // 136: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
 	51,  // 137: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
 	53,  // 138: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	59,  // 139: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	61,  // 140: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	63,  // 141: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	65,  // 142: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	58,  // 139: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	60,  // 140: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	62,  // 141: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	64,  // 142: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
 	39,  // 143: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
 	42,  // 144: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
 	47,  // 145: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
 	49,  // 146: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
 	52,  // 147: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
 	54,  // 148: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	60,  // 149: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	62,  // 150: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	64,  // 151: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	66,  // 152: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	59,  // 149: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	61,  // 150: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	63,  // 151: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	65,  // 152: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
 	143, // [143:153] is the sub-list for method output_type
 	133, // [133:143] is the sub-list for method input_type
 	133, // [133:133] is the sub-list for extension type_name
@@ -7996,6 +7887,7 @@ func file_muster_api_v1_job_proto_init() {
 	}
 	file_muster_api_v1_checkpoint_proto_init()
 	file_muster_api_v1_common_proto_init()
+	file_muster_api_v1_exit_proto_init()
 	file_muster_api_v1_job_proto_msgTypes[7].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[15].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
@@ -8021,15 +7913,15 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Top)(nil),
 		(*UpdateJobRequest_Suspend)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[52].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[56].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[51].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   60,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
