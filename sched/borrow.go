@@ -75,10 +75,10 @@ func (p *pass) borrow(c *class, j *job, shapes []classShape, end Time) bool {
 	p.ask.passing = j
 	defer func() { p.ask.passing = nil }()
 	for i := range shapes {
-		if s := &shapes[i]; s.never.Code != None || s.over || s.part.closed {
+		s := &shapes[i]
+		if s.never.Code != None || s.over || s.part.closed || p.within(c, s).Code != None {
 			continue
 		}
-		s, _ := p.within(c, &shapes[i], j.TimeLimitS)
 		for _, in := range p.berthsFor(c, own) {
 			p.inWindow(in)
 			may := p.mayLend(j, p.now)

@@ -72,6 +72,9 @@ type pass struct {
 	// loans counts the jobs for which CPUs to borrow were looked for; borrowed tells that one got some.
 	loans    int
 	borrowed bool
+	// lack is the last that a quota had no room for; shortages has the sentences about such.
+	lack      lack
+	shortages map[shortage]string
 	// barred has those that reservations keep from the present job.
 	barred bitset
 	// firsts counts promises to the first job of a partition, refreshed those that were looked for again. stale tells that some were not.
@@ -106,7 +109,7 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 		v.rebuild()
 	}
 	p := &pass{v: v, x: v.idx, st: &v.work.st, now: now, limits: limits, later: map[int][]hold{}, closures: map[int]bitset{}, goes: map[JobID]bool{},
-		dec: &Decisions{view: v, placed: map[JobID]bool{}}}
+		shortages: map[shortage]string{}, dec: &Decisions{view: v, placed: map[JobID]bool{}}}
 	v.passes++
 	v.begin()
 	p.st.copyFrom(&v.idx.base)
@@ -114,7 +117,7 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 		v.work.candidates, v.work.blocked = make(bitset, words), make(bitset, words)
 	}
 	for _, q := range v.quotas {
-		q.given, q.held = Use{}, nil
+		*q = quota{Quota: q.Quota, placed: q.placed[:0], earmarks: q.earmarks[:0]}
 	}
 	for _, part := range v.partitions {
 		part.head, part.behind, part.closed = 0, "", false
@@ -256,6 +259,11 @@ func (p *pass) consider(c *class) outcome {
 	p.ask.firm = p.ask.own != nil && p.ask.own.firm
 	shapes := p.v.shapesOf(c, j)
 	if c.blocked && p.ask.own == nil {
+		if len(c.drawn) > 0 && !slices.ContainsFunc(shapes, func(s classShape) bool {
+			return s.never.Code == None && !s.over && p.within(c, &s).Code == None
+		}) {
+			return p.toFirm(c)
+		}
 		return p.block(c, j, shapes)
 	}
 	p.dec.Considered++
@@ -269,7 +277,7 @@ func (p *pass) consider(c *class) outcome {
 			continue
 		}
 		possible = true
-		fitting, why := p.within(c, s, c.limitS)
+		why := p.within(c, s)
 		if why.Code == None && !s.part.closed {
 			for _, in := range p.berthsFor(c, p.ask.own) {
 				p.inWindow(in)
@@ -277,22 +285,28 @@ func (p *pass) consider(c *class) outcome {
 					p.ask.passing = j
 				}
 				placed := false
-				if placed, why = p.try(c, j, fitting, p.fit(fitting, end), end); placed {
+				if placed, why = p.try(c, j, s, p.fit(s, end), end); placed {
 					return outcomePlaced
 				}
 				p.ask.passing = nil
 			}
 		}
-		s.over = why.Code != None
-		if s.over {
+		if s.over = why.Code != None && !p.staysPromised(c, s); s.over {
 			over = why
 		} else {
 			waits = true
 		}
 	}
-	if possible && !waits { // It waits for a quota, and blocks nobody.
-		c.verdict = verdict{known: true, quota: true, first: over, rest: over}
-		return outcomeDone
+	if possible && !waits { // It waits for a quota, and keeps no nodes from anybody.
+		if !c.blocked {
+			c.verdict = verdict{known: true, quota: true, first: over, rest: over}
+		}
+		if r := p.ask.own; r != nil {
+			p.drop(r)
+			p.ask.own, p.v.better = nil, p.v.better || !r.firm
+		}
+		p.earmarkFirst(c)
+		return p.toFirm(c)
 	}
 	if !possible {
 		r := worst(shapes)
@@ -309,6 +323,24 @@ func (p *pass) consider(c *class) outcome {
 	return p.block(c, j, shapes)
 }
 
+// toFirm ends the turn of a class whose job waits for a quota, unless way is being made for one behind that: its part is kept.
+func (p *pass) toFirm(c *class) outcome {
+	next := len(c.queue)
+	for _, h := range c.drawn[0].held {
+		if h.by.class != c {
+			continue
+		}
+		if i, queued := slices.BinarySearchFunc(c.queue, p.v.jobs[h.by.job], before); queued && i > c.next {
+			next = min(next, i)
+		}
+	}
+	if next == len(c.queue) {
+		return outcomeDone
+	}
+	c.next = next - 1
+	return outcomeBlocked
+}
+
 // try starts a job if nodes were found and its quotas have room for it on these; the reason is that of a quota.
 func (p *pass) try(c *class, j *job, s *classShape, picks []pick, end Time) (placed bool, over Reason) {
 	if picks == nil {
@@ -321,6 +353,11 @@ func (p *pass) try(c *class, j *job, s *classShape, picks []pick, end Time) (pla
 	if len(c.drawn) > 0 {
 		use := p.useOf(s, own, spares, j.TimeLimitS)
 		if over = p.draw(c, &use); over.Code != None {
+			if fewer := p.affordable(c, s, own, spares); fewer != nil {
+				if placed, _ := p.try(c, j, fewer, p.fit(fewer, end), end); placed {
+					return true, Reason{}
+				}
+			}
 			return false, over
 		}
 	}
@@ -339,6 +376,7 @@ func (p *pass) block(c *class, j *job, shapes []classShape) outcome {
 		first = first || s.never.Code == None && !s.over && s.part.head == 0 && !s.part.closed
 	}
 	r := p.promiseOrPreempt(c, j, shapes, first)
+	p.earmarkPromised(c, r)
 	if !first {
 		if !c.blocked {
 			c.verdict.first.Sentence = p.behind(shapes)
@@ -356,7 +394,9 @@ func (p *pass) block(c *class, j *job, shapes []classShape) outcome {
 			s.part.closed = r == nil
 		}
 	}
-	c.verdict.first = Reason{Code: Resources, Sentence: p.missing(shapes)}
+	if !c.verdict.quota || !c.blocked {
+		c.verdict.first = Reason{Code: Resources, Sentence: p.missing(shapes)}
+	}
 	return outcomeBlocked
 }
 
@@ -370,7 +410,8 @@ func (p *pass) blockWindowed(c *class, j *job, shapes []classShape) outcome {
 		}
 		c.verdict.first = why
 	}
-	if p.promiseOrPreempt(c, j, shapes, false) == nil {
+	r := p.promiseOrPreempt(c, j, shapes, false)
+	if p.earmarkPromised(c, r); r == nil {
 		return outcomeDone
 	}
 	return outcomeBlocked

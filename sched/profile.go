@@ -3,6 +3,7 @@ package sched
 import (
 	"cmp"
 	"slices"
+	"sort"
 )
 
 // soon is how long a claim that should have ended is taken to last still, in milliseconds.
@@ -180,30 +181,33 @@ func (p *pass) moments(eligible bitset) []Time {
 
 // firstOf returns the first of some times, not in the past, at which there are nodes for a job, and these.
 func (p *pass) firstOf(times []Time, picksAt func(Time) []pick) (Time, []pick) {
-	slices.Sort(times)
-	if times = slices.Compact(times); times[0] < p.now {
-		i, _ := slices.BinarySearch(times, p.now+1)
-		times = times[i:]
+	if slices.Min(times) < p.now {
+		times = slices.DeleteFunc(times, func(at Time) bool { return at <= p.now })
 	}
-	if len(times) <= fewTimes {
-		for _, at := range times {
-			if picks := picksAt(at); picks != nil {
-				return at, picks
-			}
+	var picks []pick
+	at := firstTime(times, func(at Time) bool {
+		found := picksAt(at)
+		if found != nil {
+			picks = slices.Clone(found)
 		}
-		return 0, nil
-	}
-	// Between promises a job may fit earlier than this finds: then it begins earlier.
-	i, _ := slices.BinarySearchFunc(times, true, func(at Time, _ bool) int {
-		if picksAt(at) != nil {
-			return 0
-		}
-		return -1
+		return found != nil
 	})
-	if i == len(times) {
-		return 0, nil
+	return at, picks
+}
+
+// firstTime sorts some times and returns the first at which a job fits, which is the last that it was found to; 0 if there is none.
+func firstTime(times []Time, fits func(Time) bool) Time {
+	slices.Sort(times)
+	var i int
+	if times = slices.Compact(times); len(times) <= fewTimes {
+		i = slices.IndexFunc(times, fits)
+	} else { // Between promises a job may fit earlier than this finds: then it begins earlier.
+		i = sort.Search(len(times), func(i int) bool { return fits(times[i]) })
 	}
-	return times[i], picksAt(times[i])
+	if i < 0 || i == len(times) {
+		return 0
+	}
+	return times[i]
 }
 
 const (

@@ -24,7 +24,7 @@ type promise struct {
 	round int
 	// firm: others make way for the job. Nobody gets its nodes, whatever his place.
 	firm bool
-	// use is what the job of a firm one counts against its quotas. more is for how many further elements of its array it has nodes, one after the other.
+	// use is what the job counts against its quotas. more is for how many further elements of its array it has nodes, one after the other.
 	use  Use
 	more int
 	// without are claims that will have to make way for it, and are told when it is due; grace is the time that they have then. Nil if there are none.
@@ -512,7 +512,7 @@ func (p *pass) promiseWith(j *job, s *classShape, start Time, picks []pick) *pro
 	if start != Never {
 		r.end = endOf(start, j.TimeLimitS)
 	}
-	if r.firm = p.ask.firm && j.Keep == nil || p.ask.passing != nil; r.firm {
+	if r.firm = p.ask.firm && j.Keep == nil || p.ask.passing != nil; r.firm || len(j.Draws) > 0 {
 		r.use = p.useOf(s, picks, nil, j.TimeLimitS)
 	}
 	for i, c := range picks {

@@ -51,12 +51,6 @@ func TestNobodyStartsLaterThanPromised(t *testing.T) {
 			for again := true; again; {
 				d := v.Plan(now, limits)
 				again = len(d.Placements) > 0
-				if seed == -1 {
-					for _, x := range d.Placements {
-						t.Log(now, "placed", x.Job, flat(x.Groups))
-					}
-					t.Log(now, d.Reservations)
-				}
 				for _, p := range d.Placements {
 					if at, ok := told[p.Job]; ok && at < now {
 						t.Fatalf("seed %d: job %d was promised %d and starts at %d", seed, p.Job, at, now)

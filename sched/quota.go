@@ -4,15 +4,30 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"sort"
 	"strings"
 )
 
 // quota is a bound with what this pass gave out of it.
 type quota struct {
 	Quota
-	given Use
+	// placed are the jobs of this pass, given is their sum.
+	placed []tenure
+	given  Use
 	// held is what is kept for jobs for which others make way.
 	held []held
+	// earmarks are those of the jobs that had their turn; peak has the most that is taken beside any, of each measure.
+	earmarks []earmark
+	peak     Use
+	// first is the first job that waits for it, and opens when that one has room.
+	first JobID
+	opens Time
+}
+
+// lack is a use for which a quota had no room.
+type lack struct {
+	of  *quota
+	use Use
 }
 
 // held is what a firm promise keeps of a quota, for each of its elements.
@@ -109,24 +124,28 @@ func (u *Use) add(o *Use) {
 	u.Units, u.GPUSeconds, u.CPUSeconds = plus(u.Units, o.Units), plus(u.GPUSeconds, o.GPUSeconds), plus(u.CPUSeconds, o.CPUSeconds)
 }
 
+// raise makes each number at least that of another use.
+func (u *Use) raise(o *Use) {
+	u.Jobs, u.Nodes, u.CPUs, u.GPUs = max(u.Jobs, o.Jobs), max(u.Nodes, o.Nodes), max(u.CPUs, o.CPUs), max(u.GPUs, o.GPUs)
+	u.MemoryMB, u.Units = max(u.MemoryMB, o.MemoryMB), max(u.Units, o.Units)
+}
+
+// numbers are in the order of measures.
+func (u *Use) numbers() [len(measures)]uint64 {
+	return [...]uint64{u.Jobs, u.Nodes, u.CPUs, u.GPUs, u.MemoryMB, u.Units, u.GPUSeconds, u.CPUSeconds}
+}
+
 // measure is one of the things that a quota bounds.
 type measure struct {
-	of   func(u *Use) uint64
+	at   int
 	word string
 	// each divides the number for the sentence.
 	each uint64
 }
 
-var measures = []measure{
-	{func(u *Use) uint64 { return u.Jobs }, "job", 1},
-	{func(u *Use) uint64 { return u.Nodes }, "node", 1},
-	{func(u *Use) uint64 { return u.CPUs }, "CPU", 1},
-	{func(u *Use) uint64 { return u.GPUs }, "GPU", 1},
-	{func(u *Use) uint64 { return u.MemoryMB }, "MiB of memory", 1},
-	{func(u *Use) uint64 { return u.Units }, "unit", 1},
-	{func(u *Use) uint64 { return u.GPUSeconds }, "GPU-hour", 3600},
-	{func(u *Use) uint64 { return u.CPUSeconds }, "CPU-hour", 3600},
-}
+var measures = [...]measure{{0, "job", 1}, {1, "node", 1}, {2, "CPU", 1}, {3, "GPU", 1}, {4, "MiB of memory", 1}, {5, "unit", 1}, {6, "GPU-hour", 3600}, {7, "CPU-hour", 3600}}
+
+func (m *measure) of(u *Use) uint64 { return u.numbers()[m.at] }
 
 func (m *measure) say(n uint64) string {
 	word := m.word
@@ -141,31 +160,62 @@ func (m *measure) say(n uint64) string {
 	return fmt.Sprintf("%d %s", n/m.each, word)
 }
 
-// over returns the reason of a job that a quota has no room for now; None if it fits. What its sentence says before the semicolon does not change with
-// the use.
-func (q *quota) over(need *Use, own *promise) Reason {
-	taken := q.taken(own)
-	for i := range measures {
-		m := &measures[i]
-		most := m.of(&q.Most)
-		if most == NoLimit {
-			continue
+// lacks returns of what a quota has too little for a need beside what is taken; nil if it has room.
+func (q *quota) lacks(taken, need *Use) *measure {
+	most, used := q.Most.numbers(), taken.numbers()
+	for i, asked := range need.numbers() {
+		if asked > 0 && plus(used[i], asked) > most[i] {
+			return &measures[i]
 		}
-		used, asked := m.of(&taken), m.of(need)
-		if asked == 0 || plus(used, asked) <= most {
-			continue
-		}
-		what := m.say(asked)
-		if asked == NoLimit {
-			what = "an unlimited time"
-		}
-		form := "needs %s; %s may have %s at a time; %s in use"
-		if m.each > 1 {
-			form = "needs %s; %s may use %s in all; %s used or promised to its jobs"
-		}
-		return Reason{q.Code, fmt.Sprintf(form, what, q.Name, m.say(most), m.say(used))}
 	}
-	return Reason{}
+	return nil
+}
+
+// over returns the reason of the present job if a quota has no room for it now, and notes the lack; None if it fits. Earmarks do not stop one for whom way
+// is being made.
+func (p *pass) over(q *quota, need *Use) Reason {
+	taken := q.taken(p.ask.own)
+	s := shortage{of: q, in: q.lacks(&taken, need)}
+	if s.in == nil && !p.ask.firm {
+		var e *earmark
+		if e, s.in = q.delayed(&tenure{end: p.endAt(p.now), use: need.atATime(need.Units)}, p.now); e != nil {
+			s.behind = e.job
+		}
+	}
+	if s.in == nil {
+		return Reason{}
+	}
+	p.lack, s.asked, s.used = lack{q, *need}, s.in.of(need), s.in.of(&taken)
+	sentence, known := p.shortages[s]
+	if !known {
+		sentence = s.String()
+		p.shortages[s] = sentence
+	}
+	return Reason{q.Code, sentence}
+}
+
+// shortage is what many jobs are told alike.
+type shortage struct {
+	of          *quota
+	in          *measure
+	asked, used uint64
+	// behind is the job for which the rest is earmarked; 0 if there is no rest.
+	behind JobID
+}
+
+// String is the sentence. What it says before the last semicolon does not change with the use.
+func (s shortage) String() string {
+	what, most, used := s.in.say(s.asked), s.in.say(s.in.of(&s.of.Most)), s.in.say(s.used)
+	if s.asked == NoLimit {
+		what = "an unlimited time"
+	}
+	switch {
+	case s.in.each > 1:
+		return fmt.Sprintf("needs %s; %s may use %s in all; %s used or promised to its jobs", what, s.of.Name, most, used)
+	case s.behind != 0:
+		return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use, and job %d comes first", what, s.of.Name, most, used, s.behind)
+	}
+	return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use", what, s.of.Name, most, used)
 }
 
 // sameStem tells whether two sentences about a quota differ only in the use.
@@ -232,36 +282,35 @@ func (p *pass) useOf(s *classShape, own, spares []pick, limitS uint32) Use {
 	return inTime(u, limitS)
 }
 
-// within returns the shape cut to the number of nodes that the quotas of a class have room for, or the reason if one has no room for it at all.
-func (p *pass) within(c *class, s *classShape, limitS uint32) (*classShape, Reason) {
-	draws := p.v.drawsOf(c)
-	if len(draws) == 0 {
-		return s, Reason{}
+// within says which quota of a class has no room for the least that a shape takes; None if all have.
+func (p *pass) within(c *class, s *classShape) Reason {
+	if len(c.draws) == 0 {
+		return Reason{}
 	}
-	need := leastUse(s, limitS)
-	most := uint64(s.nodesMax)
-	for _, d := range draws {
-		need.Units = d.units
-		if why := d.over(&need, p.ask.own); why.Code != None {
-			return nil, why
-		}
-		if d.Most.Nodes != NoLimit {
-			most = min(most, d.Most.Nodes-d.taken(p.ask.own).Nodes-(need.Nodes-uint64(s.nodesMin)))
-		}
+	return p.exceeds(c, leastUse(s, c.limitS))
+}
+
+// affordable returns a shape with as many of some nodes as the quotas of a class have room for, where they have none for all; nil if it can't do with so few.
+func (p *pass) affordable(c *class, s *classShape, own, spares []pick) *classShape {
+	if s.units > 0 || s.parts != nil {
+		return nil // It has as few as will do.
 	}
-	if most < uint64(s.nodesMax) {
-		fewer := *s
-		fewer.nodesMax = max(uint32(most), s.nodesMin)
-		return &fewer, Reason{}
+	n := sort.Search(min(len(own), int(s.nodesMax))-int(s.nodesMin), func(i int) bool {
+		return p.exceeds(c, p.useOf(s, own[:int(s.nodesMin)+i], spares, c.limitS)).Code != None
+	})
+	if n == 0 {
+		return nil
 	}
-	return s, Reason{}
+	fewer := *s
+	fewer.nodesMax = s.nodesMin + uint32(n) - 1
+	return &fewer
 }
 
 // exceeds says which quota of a class has no room for a use; None if all have.
 func (p *pass) exceeds(c *class, use Use) Reason {
 	for _, d := range p.v.drawsOf(c) {
 		use.Units = d.units
-		if why := d.over(&use, p.ask.own); why.Code != None {
+		if why := p.over(d.quota, &use); why.Code != None {
 			return why
 		}
 	}
@@ -276,6 +325,9 @@ func (p *pass) draw(c *class, use *Use) Reason {
 	for _, d := range p.v.drawsOf(c) {
 		use.Units = d.units
 		d.given.add(use)
+		t := tenure{p.ask.place.id, p.endAt(p.now), use.atATime(d.units)}
+		d.placed = append(d.placed, t)
+		d.beside(&t, p.now)
 	}
 	return Reason{}
 }

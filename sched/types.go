@@ -188,6 +188,9 @@ type Claim struct {
 	Yields *Yield
 	// Window is the reservation in which it runs; empty if none.
 	Window string
+	// Draws are the quotas that it counts against until its end, and Use is for how much.
+	Draws []Draw
+	Use   Use
 }
 
 // Yield says when a claim makes way for whom.

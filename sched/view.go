@@ -26,6 +26,8 @@ type View struct {
 	// quotas by name; quotaNames rises when one comes or goes.
 	quotas     map[string]*quota
 	quotaNames int
+	// tenures has what claims have of each.
+	tenures map[string]*tenures
 	// promises to jobs that wait, in their order. better tells that they may move forward because of what changed; then all are looked for again in a
 	// round, some in each pass, until they are settled.
 	promises []*promise
@@ -99,7 +101,7 @@ func NewView() *View {
 	return &View{
 		nodes: map[NodeID]*node{}, names: map[string]*node{}, partitions: map[string]*partition{},
 		jobs: map[JobID]*job{}, classes: map[string]*class{}, claims: map[JobID]*Claim{}, keeping: map[JobID]*job{}, stale: true,
-		quotas: map[string]*quota{}, demands: map[needKey]*demand{}, making: map[JobID]making{},
+		quotas: map[string]*quota{}, tenures: map[string]*tenures{}, demands: map[needKey]*demand{}, making: map[JobID]making{},
 	}
 }
 
@@ -252,13 +254,15 @@ func (v *View) tierOf(partitions []string) uint32 {
 // SetClaim records what a job's attempt owns; it replaces what was known of the job.
 func (v *View) SetClaim(c Claim) {
 	if old := v.claims[c.Job]; old != nil {
-		if old.End == c.End && old.Window == c.Window && sameYield(old.Yields, c.Yields) && slices.EqualFunc(old.Groups, c.Groups, sameGroup) {
+		if old.End == c.End && old.Window == c.Window && sameYield(old.Yields, c.Yields) && slices.EqualFunc(old.Groups, c.Groups, sameGroup) &&
+			old.Use == c.Use && slices.Equal(old.Draws, c.Draws) {
 			return
 		}
 		v.release(old)
 		v.better = true
 	}
 	v.claims[c.Job] = &c
+	v.count(&c, true)
 	counts := v.yield(c)
 	for _, g := range c.Groups {
 		for _, id := range g.Nodes {
@@ -296,6 +300,7 @@ func (v *View) RemoveClaim(id JobID) {
 }
 
 func (v *View) release(c *Claim) {
+	v.count(c, false)
 	for _, g := range c.Groups {
 		for _, id := range g.Nodes {
 			if n := v.nodes[id]; n != nil {

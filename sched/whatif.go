@@ -19,6 +19,8 @@ type Forecast struct {
 	Reason Reason
 	// Victims are the jobs that make way for it, ascending.
 	Victims []JobID
+	// Room is when its quotas have room at the latest, if it is the first that waits for one; else 0.
+	Room Time
 }
 
 // Memory is what a view knows of the passes before: what was promised in them.
@@ -77,6 +79,11 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 		if r.Job == id {
 			f.Start, f.Partition, f.Nodes = r.Start, r.Partition, r.Nodes
 			f.CPUs = v.cpusOn(id, r.Partition, r.Nodes)
+		}
+	}
+	for _, q := range v.quotas {
+		if q.first == id {
+			f.Room = q.opens
 		}
 	}
 	for _, p := range d.Preemptions {
@@ -214,9 +221,17 @@ func (t *trial) time() {
 			before(r.Start)
 		}
 	}
+	for _, q := range t.v.quotas {
+		for i := range q.earmarks {
+			before(q.earmarks[i].start)
+		}
+	}
 	for _, w := range t.v.windows {
 		for _, s := range w.Spans {
 			before(s.Start)
+			if slices.Contains(t.job.Windows, w.Name) {
+				before(s.End)
+			}
 		}
 	}
 	all := slices.Sorted(maps.Keys(limits))

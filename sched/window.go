@@ -314,16 +314,15 @@ func (p *pass) awaits(c *class, j *job) Reason {
 			continue
 		}
 		if s.Start > p.now {
-			return Reason{InReservation, fmt.Sprintf("reservation %s begins at %s", w.Name, stampOf(s.Start))}
+			return Reason{InReservation, fmt.Sprintf("reservation %s begins at %s", w.Name, s.Start.Stamp())}
 		}
-		return Reason{InReservation, fmt.Sprintf("asks for %s; reservation %s ends at %s", duration(j.TimeLimitS), w.Name, stampOf(s.End))}
+		return Reason{InReservation, fmt.Sprintf("asks for %s; reservation %s ends at %s", duration(j.TimeLimitS), w.Name, s.End.Stamp())}
 	}
 	return Reason{ReservationDeleted, fmt.Sprintf("reservation %s is over", w.Name)}
 }
 
-func stampOf(at Time) string {
-	return time.UnixMilli(int64(at)).UTC().Format("2006-01-02 15:04:05 MST")
-}
+// Stamp writes a time for sentences.
+func (t Time) Stamp() string { return time.UnixMilli(int64(t)).UTC().Format("2006-01-02 15:04:05 MST") }
 
 // reservedWords says how many nodes of a shape are kept from a job by reservations: ", 2 are reserved (maint, from 2026-01-01 00:00:00 UTC)".
 func (p *pass) reservedWords(s *classShape) string {
@@ -351,5 +350,5 @@ func (p *pass) reservedWords(s *classShape) string {
 		return ""
 	}
 	i := max(slices.IndexFunc(first.Spans, func(s Span) bool { return s.End > p.now }), 0)
-	return fmt.Sprintf(", %s reserved (%s, from %s)", isAre(count), first.Name, stampOf(first.Spans[i].Start))
+	return fmt.Sprintf(", %s reserved (%s, from %s)", isAre(count), first.Name, first.Spans[i].Start.Stamp())
 }

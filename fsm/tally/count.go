@@ -65,10 +65,15 @@ func (t *Tally) Job(before, now *apiv1.Job) {
 	}
 }
 
+// Holds reports whether what a job's current attempt has counts.
+func Holds(j *apiv1.Job) bool {
+	return j.Status.State == apiv1.JobState_JOB_STATE_CONFIGURING || j.Status.State == apiv1.JobState_JOB_STATE_RUNNING
+}
+
 // Hold takes in what a job has: attempt is its current one, or nil.
 func (t *Tally) Hold(j *apiv1.Job, attempt *apiv1.Attempt) {
 	old, had := t.held[j.Id]
-	has := attempt != nil && (j.Status.State == apiv1.JobState_JOB_STATE_CONFIGURING || j.Status.State == apiv1.JobState_JOB_STATE_RUNNING)
+	has := attempt != nil && Holds(j)
 	if !had && !has {
 		return
 	}

@@ -108,7 +108,11 @@ func outlook(job *apiv1.Job, f sched.Forecast) string {
 	switch {
 	case tooLate(job, f.Start):
 		return fmt.Sprintf("; nodes are expected at %s, too late for its deadline: unless others end early it never begins",
-			time.UnixMilli(int64(f.Start)).UTC().Format("2006-01-02 15:04:05 MST"))
+			f.Start.Stamp())
+	case f.Room == sched.Never:
+		return "; it is the next, when jobs without a time limit have ended"
+	case f.Room != 0:
+		return fmt.Sprintf("; it is the next, and there is room at %s at the latest", f.Room.Stamp())
 	case len(f.Victims) == 1:
 		return fmt.Sprintf("; job %d makes way for it", f.Victims[0])
 	case len(f.Victims) > 1:
@@ -213,7 +217,7 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 // helps has the reasons against which another request may help.
 var helps = map[sched.Code]bool{
 	sched.Resources: true, sched.Priority: true, sched.NodeNotAvail: true, sched.PartitionDown: true, sched.PartitionNodeLimit: true,
-	sched.PartitionTimeLimit: true, sched.BadConstraints: true, sched.AssociationLimit: true, sched.QosLimit: true,
+	sched.PartitionTimeLimit: true, sched.BadConstraints: true, sched.AssociationLimit: true, sched.QosLimit: true, sched.Licenses: true,
 }
 
 func stateWord(job *apiv1.Job) string {

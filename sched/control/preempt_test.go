@@ -39,7 +39,7 @@ func lending() *apiv1.Reservation {
 }
 
 // contend submits a job for all CPUs of its nodes, and gives the planner a second. Its words are p(artitions), q(os), a(rray), r(eservation), N(odes), t(ime in
-// minutes) and g(pus on each node), each followed by the value.
+// minutes), L(icences) and g(pus on each node), each followed by the value.
 func (r *rig) contend(words string) uint32 {
 	s := allCPUs(fsm.Unlimited)
 	s.Requeue = true
@@ -58,6 +58,8 @@ func (r *rig) contend(words string) uint32 {
 			s.Resources.NodesMin = uint32(n)
 		case 't':
 			s.TimeLimitS = uint32(n) * 60
+		case 'L':
+			s.Resources.Licenses = []*apiv1.LicenseRequest{{Name: "x", Count: uint32(n)}}
 		case 'g':
 			s.Resources.GpusPerNode = uint32(n)
 		}
@@ -165,6 +167,11 @@ func TestPreemptionComesToRest(t *testing.T) {
 			oneOf := func(words ...string) string { return " " + words[rng.IntN(len(words))] }
 			r := contested(t, 3, waysToYield[seed%2])
 			defer r.end()
+			if seed%5 < 2 {
+				c := proto.CloneOf(r.log.View().Configuration())
+				c.Settings.Licenses = []*apiv1.License{{Name: "x", Count: 3}}
+				r.must(&logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: c}}})
+			}
 			limits := []string{"", "t60", "t600", "t3000"}
 			if seed%3 == 0 {
 				x := lending()
@@ -177,6 +184,9 @@ func TestPreemptionComesToRest(t *testing.T) {
 				jobs[i] = oneOf("N1", "N2", "N3") + oneOf("", "", "pmid", "phigh", "plow,high") + oneOf("", "qscav", "qurgent", "qtop") + oneOf("", "", "g1", "a0-1") + oneOf(limits...)
 				if strings.Contains(jobs[i], " ra ") {
 					jobs[i] = strings.Replace(jobs[i], "N3", "N2", 1) // One may be a spare.
+				}
+				if seed%5 < 2 {
+					jobs[i] += oneOf("", "L1", "L2", "L3")
 				}
 				r.contend(jobs[i])
 			}

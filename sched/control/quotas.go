@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -37,15 +38,28 @@ type drawnOn struct {
 	jobs int
 }
 
+// quotasOf yields what a job counts against, with the units where that is a licence.
+func quotasOf(v *fsm.View, j *apiv1.Job) iter.Seq2[quota.Quota, uint64] {
+	return func(yield func(quota.Quota, uint64) bool) {
+		if quota.Enforced(v) {
+			for _, q := range quota.Of(v, v.Sums().SubjectOf(j)) {
+				if !yield(q, 0) {
+					return
+				}
+			}
+		}
+		for _, l := range j.Spec.Resources.GetLicenses() {
+			if q, found := quota.Licence(v, l.Name); found && !yield(q, uint64(l.Count)) {
+				return
+			}
+		}
+	}
+}
+
 // draw finds out what a waiting job draws on.
 func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
-	licenses := j.Spec.Resources.GetLicenses()
-	if !quota.Enforced(v) && len(licenses) == 0 {
-		m.undraw(job.ID)
-		return
-	}
 	var draws []sched.Draw
-	count := func(q quota.Quota, units uint64) {
+	for q, units := range quotasOf(v, j) {
 		draws = append(draws, sched.Draw{Quota: q.Name, Units: units})
 		if m.quotas.known == nil {
 			m.quotas = quotas{map[string]*drawnOn{}, map[sched.JobID][]sched.Draw{}}
@@ -57,17 +71,23 @@ func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 		}
 		known.Quota, known.jobs = q, known.jobs+1
 	}
-	for _, q := range quota.Of(v, v.Sums().SubjectOf(j)) {
-		count(q, 0)
-	}
-	for _, l := range licenses {
-		if q, found := quota.Licence(v, l.Name); found {
-			count(q, uint64(l.Count))
-		}
-	}
 	m.undraw(job.ID) // after counting, so that what is drawn on again stays
 	if job.Draws = append(job.Draws, draws...); len(draws) > 0 {
 		m.quotas.of[job.ID] = draws
+	}
+}
+
+// drawn writes into the claim of a job's attempt what it counts for.
+func drawn(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt, c *sched.Claim) {
+	if !tally.Holds(j) {
+		return
+	}
+	for q, units := range quotasOf(v, j) {
+		c.Draws = append(c.Draws, sched.Draw{Quota: q.Name, Units: units})
+	}
+	if c.Draws != nil {
+		c.Use = useOf(tally.UseOf(a))
+		c.Use.GPUSeconds, c.Use.CPUSeconds = 0, 0 // They change with each charge, and no end gives them back.
 	}
 }
 

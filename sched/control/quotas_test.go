@@ -84,3 +84,22 @@ func TestSharesDecideTheOrder(t *testing.T) {
 		r.end()
 	})
 }
+
+// The planner knows when running jobs give their part of a limit back, also under a new leader.
+func TestALargeJobIsNotPassedForEverInItsAccount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, &apiv1.Settings{EnforceAccounts: true}, Faults{})
+		defer r.end()
+		r.must(accountsOf(8))
+		tidy(r.cluster(4))
+		r.contend("g4 t60")
+		r.contend("g8 t60")
+		r.depose()
+		r.lead()
+		r.contend("g2 t90")
+		r.contend("g2 t30")
+		if time.Sleep(time.Minute); r.standing(4) != "R1 P0 P0 R1" {
+			t.Error(r.standing(4))
+		}
+	})
+}

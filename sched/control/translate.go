@@ -289,6 +289,7 @@ func (m *mirror) claim(v *fsm.View, id uint32) {
 		}
 	}
 	c.Groups = append(c.Groups, keptGroups(a, nil)...)
+	drawn(v, j, a, &c)
 	m.view.SetClaim(c)
 }
 
