@@ -276,7 +276,7 @@ func (p *pass) earliestEqual(s *classShape, eligible bitset) (Time, []pick) {
 			}
 		}
 		if len(ready) > k {
-			slices.SortFunc(ready, func(a, b candidate) int { return cmp.Or(compareTimes(b.at, a.at), cmp.Compare(a.order, b.order)) })
+			slices.SortFunc(ready, func(a, b candidate) int { return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(a.order, b.order)) })
 			ready = ready[:k]
 		}
 		picks := make([]pick, 0, s.nodesMin)
@@ -298,10 +298,16 @@ func (p *pass) candidate(slot int, at Time) candidate {
 	return candidate{at, order, slot}
 }
 
-// roomBy finds out when a candidate has room from a time on, considering what claims alone do not tell.
+// roomBy finds out whether a candidate has room at a time, or before when it has none, considering what claims alone do not tell.
 func (p *pass) roomBy(s *classShape, c candidate, start Time) (candidate, bool) {
 	if p.x.windows == nil && len(p.booked[c.slot]) == 0 && len(p.later[c.slot]) == 0 && len(s.extra) == 0 {
 		return c, true
+	}
+	// Most that are promised are so as a whole. They are looked at when the end of that promise comes into question.
+	for _, b := range p.booked[c.slot] {
+		if b.end > start && b.meets(p.endAt(start)) && s.least().gpus > 0 && b.noGPU.has(c.slot) && p.heeds(b.promise) {
+			return p.candidate(c.slot, b.end), true
+		}
 	}
 	at, ok := p.slotEarliest(s, c.slot, start)
 	if !ok || at <= start {

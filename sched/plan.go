@@ -59,9 +59,9 @@ type pass struct {
 	// closed has the slots that reservations keep from it now, closures the same for those that run in none; see closedNow.
 	closed   bitset
 	closures map[int]bitset
-	// booked has what promises take, by slot; shade sums them up, see shadows. noGPU and noCPU have slots of which they leave nothing now.
+	// booked has what promises take, by slot; shaded tells that they are summed up, see shadows. noGPU and noCPU have slots of which they leave nothing now.
 	booked       [][]booking
-	shade        []shadow
+	shaded       bool
 	noGPU, noCPU bitset
 	// makeWay are the claims that could make way, goes those that do by decision of this pass, and gone those without which room is looked for.
 	makeWay    []yielder
@@ -95,7 +95,7 @@ type scratch struct {
 	picks               []pick
 	counts              []int
 	booked              [][]booking
-	shade               bitset
+	shade               []shadow
 	candidatesAt        []candidate
 	keys                []classAt
 	idle, queue         []*class

@@ -1,7 +1,9 @@
 package sched
 
 import (
+	"cmp"
 	"slices"
+	"sort"
 )
 
 // promise is nodes that a job will have from a time on, as far as running jobs' limits tell. View keeps promises between passes: they stay
@@ -343,7 +345,9 @@ func (p *pass) book(r *promise) {
 	at, _ := slices.BinarySearchFunc(p.v.promises, r, func(a, b *promise) int { return a.place.compare(b.place) })
 	p.v.promises = slices.Insert(p.v.promises, at, r)
 	p.v.hold(r, true)
-	p.shade = p.shade[:0]
+	if p.shaded {
+		p.overshadow(r)
+	}
 }
 
 // drop takes a promise out.
@@ -353,7 +357,7 @@ func (p *pass) drop(r *promise) {
 	}
 	p.v.promises = slices.DeleteFunc(p.v.promises, func(o *promise) bool { return o == r })
 	p.v.hold(r, false)
-	p.shade = p.shade[:0]
+	p.shaded = false
 }
 
 // promiseOf returns the promise of a job; nil if it has none.
@@ -415,10 +419,13 @@ func (p *pass) blockedFor(end Time) bitset {
 	if len(p.v.promises) == 0 {
 		return nil
 	}
-	if len(p.shade) == 0 {
+	if p.ask.own != nil || p.ask.firm || p.ask.passing != nil || p.v.promises[len(p.v.promises)-1].place.compare(p.ask.place) >= 0 {
+		return p.x.takes // It does not heed all: each slot is asked.
+	}
+	if !p.shaded {
 		p.shadows()
 	}
-	i, _ := slices.BinarySearchFunc(p.shade, end, func(s shadow, end Time) int {
+	i, _ := slices.BinarySearchFunc(p.v.work.shade, end, func(s shadow, end Time) int {
 		if end == Never || end > s.until {
 			return -1
 		}
@@ -427,55 +434,40 @@ func (p *pass) blockedFor(end Time) bitset {
 	if i == 0 {
 		return nil
 	}
-	s := &p.shade[i-1]
-	if p.ask.own == nil && !p.ask.firm && p.ask.passing == nil && p.v.promises[len(p.v.promises)-1].place.compare(p.ask.place) < 0 { // It heeds all.
-		p.noGPU, p.noCPU = s.noGPU, s.noCPU
-	}
+	s := &p.v.work.shade[i-1]
+	p.noGPU, p.noCPU = s.noGPU, s.noCPU
 	return s.slots
 }
 
 // shadows sums the promises up, by their begin.
 func (p *pass) shadows() {
-	sorted := slices.Clone(p.v.promises)
-	slices.SortStableFunc(sorted, func(a, b *promise) int { return compareTimes(a.start, b.start) })
-	words := len(p.v.work.candidates)
-	if need := 3 * words * len(sorted); len(p.v.work.shade) < need {
-		p.v.work.shade = make(bitset, need*5/4)
-	}
-	memory := p.v.work.shade
-	next := func(last, more bitset) bitset {
-		sum := memory[:words:words]
-		memory = memory[words:]
-		if last == nil {
-			copy(sum, more)
-			return sum
-		}
-		for w := range sum {
-			sum[w] = last[w] | more[w]
-		}
-		return sum
-	}
-	last := shadow{}
-	for _, r := range sorted {
-		if len(r.nodes) == 0 {
-			continue
-		}
-		last = shadow{r.start, next(last.slots, r.slots), next(last.noGPU, r.noGPU), next(last.noCPU, r.noCPU)}
-		p.shade = append(p.shade, last)
-	}
-	if len(p.shade) == 0 {
-		p.shade = append(p.shade, shadow{until: Never, slots: newBitset(len(p.x.nodes))})
+	p.v.work.shade, p.shaded = p.v.work.shade[:0], true
+	for _, r := range slices.SortedFunc(slices.Values(p.v.promises), func(a, b *promise) int { return cmp.Compare(a.start, b.start) }) {
+		p.overshadow(r)
 	}
 }
 
-func compareTimes(a, b Time) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
+// overshadow adds a promise to the sums.
+func (p *pass) overshadow(r *promise) {
+	if len(r.nodes) == 0 {
+		return
 	}
-	return 0
+	all := slices.Grow(p.v.work.shade, 1)
+	at := sort.Search(len(all), func(i int) bool { return all[i].until > r.start })
+	old, last := all[:len(all)+1][len(all)], shadow{0, r.slots, r.noGPU, r.noCPU} // The memory of one that was given up is used again.
+	if at > 0 {
+		last = all[at-1]
+	}
+	all = slices.Insert(all, at, shadow{r.start, append(old.slots[:0], last.slots...), append(old.noGPU[:0], last.noGPU...), append(old.noCPU[:0], last.noCPU...)})
+	for w, word := range r.slots {
+		for i := at; word != 0 && i < len(all); i++ {
+			s := &all[i]
+			s.slots[w] |= word
+			s.noGPU[w] |= r.noGPU[w]
+			s.noCPU[w] |= r.noCPU[w]
+		}
+	}
+	p.v.work.shade = all
 }
 
 // eligible returns the slots of some that may be part of a shape; false if one that must be is not among them.

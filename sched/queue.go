@@ -53,6 +53,8 @@ type class struct {
 	quotaNames         int       // View.quotaNames for which drawn was made
 	berths             []*window // see View.berthsOf
 	berthsAt           int
+	// first is the memory of shapes while there is one.
+	first [1]classShape
 
 	key, kind  string
 	draws      []Draw
@@ -217,7 +219,7 @@ func (v *View) SetJob(n Job) {
 	if c == nil {
 		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotaNames: -1,
 			windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind}
-		v.classes[key] = c
+		v.classes[key], c.shapes = c, c.first[:0]
 		v.rank(c)
 	}
 	c.members++
