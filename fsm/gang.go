@@ -59,6 +59,11 @@ func checkAsked(v *View, r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 		return refusal
 	}
 	segment, need := uint64(r.GetSegment()), shape.Of(r)
+	if v.Level() >= levelUneven && need.GPUsPerNode == 0 {
+		need.NodesMax = mostNodes(r, need)
+	} else if v.Level() >= levelUneven && r.GetNodesMin() == 0 && need.GPUsTotal >= need.GPUsPerNode {
+		need.NodesMin, need.NodesMax = need.GPUsTotal/need.GPUsPerNode, need.GPUsTotal/need.GPUsPerNode
+	}
 	switch {
 	case segment > maxSegment:
 		return refuse("REQUEST_INVALID", "segment", "asks for segments of %d nodes; at most %d are possible", segment, maxSegment)

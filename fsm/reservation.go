@@ -21,6 +21,8 @@ import (
 const (
 	// levelReserve is the feature level from which nodes can be reserved.
 	levelReserve = 4
+	// levelCrew is the one from which on those who do maintenance may run jobs in it.
+	levelCrew = 6
 	// maxReservations bounds the reservations: they are looked through when one is made.
 	maxReservations = 1000
 	// maxEntitled bounds the names in each list of who may use a reservation.
@@ -120,7 +122,7 @@ func (m *Machine) setReservation(asked, old *apiv1.Reservation, chosen []uint32)
 	if old == nil || r.Owner == "" {
 		r.Owner = m.cmd.Principal.Name
 	}
-	if refusal := cmp.Or(checkReservation(r, m.now().Seconds), m.checkEntitled(r)); refusal != nil {
+	if refusal := cmp.Or(checkReservation(r, m.now().Seconds, m.s.Level()), m.checkEntitled(r)); refusal != nil {
 		return refused(refusal)
 	}
 	if old == nil && m.reservations().Len() >= maxReservations {
@@ -161,7 +163,7 @@ func (m *Machine) checkEntitled(r *apiv1.Reservation) *apiv1.ErrorDetail {
 }
 
 // checkReservation checks what can be seen without the state.
-func checkReservation(r *apiv1.Reservation, now int64) *apiv1.ErrorDetail {
+func checkReservation(r *apiv1.Reservation, now int64, level uint32) *apiv1.ErrorDetail {
 	bad := func(sentence string, args ...any) *apiv1.ErrorDetail {
 		return refuse("RESERVATION_INVALID", "reservation "+r.Name, sentence, args...)
 	}
@@ -181,7 +183,7 @@ func checkReservation(r *apiv1.Reservation, now int64) *apiv1.ErrorDetail {
 		return bad("reservation %s does not begin on a day on which it comes again: %s", r.Name, clock(first.Begin))
 	case r.UtcOffsetS < -86_400 || r.UtcOffsetS > 86_400:
 		return bad("an offset of %d s from UTC is more than a day", r.UtcOffsetS)
-	case r.Maintenance && len(r.Users)+len(r.Accounts)+len(r.Qos) > 0:
+	case r.Maintenance && len(r.Users)+len(r.Accounts)+len(r.Qos) > 0 && level < levelCrew:
 		return bad("nobody may use nodes during maintenance; leave out users, accounts and QOS, or the flag MAINT")
 	case r.Maintenance && (r.Magnetic || r.Flex || r.Lend || r.Spares > 0):
 		return bad("nothing runs during maintenance: MAGNETIC, FLEX, lending and spares mean nothing there")
@@ -425,7 +427,7 @@ func checkWanted(v *View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.Er
 		switch {
 		case r == nil:
 			return refuse("RESERVATION_UNKNOWN", "reservation "+name, "there is no reservation %q; `scontrol show reservation` lists them", name)
-		case r.Maintenance:
+		case r.Maintenance && audience(r) == "":
 			return refuse("RESERVATION_FOREIGN", "reservation "+name, "reservation %s is for maintenance: nothing runs there", name)
 		case owner.GetKind() == userKind && !reserve.Allows(r, who):
 			return refuse("RESERVATION_FOREIGN", "reservation "+name, "the job may not use reservation %s: it is for %s", name, audience(r))

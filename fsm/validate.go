@@ -294,8 +294,11 @@ func checkComponent(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv
 		}
 	}
 	need := shape.Of(r)
-	if v.Level() >= levelBundles && r.GetNodesMin()+r.GetNodesMax()+r.GetNtasks() == 0 && need.GPUsPerTask+need.TasksPerGPU == 0 {
-		need.NodesMax = max(need.NodesMax, need.GPUsTotal) // --gpus alone: as many nodes as it takes
+	if v.Level() >= levelBundles {
+		need.NodesMax = mostNodes(r, need)
+	}
+	if v.Level() >= levelUneven && r.GetNtasks() > 0 {
+		need.PerNode = min(need.PerNode, need.Tasks) // Beside a number of tasks it is the most.
 	}
 	size := v.PartitionSize(p.Name)
 	if size > 0 && excluded(v, r, p) >= size {
@@ -308,6 +311,14 @@ func checkComponent(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv
 		return nil // some machines have never joined: nobody knows what they have
 	}
 	return checkMachines(v, r, need, p)
+}
+
+// mostNodes is need.NodesMax, but for GPUs in all and nothing else: these get as many nodes as it takes.
+func mostNodes(r *apiv1.ResourceRequest, need shape.Need) uint64 {
+	if r.GetNodesMin()+r.GetNodesMax()+r.GetNtasks() == 0 && need.GPUsPerTask+need.TasksPerGPU == 0 {
+		return max(need.NodesMax, need.GPUsTotal)
+	}
+	return need.NodesMax
 }
 
 // excluded counts the nodes of a partition that a request excludes.
@@ -463,11 +474,38 @@ func checkMachines(v *View, r *apiv1.ResourceRequest, need shape.Need, p *apiv1.
 	if refusal := checkTotals(r, need, fitting, p, impossible); refusal != nil || v.Level() < levelBundles {
 		return refusal
 	}
+	if v.Level() >= levelUneven && dealsOut(r, need, fitting, nodes) {
+		return nil
+	}
 	return checkBundles(r, need, fitting, impossible)
 }
 
 // levelBundles is the feature level from which a number of GPUs in all is checked as the planner spreads it.
 const levelBundles = 5
+
+// levelUneven is the feature level from which tasks and GPUs need not go to nodes in bundles, and GPUs in all may come in segments.
+const levelUneven = 6
+
+// dealsOut reports whether a request's tasks and its GPUs, each dealt as evenly as can be, fit on an allowed number of some nodes.
+func dealsOut(r *apiv1.ResourceRequest, need shape.Need, fitting []state.Class, nodes uint64) bool {
+	if r.GetNtasks() == 0 || need.GPUsPerTask+need.GPUsPerNode+need.TasksPerGPU > 0 {
+		return false
+	}
+	for n := min(need.NodesMin, need.Tasks); n <= min(need.NodesMax, need.Tasks, need.GPUsTotal, nodes); n++ {
+		each := need
+		each.PerNode, each.GPUsPerNode = (need.Tasks+n-1)/n, (need.GPUsTotal+n-1)/n
+		one, enough := needOfNode(r, each), uint64(0)
+		for _, c := range fitting {
+			if c.CPUs >= one.cpus && gpusOf(c, r.GetGpuType()) >= one.gpus && c.MemoryMB >= one.memory {
+				enough += c.Nodes
+			}
+		}
+		if enough >= n && n%uint64(max(r.GetSegment(), 1)) == 0 {
+			return true
+		}
+	}
+	return false
+}
 
 // checkBundles checks that a number of GPUs in all can be spread: each node gets one at least, and where tasks are counted it gets tasks and GPUs in
 // the ratio of the whole job.

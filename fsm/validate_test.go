@@ -186,7 +186,7 @@ func TestGPUsInAllAreTakenIfTheyCanBeSpread(t *testing.T) {
 		refusal            string
 	}{
 		{8, 0, 0, ""}, {5, 0, 0, ""}, {5, 2, 0, ""}, {6, 0, 2, ""}, {3, 0, 2, ""},
-		{9, 0, 0, "has 8"}, {5, 1, 0, "at most 1 nodes"}, {1, 2, 0, "each node has one"}, {5, 0, 2, "bundles of 2 tasks with 5 GPUs"}, {1, 0, 16, "bundles"},
+		{9, 0, 0, "has 8"}, {5, 1, 0, "at most 1 nodes"}, {1, 2, 0, "each node has one"}, {5, 0, 2, ""}, {8, 2, 7, ""}, {1, 0, 16, "bundles"},
 	} {
 		spec := runSpec()
 		spec.Resources = &apiv1.ResourceRequest{GpusTotal: c.gpus, NodesMin: c.nodes, NodesMax: c.nodes, Ntasks: c.tasks}

@@ -130,7 +130,9 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 			p.resume(j.placeOf())
 		}
 	}
-	p.run(queue)
+	if !limits.OnlyKeepers {
+		p.run(queue)
+	}
 	p.resume(position{^uint64(0), ^JobID(0)})
 	p.settle()
 	p.dec.NextWake = v.NextWake()

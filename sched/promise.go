@@ -511,6 +511,9 @@ func (p *pass) promiseWith(j *job, s *classShape, start Time, picks []pick) *pro
 		n := p.x.nodes[c.slot]
 		of := s.of(c.component)
 		need := of.share(caps[i])
+		if of.uneven != nil {
+			need = of.fixed // So much is looked for when it begins.
+		}
 		if of.memoryAll {
 			need.memory = n.MemoryMB
 		}

@@ -238,6 +238,14 @@ func leastUse(s *classShape, limitS uint32) Use {
 	}
 	all := s.inAll()
 	n := uint64(all.nodesMin)
+	if all.uneven != nil {
+		sum := Use{Jobs: 1}
+		for i := range all.nodesMin {
+			a := all.share(i)
+			sum.add(&Use{Nodes: 1, CPUs: uint64(a.cpus), GPUs: uint64(a.gpus), MemoryMB: a.memory})
+		}
+		return inTime(sum, limitS)
+	}
 	return inTime(Use{
 		Jobs: 1, Nodes: n, CPUs: n*uint64(all.fixed.cpus) + uint64(all.units)*uint64(all.unit.cpus),
 		GPUs:     n*uint64(all.fixed.gpus) + uint64(all.units)*uint64(all.unit.gpus),

@@ -25,11 +25,8 @@ func (v *View) shapesOf(c *class, j *job) []classShape {
 	return c.shapes
 }
 
-// shapeFor brings a job's request into normal form for a partition and finds out whether it can ever start there.
-func (v *View) shapeFor(j *job, part *partition) classShape {
-	if len(j.Request.Components) > 0 {
-		return v.componentsOf(j, part)
-	}
+// evenShape is shapeFor where all nodes have tasks and GPUs in the same ratio.
+func (v *View) evenShape(j *job, part *partition) classShape {
 	s := classShape{part: part}
 	r, sentence := seated(&j.Request)
 	if sentence == "" {

@@ -106,8 +106,7 @@ func (v *View) refitting(p *pass, j *Job, partition string, end Time) *refit {
 	if part == nil || part.Down {
 		return nil
 	}
-	if len(j.Request.Components) > 0 {
-		shape := v.componentsOf(&job{Job: *j}, part)
+	if shape := v.shapeFor(&job{Job: *j}, part); len(j.Request.Components) > 0 || shape.uneven != nil {
 		if len(shape.parts) < len(j.Request.Components) {
 			return nil
 		}
@@ -197,6 +196,11 @@ func (f *refit) near(id NodeID, old *node) bool {
 func (f *refit) idle(left *Group) (Group, bool) {
 	units, old := f.unitsOf(left), f.p.v.nodes[left.Nodes[0]]
 	x, st, shape := f.p.x, f.p.st, f.shape.of(left.Component)
+	if shape.uneven != nil {
+		like := shape.each(0, 1)
+		like.fixed = shape.holding(left.Tasks, min(uint32(left.GPUs.Count()), shape.fixed.gpus))
+		shape = like
+	}
 	typ := shape.typ
 	best := -1
 	for slot, n := range x.nodes {

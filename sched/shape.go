@@ -35,6 +35,8 @@ type shape struct {
 	gpuTypes, gres []Gres
 	// spares and sparePercent are the nodes that the job has besides; see inAll. spared is how many of nodesMin are spares.
 	spares, sparePercent, spared uint32
+	// uneven, if not nil, has some nodes get less than the fixed amount. Their places in the order of ranks stand for numbers of units then.
+	uneven *uneven
 }
 
 // least is what a node must have free to be a candidate at all.
@@ -350,6 +352,9 @@ func (s *shape) capacity(f room) uint32 {
 
 // share returns what a node gets that takes n units.
 func (s *shape) share(n uint32) amount {
+	if u := s.uneven; u != nil {
+		return s.holding(dealt(u.tasks, u.nodes, n), dealt(u.gpus, u.nodes, n))
+	}
 	a := s.fixed
 	if s.units > 0 {
 		a.tasks += n * s.unit.tasks
@@ -363,6 +368,11 @@ func (s *shape) share(n uint32) amount {
 // spread deals units to nodes of these capacities, evenly, more to the first. It changes caps into the numbers of units. The caller
 // knows that the capacities suffice.
 func (s *shape) spread(caps []uint32) {
+	if s.uneven != nil {
+		for i := range caps {
+			caps[i] = uint32(i)
+		}
+	}
 	if s.units == 0 {
 		return
 	}

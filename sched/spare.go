@@ -28,7 +28,7 @@ func (s *classShape) inAll() *classShape {
 // those that it has.
 func (s *classShape) each(units uint32, nodes int) *classShape {
 	one := *s
-	one.demand = nil
+	one.demand, one.uneven = nil, nil
 	one.fixed, one.units, one.unit, one.maxUnits = s.share(units), 0, amount{}, 0
 	one.spares, one.sparePercent, one.include = 0, 0, nil
 	one.nodesMin, one.nodesMax = uint32(nodes), uint32(nodes)

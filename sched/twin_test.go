@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -365,6 +366,10 @@ func allowed(j Job, part *Partition, nodes []layout) string {
 	if r.GPUsTotal > 0 && whole && typed < int(r.GPUsTotal) || r.GPUsTotal > 0 && !whole && gpus != int(r.GPUsTotal) {
 		return "number of GPUs"
 	}
+	if shared(r) && !whole && slices.ContainsFunc(nodes, func(l layout) bool { return l.tasks*gpus != l.gpus*tasks }) &&
+		slices.ContainsFunc(nodes, func(l layout) bool { return uint(l.tasks-tasks/k) > 1 || uint(l.gpus-gpus/k) > 1 }) {
+		return "tasks and GPUs neither in proportion nor dealt evenly"
+	}
 	return ""
 }
 
@@ -390,9 +395,6 @@ func allowedNode(r Request, part *Partition, whole bool, l layout) string {
 		if gpus < 1 {
 			return "a node without a GPU"
 		}
-		if r.Tasks > 0 && l.tasks*int(r.GPUsTotal) != gpus*int(r.Tasks) && !whole {
-			return "tasks and GPUs in another proportion"
-		}
 	}
 	if whole && (l.cpus < cpus || l.typed < gpus) || !whole && (l.cpus != cpus || l.gpus != gpus) {
 		return "devices on a node"
@@ -416,8 +418,41 @@ func allowedNode(r Request, part *Partition, whole bool, l layout) string {
 	return ""
 }
 
-// possible tries every layout of a job on the nodes of a partition: slow, and plain.
+// shared tells whether some tasks share some GPUs.
+func shared(r Request) bool { return r.Tasks > 0 && r.GPUsTotal > 0 && r.GPUsPerTask == 0 }
+
+// possible tells whether a job fits. One whose tasks and GPUs never do in proportion takes the fewest nodes that each have room for the largest share.
 func (w *world) possible(j Job, part *Partition) bool {
+	r, empty := j.Request, *w
+	if !shared(r) {
+		return w.laidOut(j, part)
+	}
+	empty.nodes = map[NodeID]Node{}
+	for id, n := range w.nodes {
+		n.State, n.UsedCPUs, n.UsedGPUs, n.UsedGres, n.UsedMemoryMB, n.Owners, n.UnusableCPUs, n.UnusableGPUs = NodeUp, nil, nil, nil, 0, 0, nil, nil
+		empty.nodes[id] = n
+	}
+	if empty.laidOut(j, part) {
+		return w.laidOut(j, part)
+	}
+	if c, err := constraint.Parse(r.Constraint); err == nil {
+		r.NodesMin = max(r.NodesMin, uint32(c.Least()))
+	}
+	if r.NodesMin+r.NodesMax == 0 && r.TasksPerNode > 0 {
+		r.NodesMax = (r.Tasks + r.TasksPerNode - 1) / r.TasksPerNode
+	}
+	for n := max(1, min(r.NodesMin, r.Tasks), uint32(len(r.Include))); n <= min(r.Tasks, r.GPUsTotal, cmp.Or(r.NodesMax, r.NodesMin, r.Tasks)); n++ {
+		e := &j.Request
+		e.NodesMin, e.NodesMax, e.Tasks, e.GPUsTotal, e.TasksPerNode, e.GPUsPerNode = n, n, 0, 0, (r.Tasks+n-1)/n, (r.GPUsTotal+n-1)/n
+		if e.TasksPerNode <= cmp.Or(r.TasksPerNode, r.Tasks) && empty.laidOut(j, part) {
+			return w.laidOut(j, part)
+		}
+	}
+	return false
+}
+
+// laidOut tries every layout of a job on the nodes of a partition: slow, and plain.
+func (w *world) laidOut(j Job, part *Partition) bool {
 	var nodes []Node
 	for _, id := range part.Nodes {
 		nodes = append(nodes, w.nodes[id])

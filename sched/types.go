@@ -256,7 +256,7 @@ type Window struct {
 	// Recurs: they go on like that for ever.
 	Recurs bool
 	Nodes  []NodeID
-	// Maintenance lets nobody run there.
+	// Maintenance shares no node with jobs of other reservations.
 	Maintenance bool
 	// Flex lets its jobs begin before and end after it, and use other nodes too.
 	Flex bool
@@ -396,6 +396,8 @@ const (
 type Limits struct {
 	// Policy is how jobs may pass others that wait.
 	Policy Policy
+	// OnlyKeepers leaves out all jobs but those that keep nodes: the view does not have the whole queue yet.
+	OnlyKeepers bool
 	// Placements is the most jobs placed.
 	Placements int
 	// Tests is the most jobs tried against the nodes; jobs that are refused because an equal one was do not count.

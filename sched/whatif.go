@@ -116,6 +116,9 @@ func (v *View) cpusOn(id JobID, partition string, nodes []NodeID) uint32 {
 	if all > 0 {
 		return all
 	}
+	if s.uneven != nil && !s.whole {
+		return uint32(leastUse(&s, 0).CPUs)
+	}
 	if !s.whole {
 		return uint32(len(nodes))*s.fixed.cpus + s.units*s.unit.cpus
 	}

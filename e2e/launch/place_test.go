@@ -28,6 +28,9 @@ func TestJobsRunOnTheNodesThatTheyAskFor(t *testing.T) {
 	c.WaitState(30*time.Second, busy, "RUNNING")
 	on("n3 n4", "-N2", "--segment=2")
 	on("n3 n4", "-N2", "--switches=1")
+	on("n3 n4", "--gpus=16", "--segment=2")
+	on("n3 n3 n4", "-n3", "--gpus=16", "-C", "b2")
+	on("n2 n2", "-n2", "--ntasks-per-node=1000", "-C", "b1")
 	on("n2 n3", "-N2", "--contiguous", "-w", "n2")
 	if out := c.Run(c.Dir, "srun", "-N3", "--segment=3", "true"); out.Code == 0 || !strings.Contains(out.Stderr, "have room for 0 nodes in such segments") {
 		t.Errorf("three nodes in a block of two: exit %d, %s", out.Code, out.Stderr)
@@ -52,4 +55,16 @@ func TestJobsRunOnTheNodesThatTheyAskFor(t *testing.T) {
 		}
 	}
 	c.Must(c.Dir, "scancel", busy)
+}
+
+func TestSeveralProgramsEndTheirJobThoughSrunIsKilled(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
+	prolog := c.Script("prolog", "#!/bin/sh\necho $PPID > srun.pid\n")
+	if out := c.Run(c.Dir, "srun", "--prolog", prolog, "-n1", "true", ":", "-n1", "sh", "-c", "kill -KILL $(cat srun.pid); exit 3"); out.Code == 3 {
+		t.Fatalf("srun was not killed: %+v", out)
+	}
+	c.WaitState(time.Minute, "1", "FAILED")
+	if _, exit := c.JobState("1"); exit != "3:0" {
+		t.Errorf("exit %s", exit)
+	}
 }

@@ -172,7 +172,8 @@ func (s *sim) run() error {
 		Incarnation: 1, ClusterId: "virtual", Configuration: &apiv1.Configuration{ClusterName: "virtual",
 			Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true, PreemptMode: apiv1.PreemptMode_PREEMPT_MODE_SUSPEND},
 				{Name: "urgent", Nodes: urgentNodes, PriorityTier: 9}},
-			Settings: &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: 300_000, FinishedJobRetentionS: 3600},
+			Settings: &apiv1.Settings{LeaseMs: leaseMs, FenceWindowMs: windowMs, LostAfterMs: lostMs, PrepareTimeoutMs: 300_000, FinishedJobRetentionS: 3600,
+				Licenses: []*apiv1.License{{Name: "x", Count: licences}}},
 		}}}}, func(r *logv1.Result, err error) {
 		if err != nil || r.Refusal != nil {
 			s.fail("the cluster was not bootstrapped: %v %v", r, err)

@@ -24,14 +24,23 @@ type standstill struct {
 	due []func()
 }
 
-// contend makes some jobs urgent, and has others fill the CPUs of their nodes.
+// licences is how many units the cluster has.
+const licences = 8
+
+// contend makes some jobs urgent, and has others fill the CPUs of their nodes, spread unevenly, or need licences.
 func (u *user) contend(spec *apiv1.JobSpec) {
-	switch s := u.s; {
+	s := u.s
+	switch {
 	case s.chance(2000):
 		spec.Partitions = []string{"urgent"}
 		spec.Resources = &apiv1.ResourceRequest{NodesMin: 1 + s.rng.Uint32N(2), CpusPerTask: 16, GpusPerNode: 2 * s.rng.Uint32N(4), Exclusive: s.chance(1000)}
 	case s.chance(1500):
 		spec.Resources = &apiv1.ResourceRequest{NodesMin: 4, CpusPerTask: cpus - 8, NodeList: []string{"n1", "n2", "n3", "n4"}}
+	case s.chance(500):
+		spec.Resources = &apiv1.ResourceRequest{Ntasks: 3, GpusTotal: 10 + s.rng.Uint32N(8)}
+	}
+	if s.chance(1500) {
+		spec.Resources.Licenses = []*apiv1.LicenseRequest{{Name: "x", Count: 1 + s.rng.Uint32N(licences)}}
 	}
 }
 
@@ -113,7 +122,7 @@ func (s *sim) checkCause(a *apiv1.Attempt) {
 		}
 	}
 	if a.PreemptedBy != 0 {
-		if s.recovered.preempted++; spec.Resources.GpusPerNode == 0 {
+		if s.recovered.preempted++; spec.Resources.GpusPerNode+spec.Resources.GpusTotal == 0 {
 			s.fail("job %d has no GPUs, and was ended for job %d", a.JobId, a.PreemptedBy)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Max is the highest level that this program knows.
-const Max uint32 = 5
+const Max uint32 = 6
 
 // Current returns the ladder of this program.
 func Current() *Ladder { return current }

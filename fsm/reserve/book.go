@@ -86,9 +86,9 @@ type Job struct {
 	Qos      string
 }
 
-// Allows reports whether a job may use a reservation: it matches each list that is not empty. Nobody may use one for maintenance.
+// Allows reports whether a job may use a reservation: it matches each list that is not empty.
 func Allows(r *apiv1.Reservation, j Job) bool {
-	if r.Maintenance || len(r.Users)+len(r.Accounts)+len(r.Qos) == 0 {
+	if len(r.Users)+len(r.Accounts)+len(r.Qos) == 0 {
 		return false
 	}
 	account := func(name string) bool { return slices.Contains(j.Accounts, name) }

@@ -78,7 +78,8 @@ func TestWhoMayUseAReservation(t *testing.T) {
 		{&apiv1.Reservation{Accounts: []string{"root"}}, true},
 		{&apiv1.Reservation{Users: []string{"alice"}, Accounts: []string{"biology"}}, false},
 		{&apiv1.Reservation{Qos: []string{"high"}, Accounts: []string{"physics"}}, true},
-		{&apiv1.Reservation{Users: []string{"alice"}, Maintenance: true}, false},
+		{&apiv1.Reservation{Users: []string{"alice"}, Maintenance: true}, true},
+		{&apiv1.Reservation{Maintenance: true}, false},
 	} {
 		if got := Allows(c.r, alice); got != c.want {
 			t.Errorf("case %d: %v", i, got)

@@ -132,9 +132,12 @@ func (v *View) Jobs(from uint32) iter.Seq[*apiv1.Job] { return values(v.jobs.Fro
 func (v *View) JobCount() int { return v.jobs.Len() }
 
 // ActiveJobs yields the jobs that have not ended for good, by id.
-func (v *View) ActiveJobs() iter.Seq[*apiv1.Job] {
+func (v *View) ActiveJobs() iter.Seq[*apiv1.Job] { return v.ActiveJobsFrom(0) }
+
+// ActiveJobsFrom yields those of them with at least this id.
+func (v *View) ActiveJobsFrom(first uint32) iter.Seq[*apiv1.Job] {
 	return func(yield func(*apiv1.Job) bool) {
-		for id := range v.active.All() {
+		for id := range v.active.From(first) {
 			if !yield(v.Job(id)) {
 				return
 			}

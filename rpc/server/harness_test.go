@@ -166,7 +166,9 @@ func (r *fakeReplica) Propose(ctx context.Context, command *logv1.Command) (*log
 	if c.leader != r {
 		return nil, replica.ErrNotLeader
 	}
-	r.proposals.Add(1)
+	if command.GetAnnounceMember() == nil { // A server does that by itself, whenever.
+		r.proposals.Add(1)
+	}
 	command = proto.CloneOf(command)
 	command.ProposedAt, command.Level = timestamppb.Now(), fsm.LevelOf(command)
 	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})

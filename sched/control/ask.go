@@ -51,6 +51,9 @@ func (c *Control) AskPlan(ctx context.Context, q *peerv1.AskPlanRequest) (*peerv
 		return nil, ErrNotLeading
 	}
 	a := r.lookAround(ctx)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
 	switch question := q.Question.(type) {
 	case *peerv1.AskPlanRequest_Explain:
 		answer, err := a.explain(question.Explain)
@@ -146,7 +149,9 @@ type around struct {
 func (r *reign) lookAround(ctx context.Context) *around {
 	a := &around{r: r, ctx: ctx, v: r.cfg.Replica.View(), m: &mirror{}}
 	a.now = sched.Time(now(a.v).UnixMilli())
-	a.m.follow(a.v)
+	for a.m.follow(a.v); a.m.unread != 0 && ctx.Err() == nil; {
+		a.m.readOn(a.v)
+	}
 	if memory := r.memory(ctx); memory != nil {
 		a.m.view.Recall(memory)
 	}

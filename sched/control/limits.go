@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -24,15 +25,15 @@ func (r *reign) limits(ctx context.Context) error {
 			continue
 		}
 		r.deadlines(ctx, v, now(v))
-		for _, cmd := range overLimit(v, now(v)) {
+		for _, cmd := range append(overLimit(v, now(v)), abandoned(v, now(v))...) {
 			result, err := r.decide(ctx, cmd)
-			switch job := cmd.GetEndAttempt().GetJobId(); {
+			switch job := slices.Max(append(cmd.GetCancelJobs().GetJobIds(), cmd.GetEndAttempt().GetJobId())); {
 			case ctx.Err() != nil:
 				return nil
 			case err != nil:
-				r.log.Warn("an allocation was not ended at its time limit; tried again", "job", job, "error", err)
+				r.log.Warn("an allocation was not ended in time; tried again", "job", job, "error", err)
 			case result.GetRefusal() != nil && result.Refusal.Reason != "ATTEMPT_ENDED":
-				r.log.Warn("ending an allocation at its time limit was refused", "job", job, "sentence", result.Refusal.Sentence)
+				r.log.Warn("ending an allocation was refused", "job", job, "sentence", result.Refusal.Sentence)
 			}
 		}
 	}
@@ -58,6 +59,29 @@ func overLimit(v *fsm.View, at time.Time) []*logv1.Command {
 		}
 		commands = append(commands, &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
 			JobId: a.JobId, Fence: a.Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, Sentence: sentence}}})
+	}
+	return commands
+}
+
+// An allocation for one step waits stepWithin for it to be made, and backWithin after its end to be given back.
+const stepWithin, backWithin = 5 * time.Minute, 5 * time.Second
+
+// abandoned are the commands that end allocations for one step whose maker does not: srun was killed, say.
+func abandoned(v *fsm.View, at time.Time) (commands []*logv1.Command) {
+	for a := range v.LiveAttempts() {
+		spec := v.Job(a.JobId).GetSpec()
+		if a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || spec.GetKind() != apiv1.JobKind_JOB_KIND_ALLOCATION || len(spec.Args) == 0 {
+			continue
+		}
+		step := v.Step(a.JobId, a.Number, 0)
+		if step == nil && suspension.Ran(a, at) < stepWithin || step != nil && (step.EndTime == nil || at.Sub(step.EndTime.AsTime()) < backWithin) {
+			continue
+		}
+		end := &logv1.CancelJobs{JobIds: []uint32{a.JobId}, Complete: len(step.GetExits()) > 0}
+		for _, exit := range step.GetExits() {
+			end.ExitCode, end.ExitSignal = max(end.ExitCode, exit.Code), max(end.ExitSignal, exit.Signal)
+		}
+		commands = append(commands, &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: end}})
 	}
 	return commands
 }

@@ -37,3 +37,21 @@ func TestAllocationsEndAtTheirTimeLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAllocationForOneStepDoesNotWaitForItForEver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		r.tidy(2)
+		for _, args := range [][]string{nil, {"train"}} {
+			s := spec(1)
+			s.Kind, s.Args, s.ScriptBlob = apiv1.JobKind_JOB_KIND_ALLOCATION, args, ""
+			r.submit(s)
+		}
+		for _, want := range []string{"R1 R1", "R1 E1"} {
+			if time.Sleep(stepWithin * 2 / 3); r.standing(2) != want {
+				t.Errorf("%s, want %s", r.standing(2), want)
+			}
+		}
+	})
+}

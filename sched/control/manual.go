@@ -59,8 +59,8 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	}
 	p.suspect()
 	view, now := p.mirror.view, sched.Time(at.UnixMilli())
-	if m.last == nil || !m.last.Complete || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
-		m.last, m.settle = view.Plan(now, p.r.c.limits), at.Add(settleWait)
+	if m.last == nil || !m.last.Complete || p.mirror.unread != 0 || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
+		m.last, m.settle = p.mirror.plan(now, p.r.c.limits), at.Add(settleWait)
 		p.r.promise(m.last.Promised)
 	}
 	commands, jobs := p.r.carrying(v, m.last)
@@ -79,7 +79,7 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		m.last = nil
 		return commands
 	}
-	if at.Sub(p.explained) >= explainEvery {
+	if !p.mirror.partial && at.Sub(p.explained) >= explainEvery {
 		if reasons, _ := explanation(m.last); reasons != nil {
 			p.explained = at
 			return []*logv1.Command{m.decided(&logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: reasons}})}
@@ -87,6 +87,9 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	}
 	return nil
 }
+
+// Reading reports whether there are waiting jobs that the next Plan has yet to take in.
+func (m *Manual) Reading() bool { return m.plans.mirror.unread != 0 }
 
 // Next returns when Plan has something to do though nothing changes: a job's time comes, or the last pass did not get to its end. It returns
 // false if there is no such time.

@@ -103,13 +103,16 @@ func (p *planning) round(ctx context.Context) time.Duration {
 	}
 	at := now(v)
 	view := p.mirror.view
-	if p.last == nil || !p.last.Complete || view.Dirty() || view.NextWake() <= sched.Time(at.UnixMilli()) || !p.last.Settled && time.Until(p.settle) <= 0 {
+	if p.last == nil || !p.last.Complete || p.mirror.unread != 0 || view.Dirty() || view.NextWake() <= sched.Time(at.UnixMilli()) || !p.last.Settled && time.Until(p.settle) <= 0 {
 		p.last = p.pass(ctx, sched.Time(at.UnixMilli()))
 		if len(p.last.Placements)+len(p.last.Releases) > 0 || p.told {
 			p.last = nil // Look at what they left first.
 			return 0
 		}
 		p.settle = time.Now().Add(settleWait)
+	}
+	if p.mirror.partial {
+		return 0
 	}
 	wait := p.explain(ctx, p.last, at)
 	if weigh > 0 {
@@ -146,7 +149,7 @@ func (p *planning) suspect() {
 func (p *planning) pass(ctx context.Context, at sched.Time) *sched.Decisions {
 	began := time.Now()
 	p.told = false
-	d := p.mirror.view.Plan(at, p.r.c.limits)
+	d := p.mirror.plan(at, p.r.c.limits)
 	p.took = time.Since(began)
 	p.r.promise(d.Promised)
 	p.r.told.Store(&told{at: time.UnixMilli(int64(at)), promises: d.Reservations})

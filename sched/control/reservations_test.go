@@ -239,3 +239,19 @@ func TestALeaderThatDiesAnywhereInAPreemptionEndsTheVictimOnce(t *testing.T) {
 		oust(t, at)
 	}
 }
+
+func TestWhoDoesTheMaintenanceMayRunJobsInIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		r.tidy(2)
+		x := lending()
+		x.Lend, x.Maintenance = false, true
+		r.reserve(making(x))
+		r.contend("t60")
+		r.contend("t60 ra")
+		if time.Sleep(10 * time.Minute); r.standing(2) != "P0 R1" {
+			t.Error(r.standing(2))
+		}
+	})
+}

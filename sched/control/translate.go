@@ -31,6 +31,10 @@ type mirror struct {
 	weights weights
 	// lenders has the jobs that are suspended for each: their ends move with its own.
 	lenders map[uint32]map[uint32]bool
+	// unread is the id from which on jobs have yet to be translated anew; 0 if none. partial tells that the view does not have these at all, again that
+	// all are to be read once more afterwards.
+	unread         uint32
+	partial, again bool
 	// nodesOnly leaves jobs and claims out.
 	nodesOnly bool
 }
@@ -77,7 +81,7 @@ func (m *mirror) follow(v *fsm.View) (rebuilt bool) {
 	if anew && !m.nodesOnly {
 		m.everyJob(v)
 	}
-	m.fill(v)
+	m.readOn(v)
 	m.at = v.Revision()
 	return false
 }
@@ -93,16 +97,58 @@ func (m *mirror) rebuild(v *fsm.View) {
 	m.weighing(v)
 	m.at = v.Revision()
 	if !m.nodesOnly {
+		m.partial, m.unread = true, 0
 		m.everyJob(v)
 	}
-	m.fill(v)
+	m.readOn(v)
 }
 
+// sliceOfJobs is how many jobs are translated between two passes; a row of docs/limits.md.
+const sliceOfJobs = 20_000
+
+// everyJob has all jobs translated anew: those that have nodes at once.
 func (m *mirror) everyJob(v *fsm.View) {
-	for j := range v.ActiveJobs() {
-		m.job(v, j.Id)
-		m.claim(v, j.Id)
+	seen := map[uint32]bool{}
+	for n := range v.Nodes() {
+		for _, owner := range n.Owners {
+			if id, _ := state.UnpackAttempt(owner); !seen[id] {
+				seen[id] = true
+				m.job(v, id)
+				m.claim(v, id)
+			}
+		}
 	}
+	// A reading that is under way is finished first: else changes that follow one another would keep it from its end.
+	m.again, m.unread = m.unread != 0, max(m.unread, 1)
+}
+
+// readOn translates the next slice of the jobs that are unread, and brings the quotas up to date.
+func (m *mirror) readOn(v *fsm.View) {
+	defer m.fill(v)
+	if m.unread == 0 {
+		return
+	}
+	left := sliceOfJobs
+	for j := range v.ActiveJobsFrom(m.unread) {
+		if m.unread = j.Id; left == 0 {
+			return
+		}
+		left--
+		if m.job(v, j.Id); j.Status.Attempt > 0 {
+			m.claim(v, j.Id)
+		}
+	}
+	if m.unread, m.partial = 0, false; m.again {
+		m.unread, m.again = 1, false
+	}
+}
+
+// plan is a pass over what was read so far.
+func (m *mirror) plan(at sched.Time, limits sched.Limits) *sched.Decisions {
+	limits.OnlyKeepers = m.partial
+	d := m.view.Plan(at, limits)
+	d.Complete = d.Complete && m.unread == 0
+	return d
 }
 
 // untested is why a node gets no new work after a failure was charged to it.

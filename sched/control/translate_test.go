@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -216,4 +217,36 @@ func placements(m *mirror, v *fsm.View) []*logv1.Command {
 		all = append(all, placing(v, &d.Placements[i]))
 	}
 	return all
+}
+
+// A new leader reads a long queue in slices. A job that keeps nodes begins again with the first; the others wait until the first of them is known.
+func TestALongQueueHoldsNoRecoveryUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := contested(t, 2, apiv1.PreemptMode_PREEMPT_MODE_OFF)
+		defer r.end()
+		held := training(1, 0)
+		held.Hold = true
+		for range sliceOfJobs/500 + 1 {
+			r.must(&logv1.Command{Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Name: "alice"},
+				Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{Specs: slices.Repeat([]*apiv1.JobSpec{held}, 500)}}})
+		}
+		run := r.submit(training(1, 0))
+		r.eventually(time.Second, "runs", r.running(run))
+		r.depose()
+		r.must(&logv1.Command{DecidedInTerm: r.log.term, Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
+			JobId: run, Fence: r.log.View().Attempt(run, 1).Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, Sentence: "a GPU failed"}}})
+		r.change(1, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Hold{Hold: false}})
+		first := r.contend("phigh g8")
+		m, v := &mirror{}, r.log.View()
+		for _, want := range [][]uint32{{run}, {run, first}} {
+			m.follow(v)
+			var placed []uint32
+			for _, p := range m.plan(sched.Time(time.Now().UnixMilli()), sched.DefaultLimits()).Placements {
+				placed = append(placed, uint32(p.Job))
+			}
+			if slices.Sort(placed); !slices.Equal(placed, want) {
+				t.Errorf("placed %v, not %v", placed, want)
+			}
+		}
+	})
 }

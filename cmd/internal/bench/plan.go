@@ -62,12 +62,32 @@ func plan(ctx context.Context, r *run) error {
 	if p.err == nil && len(p.placed) <= full-r.Repeat*planPasses {
 		return errors.New("jobs ended, and nothing followed them")
 	}
-	r.tell("first_pass_of_a_leader", "CPU ms", p.measure(r.Repeat, 1, p.elect)...)
+	_, all := p.reading(p.elect)
+	r.tell("new_leader_in_all", "CPU ms", all)
 	r.say("%d jobs that wait", planMany)
 	p.queue(planMany)
 	r.add("pass_over_1000000_jobs", "CPU ms", 1000, false, p.measure(r.Repeat, 3, p.end))
-	r.tell("first_pass_over_1000000", "CPU ms", p.measure(1, 1, p.elect)...)
+	longest, _ := p.reading(func() {
+		p.apply(&logv1.Command{Op: &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{
+			Request: &apiv1.ChangeAccountsRequest{Qos: []*apiv1.Qos{{Name: "new"}}}}}})
+	})
+	r.tell("1000000_new_qos_longest", "CPU ms", longest)
+	longest, all = p.reading(p.elect)
+	r.tell("1000000_new_leader_longest", "CPU ms", longest)
+	r.tell("1000000_new_leader_in_all", "CPU ms", all)
 	return p.err
+}
+
+// reading returns the time of the longest pass, and of all, until the leader has taken in a change that concerns every job.
+func (p *planned) reading(change func()) (longest, all float64) {
+	p.settle()
+	change()
+	runtime.GC()
+	for more := true; more && p.err == nil; more = p.leader.Reading() {
+		ms, _ := p.pass()
+		longest, all = max(longest, ms), all+ms
+	}
+	return longest, all
 }
 
 // measure returns for each run the mean time of the passes that follow on a change.
@@ -161,7 +181,7 @@ func (p *planned) pass() (ms float64, more bool) {
 			p.leader.Placed(cmd.GetPlace().JobId, false, false, p.now)
 		}
 	}
-	return ms, len(commands) > 0
+	return ms, len(commands) > 0 || p.leader.Reading()
 }
 
 // settle starts what can start.

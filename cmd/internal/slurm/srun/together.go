@@ -27,7 +27,8 @@ func (r *run) checkTogether() error {
 	return nil
 }
 
-// submission is the job that srun asks for: one that runs the program, or for several parts an allocation with a component for each.
+// submission is the job that srun asks for: one that runs the program, or for several parts an allocation with a component for each. That names the
+// program too, so that the controllers end it if srun is killed.
 func (r *run) submission() *apiv1.JobSubmission {
 	if len(r.parts) == 0 {
 		return &apiv1.JobSubmission{Spec: r.spec, Environment: r.env}
@@ -37,7 +38,7 @@ func (r *run) submission() *apiv1.JobSubmission {
 		asks[i] = proto.CloneOf(asks[i])
 	}
 	spec := proto.CloneOf(r.spec)
-	spec.Kind, spec.Resources, spec.Args, spec.TaskOptions = apiv1.JobKind_JOB_KIND_ALLOCATION, submit.Join(asks), nil, &apiv1.TaskOptions{}
+	spec.Kind, spec.Resources, spec.TaskOptions = apiv1.JobKind_JOB_KIND_ALLOCATION, submit.Join(asks), &apiv1.TaskOptions{}
 	return &apiv1.JobSubmission{Spec: spec}
 }
 

@@ -2111,7 +2111,8 @@ type JobSpec struct {
 	Hold bool `protobuf:"varint,8,opt,name=hold,proto3" json:"hold,omitempty"`
 	// SHA-256 of the batch script, lower-case hexadecimal; see BlobService.
 	ScriptBlob string `protobuf:"bytes,9,opt,name=script_blob,json=scriptBlob,proto3" json:"script_blob,omitempty"`
-	// Arguments of the script (kind BATCH) or the command and its arguments (kind RUN).
+	// Arguments of the script (kind BATCH) or the command and its arguments (kind RUN). An ALLOCATION that names a command is for that one step: it is
+	// given back when the step has ended, and cancelled if none is made within minutes.
 	Args []string `protobuf:"bytes,10,rep,name=args,proto3" json:"args,omitempty"`
 	// SHA-256 of the environment: NAME=value strings, each ended by a zero byte.
 	EnvironmentBlob string `protobuf:"bytes,11,opt,name=environment_blob,json=environmentBlob,proto3" json:"environment_blob,omitempty"`

@@ -116,7 +116,7 @@ type Reservation struct {
 	Accounts []string `protobuf:"bytes,12,rep,name=accounts,proto3" json:"accounts,omitempty"`
 	// Qualities of service whose jobs may use it.
 	Qos []string `protobuf:"bytes,13,rep,name=qos,proto3" json:"qos,omitempty"`
-	// Nothing runs there: maintenance. Jobs that run when it begins are told in time and make way.
+	// Maintenance: nothing runs there but jobs of those who are listed (feature level 6). Jobs that run when it begins are told in time and make way.
 	Maintenance bool `protobuf:"varint,14,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	// Its nodes may be in other reservations.
 	Overlap bool `protobuf:"varint,15,opt,name=overlap,proto3" json:"overlap,omitempty"`
