@@ -43,6 +43,9 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 	for _, p := range spec.Parts {
 		parts = append(parts, shape.Part{Resources: p.Resources, Options: p.TaskOptions})
 	}
+	for i := range parts {
+		parts[i].ByTasks = m.s.Level() >= levelUneven
+	}
 	if len(parts) > 1 && m.s.Level() >= levelApart {
 		shape.SetApart(parts, shares)
 	}

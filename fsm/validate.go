@@ -483,7 +483,8 @@ func checkMachines(v *View, r *apiv1.ResourceRequest, need shape.Need, p *apiv1.
 // levelBundles is the feature level from which a number of GPUs in all is checked as the planner spreads it.
 const levelBundles = 5
 
-// levelUneven is the feature level from which tasks and GPUs need not go to nodes in bundles, and GPUs in all may come in segments.
+// levelUneven is the feature level from which tasks and GPUs need not go to nodes in bundles, GPUs in all may come in segments, and those of
+// a step are where its tasks are.
 const levelUneven = 6
 
 // dealsOut reports whether a request's tasks and its GPUs, each dealt as evenly as can be, fit on an allowed number of some nodes.

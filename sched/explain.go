@@ -104,6 +104,9 @@ func (o *obstacles) look(n *node) {
 	if x.capacity(n.kind, o.s) == 0 || slices.Contains(o.s.exclude, n.slot) || !o.s.asks.admits(n.slot) {
 		return
 	}
+	if len(o.s.include) >= int(o.s.nodesMax) && !slices.Contains(o.s.include, n.slot) {
+		return
+	}
 	if o.in != nil && !o.in.Flex && !o.in.slots.has(n.slot) {
 		return
 	}

@@ -104,14 +104,7 @@ func (v *View) rebuild() {
 	}
 	x.base.size(len(x.nodes), len(x.types), len(x.pools), maxGPUs, bits.Len(uint(maxCPUs)))
 	for _, p := range v.partitions {
-		p.slots = newBitset(len(x.nodes))
-		p.all, p.upN = make([]int, len(x.kinds)), make([]int, len(x.kinds))
-		for _, id := range p.Nodes {
-			if n := v.nodes[id]; n != nil && !p.slots.has(n.slot) {
-				p.slots.set(n.slot)
-				p.all[n.kind]++
-			}
-		}
+		p.count(x, v.nodes)
 	}
 	x.learn(x.nodes)
 	x.addWindows(v)
@@ -121,6 +114,17 @@ func (v *View) rebuild() {
 	}
 	for _, p := range v.partitions {
 		p.countUp(x)
+	}
+}
+
+func (p *partition) count(x *index, nodes map[NodeID]*node) {
+	p.slots = newBitset(len(x.nodes))
+	p.all, p.upN = make([]int, len(x.kinds)), make([]int, len(x.kinds))
+	for _, id := range p.Nodes {
+		if n := nodes[id]; n != nil && !p.slots.has(n.slot) {
+			p.slots.set(n.slot)
+			p.all[n.kind]++
+		}
 	}
 }
 

@@ -9,7 +9,11 @@ func (s *shape) sparesFor(nodes int) int {
 
 // inAll returns the shape with its spares as nodes like the others, to see whether and when there is room for all.
 func (s *classShape) inAll() *classShape {
-	n := uint32(s.sparesFor(int(s.nodesMin)))
+	nodes := s.nodesMin
+	if s.units > 0 && s.largest > 0 {
+		nodes = min(max(nodes, (s.units+s.largest-1)/s.largest), s.nodesMax)
+	}
+	n := uint32(s.sparesFor(int(nodes)))
 	if n == 0 {
 		return s
 	}
@@ -18,9 +22,9 @@ func (s *classShape) inAll() *classShape {
 	all.spares, all.sparePercent, all.spared = 0, 0, n
 	all.asks = s.asks.loose() // Spares need not be in segments or side by side.
 	if s.units > 0 {
-		all.units += n * ((s.units + s.nodesMin - 1) / s.nodesMin)
+		all.units += n * dealt(s.units, nodes, 0)
 	}
-	all.nodesMin, all.nodesMax = s.nodesMin+n, s.nodesMax+n
+	all.nodesMin, all.nodesMax = nodes+n, s.nodesMax+n
 	return &all
 }
 

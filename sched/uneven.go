@@ -1,5 +1,7 @@
 package sched
 
+import "fmt"
+
 // uneven is tasks and GPUs in all that are dealt to a number of nodes, each by themselves, more to the first: where they can't go to nodes in the ratio
 // of the whole job. Nodes are looked for as if all had as much as the first.
 type uneven struct {
@@ -37,7 +39,7 @@ func (v *View) shapeFor(j *job, part *partition) classShape {
 	} else if r.TasksPerNode > 0 {
 		most = min(most, dealt(r.Tasks, r.TasksPerNode, 0))
 	}
-	each := *j
+	each, told := *j, false
 	e := &each.Request
 	e.Tasks, e.GPUsTotal = 0, 0
 	for n := max(1, min(r.NodesMin, r.Tasks), uint32(len(r.Include))); n <= most; n++ {
@@ -46,7 +48,13 @@ func (v *View) shapeFor(j *job, part *partition) classShape {
 			continue
 		}
 		e.NodesMin, e.NodesMax, e.TasksPerNode, e.GPUsPerNode = n, n, tasks, gpus
-		if s := v.evenShape(&each, part); s.never.Code != BadConstraints && s.nodesMin == n {
+		s := v.evenShape(&each, part)
+		if s.never.Code == BadConstraints && !told {
+			// The first that some node could be part of says best what is missing.
+			told, even.never.Sentence = s.largest > 0, fmt.Sprintf("with its %s and %s on %s it %s",
+				plural(int(r.Tasks), "task"), plural(int(r.GPUsTotal), "GPU"), plural(int(n), "node"), s.never.Sentence)
+		}
+		if s.never.Code != BadConstraints && s.nodesMin == n {
 			if s.uneven = (&uneven{nodes: n, tasks: r.Tasks, gpus: r.GPUsTotal}); !r.Overcommit {
 				s.uneven.cpusPerTask, s.uneven.cpusPerGPU = max(r.CPUsPerTask, 1), r.CPUsPerGPU
 			}

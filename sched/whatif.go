@@ -311,6 +311,7 @@ func (t *trial) loose() []Change {
 	add(len(r.Include) > 0, "other nodes than those that it names (without --nodelist)", func(r *Request) { r.Include = nil })
 	add(len(r.Exclude) > 0, "the nodes that it excludes (without --exclude)", func(r *Request) { r.Exclude = nil })
 	add(r.Constraint != "", "nodes without the features that it asks for (without --constraint)", func(r *Request) { r.Constraint = "" })
+	add(!r.MixedProfiles && len(t.v.idx.profiles) > 1, "nodes with different drivers, firmware or images (--mixed-profiles)", func(r *Request) { r.MixedProfiles = true })
 	add(r.MemoryAll, "a part of the memory of each node (--mem=SIZE)", func(r *Request) { r.MemoryAll = false })
 	return all
 }
@@ -364,4 +365,52 @@ func (v *View) Before(id JobID) int {
 		n += i
 	}
 	return n
+}
+
+// Impossible says why a job, which need not be in the view, could start in none of its partitions and reservations even if all nodes were up and idle; empty
+// if it could. What passes with time does not count: the wish for few switches, and profiles that differ.
+func (v *View) Impossible(j Job) (sentence string) {
+	if v.stale {
+		v.rebuild()
+	}
+	j.Request = patient(j.Request)
+	berths := noBerth
+	if j.Windowed {
+		berths = v.berthsOf(&class{windows: j.Windows, windowed: true})
+	}
+	for _, name := range j.Partitions {
+		for _, in := range berths {
+			if v.partitions[name] == nil {
+				continue
+			}
+			why := v.shapeFor(&job{Job: j}, v.narrowed(v.partitions[name], in)).never
+			if why.Code != BadConstraints {
+				return ""
+			}
+			sentence = cmp.Or(sentence, why.Sentence)
+		}
+	}
+	return sentence
+}
+
+// patient is a request that takes any switches and profiles.
+func patient(r Request) Request {
+	r.Switches, r.SwitchesUntil, r.MixedProfiles, r.Components = 0, 0, true, slices.Clone(r.Components)
+	for i := range r.Components {
+		r.Components[i] = patient(r.Components[i])
+	}
+	return r
+}
+
+// narrowed returns what jobs of a reservation, or of none, can have of a partition.
+func (v *View) narrowed(part *partition, in *window) *partition {
+	if in == nil || in.Flex {
+		return part
+	}
+	p := &partition{Partition: part.Partition}
+	p.Name += " within reservation " + in.Name
+	p.Nodes = slices.DeleteFunc(slices.Clone(in.Nodes), func(id NodeID) bool { return v.nodes[id] == nil || !part.slots.has(v.nodes[id].slot) })
+	p.count(v.idx, v.nodes)
+	p.countUp(v.idx)
+	return p
 }

@@ -68,3 +68,26 @@ func TestSeveralProgramsEndTheirJobThoughSrunIsKilled(t *testing.T) {
 		t.Errorf("exit %s", exit)
 	}
 }
+
+// What is taken runs on an idle cluster; the rest is refused with the reason.
+func TestNoJobIsTakenThatCanNeverStart(t *testing.T) {
+	c := cluster.Up(t, "--nodes", "4", "--topology", "2x1")
+	try := func(cases map[string]string) {
+		for words, refusal := range cases {
+			out := c.Run(c.Dir, "sbatch", strings.Fields("--parsable -t5 "+words+" --wrap=true")...)
+			if (out.Code != 0) != (refusal != "") || !strings.Contains(out.Stderr, refusal) {
+				t.Errorf("%s: exit %d, %s", words, out.Code, out.Stderr)
+			} else if refusal == "" {
+				c.WaitState(30*time.Second, strings.TrimSpace(out.Stdout), "COMPLETED")
+			}
+		}
+	}
+	try(map[string]string{
+		"-G24 --spares=1": "", "-n130 --spares=10%": "", "-n2 -G9 --spares=2": "", "-G16 -C [b1|b2]": "",
+		"-G32 --spares=1": "spare", "-G12 --gpus-per-node=8": "no allowed number of nodes", "-G24 -C [b1|b2]": "at most 2 of them together",
+		"-n2 -G9 --spares=3": "with its 2 tasks and 9 GPUs on 2 nodes", "-G17 : -G9": "partition main", "-n3 -G17 --contiguous -x n3": "on 3 nodes",
+	})
+	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=m", "StartTime=now", "Duration=60", "Flags=MAINT,IGNORE_JOBS", "Nodes=n[3-4]",
+		"Users="+strings.Fields(c.Must(c.Dir, "sacct", "-nXP", "-o", "user"))[0])
+	try(map[string]string{"--reservation=m -G16": "", "--reservation=m -G24": "within reservation m", "--reservation=m -C b1": "within reservation m"})
+}

@@ -32,6 +32,8 @@ type Part struct {
 	Options *apiv1.TaskOptions
 	// Apart: no other part of the step is on its nodes. See [SetApart].
 	Apart bool
+	// ByTasks: GPUs that it asks for in all go to nodes as its tasks do; otherwise to the first nodes.
+	ByTasks bool
 }
 
 // SetApart marks the parts that name or exclude nodes so that no other part comes to theirs, as those on the components of a heterogeneous job do.
@@ -159,7 +161,8 @@ func lay(parts []Part, allocation []Share) (*Layout, error) {
 		if i > 0 {
 			layout.PartRanks = append(layout.PartRanks, uint32(total))
 		}
-		w := want{r: p.Resources, need: Of(p.Resources), exact: p.Resources.GetExact() || len(parts) > 1, inherits: (len(parts) == 1 || p.Apart) && asksNoDevice(p.Resources)}
+		w := want{r: p.Resources, need: Of(p.Resources), byTasks: p.ByTasks,
+			exact: p.Resources.GetExact() || len(parts) > 1, inherits: (len(parts) == 1 || p.Apart) && asksNoDevice(p.Resources)}
 		var err error
 		if w.distribution, err = ParseDistribution(p.Options.GetDistribution()); err != nil {
 			return nil, err
@@ -182,11 +185,11 @@ func asksNoDevice(r *apiv1.ResourceRequest) bool {
 
 // want is what one part of a step asks for.
 type want struct {
-	r            *apiv1.ResourceRequest
-	need         Need
-	distribution Distribution
-	exact        bool
-	inherits     bool // takes all GPUs and other devices of its nodes
+	r              *apiv1.ResourceRequest
+	need           Need
+	distribution   Distribution
+	exact, byTasks bool
+	inherits       bool // takes all GPUs and other devices of its nodes
 }
 
 // lay appends the part's groups to a placement and takes its devices.

@@ -63,7 +63,7 @@ func somePart(rng *rand.Rand) Part {
 	} else if rng.Intn(3) == 0 {
 		r.MemoryPerCpuMb = uint64(rng.Intn(100))
 	}
-	return Part{Resources: r, Options: &apiv1.TaskOptions{Distribution: []string{"", "cyclic", "plane=3"}[rng.Intn(3)]}}
+	return Part{Resources: r, Options: &apiv1.TaskOptions{Distribution: []string{"", "cyclic", "plane=3"}[rng.Intn(3)]}, ByTasks: rng.Intn(2) == 0}
 }
 
 // Whatever is asked for: a layout has devices of the allocation that nobody else has, as many as were asked for, and every rank exactly once; who has
@@ -243,6 +243,23 @@ func TestAPartThatHasNodesForItselfHasTheirGPUs(t *testing.T) {
 			if got := Count(g.GpuMask); got != c.gpus {
 				t.Errorf("%s: %d GPUs on nodes %v, want %d", name, got, g.Nodes, c.gpus)
 			}
+		}
+	}
+}
+
+func TestTheGPUsOfAStepAreWhereItsTasksAre(t *testing.T) {
+	var allocation []Share
+	for i, gpus := range []uint64{0xff, 0x1f} {
+		share := someAllocation(rand.New(rand.NewSource(1)))[0]
+		allocation = append(allocation, Share{Node: uint32(i + 1), Name: fmt.Sprint(i), Spec: share.Spec, CPUMask: []uint64{0xffff}, GPUMask: []uint64{gpus}})
+	}
+	for _, c := range []struct {
+		tasks, gpus uint32
+		first       uint64
+	}{{8, 8, 4}, {2, 9, 5}, {3, 6, 4}, {2, 13, 8}, {9, 2, 1}} {
+		layout, err := Lay([]Part{{Resources: &apiv1.ResourceRequest{NodesMin: 2, Ntasks: c.tasks, GpusTotal: c.gpus}, ByTasks: true}}, allocation)
+		if err != nil || Count(layout.Placement.Groups[0].GpuMask) != c.first {
+			t.Errorf("%+v: %v, %v", c, layout, err)
 		}
 	}
 }

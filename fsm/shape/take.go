@@ -161,7 +161,7 @@ func saturate(a, b uint64) uint64 {
 }
 
 // spread says how many GPUs each node gives, where that does not follow from what is asked per node: those of its tasks; or of a total one, and
-// the rest from the first nodes on.
+// the rest as Part.ByTasks says.
 func (w *want) spread(nodes []*node, counts []uint64) ([]uint64, error) {
 	gpus := make([]uint64, len(nodes))
 	perTask, perGPU, follows := w.byTask()
@@ -179,11 +179,24 @@ func (w *want) spread(nodes []*node, counts []uint64) ([]uint64, error) {
 		return nil, fmt.Errorf("asks for %d GPUs on %d nodes; each node of a step with GPUs has at least one", left, len(nodes))
 	}
 	left -= uint64(len(nodes))
+	free, tasks := make([]uint64, len(nodes)), uint64(0)
 	for i, n := range nodes {
-		free := w.see(n)
-		more := min(left, Count(Common(free.gpus, GPUsOfType(n.share.Spec, w.r.GetGpuType())))-1)
-		gpus[i] = 1 + more
-		left -= more
+		free[i], tasks = Count(Common(w.see(n).gpus, GPUsOfType(n.share.Spec, w.r.GetGpuType()))), tasks+counts[i]
+	}
+	for i := range nodes {
+		more := min(left, free[i]-1)
+		if w.byTasks {
+			more = min(more, max(w.need.GPUsTotal*counts[i]/tasks, 1)-1)
+		}
+		gpus[i], left = 1+more, left-more
+	}
+	for before := uint64(0); left != before; { // What is left over goes round.
+		before = left
+		for i := range nodes {
+			if left > 0 && gpus[i] < free[i] {
+				gpus[i], left = gpus[i]+1, left-1
+			}
+		}
 	}
 	if left > 0 {
 		return nil, fmt.Errorf("asks for %d GPUs; its %d nodes have %d in the allocation", w.need.GPUsTotal, len(nodes), w.need.GPUsTotal-left)

@@ -69,13 +69,13 @@ func (r Request) gpu(number int) *apiv1.Gpu {
 	return r.GPUs[i]
 }
 
-// visible names accelerators for the libraries that use them. MIG instances, and whole ones beside them, go by their unique ids. Others
+// visible names accelerators for the libraries that use them. On a node with MIG instances, which shift the numbers, all go by their unique ids. Others
 // go by their places, in the order of their addresses on the bus, among those that processes of the step can open; by their real numbers
 // where nothing is kept from them.
 func (r Request) visible(gpus []int) string {
-	mig := func(n int) bool { return r.gpu(n).MigParent != nil }
+	mig := func(g *apiv1.Gpu) bool { return g.MigParent != nil }
 	known := func(n int) bool { return r.gpu(n).GetUuid() != "" }
-	if slices.ContainsFunc(gpus, func(n int) bool { return r.gpu(n) != nil && mig(n) }) && !slices.ContainsFunc(gpus, func(n int) bool { return !known(n) }) {
+	if slices.ContainsFunc(r.GPUs, mig) && !slices.ContainsFunc(gpus, func(n int) bool { return !known(n) }) {
 		var names []string
 		for _, n := range gpus {
 			names = append(names, r.gpu(n).GetUuid())

@@ -129,6 +129,8 @@ func TestAcceleratorsAreNamedAsLibrariesCountThem(t *testing.T) {
 		want      string
 	}{
 		{"declared", nil, nil, 6, "CUDA_VISIBLE_DEVICES", "1,2"},
+		{"a whole one behind instances", []*apiv1.Gpu{{Uuid: "MIG-a", MigParent: proto.Uint32(0)}, {Index: 1, Uuid: "MIG-b", MigParent: proto.Uint32(0)}, {Index: 2, Uuid: "GPU-c"}},
+			nil, 4, "CUDA_VISIBLE_DEVICES", "GPU-c"},
 		{"declared, and others kept away", nil, []int{1, 2}, 6, "CUDA_VISIBLE_DEVICES", "0,1"},
 		{"detected: in the order of the bus", whole, nil, 1, "CUDA_VISIBLE_DEVICES", "2"},
 		{"detected, and others kept away", whole, []int{0, 2}, 1, "CUDA_VISIBLE_DEVICES", "1"},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -29,39 +28,6 @@ func DeviceFiles(d *nodev1.GpuDevice) []string {
 		}
 	}
 	return files
-}
-
-// VisibleDevices returns the value of CUDA_VISIBLE_DEVICES for a task with these devices. Whole GPUs are named by index, in
-// the order of PCI addresses (CUDA_DEVICE_ORDER=PCI_BUS_ID): if reachable is given, by their position among those that
-// the task's control group lets it open, because CUDA counts only what it can open. If there is a MIG instance among the devices,
-// all are named by UUID; CUDA then uses the first instance only.
-func VisibleDevices(devices, reachable []*nodev1.GpuDevice) string {
-	mig := func(d *nodev1.GpuDevice) bool { return d.Mig != nil }
-	names := make([]string, 0, len(devices))
-	if slices.ContainsFunc(devices, mig) || slices.ContainsFunc(reachable, mig) {
-		for _, d := range devices {
-			names = append(names, d.Uuid)
-		}
-		return strings.Join(names, ",")
-	}
-	indexes := make([]int, 0, len(devices))
-	for _, d := range devices {
-		index := int(d.Index)
-		if reachable != nil {
-			index = 0
-			for _, r := range reachable {
-				if r.Index < d.Index {
-					index++
-				}
-			}
-		}
-		indexes = append(indexes, index)
-	}
-	slices.Sort(indexes)
-	for _, i := range indexes {
-		names = append(names, strconv.Itoa(i))
-	}
-	return strings.Join(names, ",")
 }
 
 // Wiring returns how an inventory's devices are connected, by number, for wiring.Choose.

@@ -27,28 +27,6 @@ func TestDeviceFilesAreWhatATaskMustOpen(t *testing.T) {
 	}
 }
 
-func TestVisibleDevicesAreIndexesOrTheUUIDsOfInstances(t *testing.T) {
-	all := ByNumber(Merge(nil, machineOf(4)))
-	pick := func(from map[uint32]*nodev1.GpuDevice, numbers ...uint32) (d []*nodev1.GpuDevice) {
-		for _, n := range numbers {
-			d = append(d, from[n])
-		}
-		return d
-	}
-	if got := VisibleDevices(pick(all, 3, 1), nil); got != "1,3" {
-		t.Errorf("without control group: %q", got)
-	}
-	if got := VisibleDevices(pick(all, 2, 3), pick(all, 1, 2, 3)); got != "1,2" {
-		t.Errorf("where GPU 0 can't be opened: %q", got)
-	}
-	if got := VisibleDevices(pick(ByNumber(mixed()), 1), nil); got != "MIG-0-2" {
-		t.Errorf("an instance: %q", got)
-	}
-	if got := VisibleDevices(nil, nil); got != "" {
-		t.Errorf("no device: %q", got)
-	}
-}
-
 func TestChoiceFollowsTheInventory(t *testing.T) {
 	inv := Merge(nil, machineOf(8))
 	if got, ok := Choose(inv, []uint64{0b11110111}, 4); !ok || got[0] != 0b11110000 {

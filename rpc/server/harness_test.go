@@ -521,3 +521,5 @@ func (c *cluster) place(job uint32, nodes ...uint32) *apiv1.Fence {
 		PlacementNumber: 1, Placement: placement, Partition: "gpu"}}})
 	return c.members[0].View().Attempt(job, 1).Fence
 }
+
+func (*fakeControl) CheckFit(*fsm.View, *apiv1.JobSpec) *apiv1.ErrorDetail { return nil }

@@ -349,3 +349,5 @@ func TestMembersAnnounceThemselves(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 	}
 }
+
+func (idleControl) CheckFit(*fsm.View, *apiv1.JobSpec) *apiv1.ErrorDetail { return nil }

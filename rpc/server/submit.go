@@ -160,20 +160,25 @@ func (s *Server) prepare(ctx context.Context, view *fsm.View, newest func() (*fs
 		spec.Array = inOrder(spec.Array)
 	}
 	sub.spec = spec
-	if refusal, _ := fsm.ValidateSpec(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
+	if s.checkSpec(ctx, view, spec) != nil {
 		newer, err := newest()
 		if err != nil {
 			return nil, err
 		}
-		sub.refusal, _ = fsm.ValidateSpec(newer, spec, rpc.PrincipalOf(ctx))
-	} else if refusal := fsm.CheckReach(view, spec); refusal != nil {
-		newer, err := newest()
-		if err != nil {
-			return nil, err
-		}
-		sub.refusal = fsm.CheckReach(newer, spec)
+		sub.refusal = s.checkSpec(ctx, newer, spec)
 	}
 	return sub, nil
+}
+
+// checkSpec says why a job is not taken; nil if it is. Each check looks closer than the one before, and relies on it.
+func (s *Server) checkSpec(ctx context.Context, view *fsm.View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
+	if refusal, _ := fsm.ValidateSpec(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
+		return refusal
+	}
+	if refusal := fsm.CheckReach(view, spec); refusal != nil {
+		return refusal
+	}
+	return s.control.CheckFit(view, spec)
 }
 
 func blobOf(content []byte) *logv1.BlobContent {

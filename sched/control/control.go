@@ -106,6 +106,7 @@ type Control struct {
 	mu     sync.Mutex
 	reign  *reign
 	status apiv1.SchedulerStatus // of the last reign; guarded by mu
+	reach  reach
 }
 
 // New returns a Control that does not lead yet. It starts nothing.
