@@ -7,11 +7,21 @@ import (
 )
 
 // Backfill on quotas. What a job that waits will need of its quotas is earmarked for it from the time at which they have room, as running jobs' limits tell;
-// those behind it start only if they end before that, or fit beside it. That is done for jobs that are promised nodes, and for the first that waits
-// for each quota. No nodes are kept for that one: others lose nothing by a limit that is not theirs. Earmarks last for one pass.
+// those behind it start only if they end before that, or fit beside it. That is done for jobs that are promised nodes, and for the first few that
+// wait for each quota. No nodes are kept for these: others lose nothing by a limit that is not theirs. Earmarks last for one pass.
 
-// earmarksKept bounds the earmarks on one quota, besides that of the first who waits for it.
-const earmarksKept = 128
+const (
+	// waitersKept is for how many jobs that wait for one quota something is earmarked; earmarksKept bounds the other earmarks on it.
+	waitersKept, earmarksKept = 8, 128
+	// prospectAgain is after how long it is looked again when such a job could have nodes.
+	prospectAgain Time = 60_000
+)
+
+// waiter is a job that waits for a quota, and when it has room.
+type waiter struct {
+	job  JobID
+	room Time
+}
 
 // tenure is what a job has of a quota at a time, until its end.
 type tenure struct {
@@ -175,9 +185,12 @@ func (p *pass) ends(q *quota, after Time) []Time {
 	return append(slices.DeleteFunc(times, func(at Time) bool { return at <= after }), Never)
 }
 
-// staysPromised tells whether the quotas of the present job will have room when the nodes that it is promised are free.
-func (p *pass) staysPromised(c *class, s *classShape) bool {
+// nodesComeLast tells whether the quotas of the present job, of which one has no room now, will have by the time that its nodes are free. Then it waits for these.
+func (p *pass) nodesComeLast(c *class, j *job, s *classShape) bool {
 	r := p.ask.own
+	if r == nil {
+		r = p.prospect(c, j, s)
+	}
 	if r == nil || r.firm || len(r.nodes) == 0 || r.partition != s.part.Name {
 		return false
 	}
@@ -185,7 +198,31 @@ func (p *pass) staysPromised(c *class, s *classShape) bool {
 		return false // Other nodes were chosen for it, which count for more.
 	}
 	at, ever := p.opening(c, &r.use, r.start)
-	return ever && at <= max(r.start, p.now+soon) && !slices.ContainsFunc(c.drawn, func(d drawn) bool { return !p.roomIn(d, &r.use, at) })
+	if !ever || at > max(r.start, p.now+soon) || slices.ContainsFunc(c.drawn, func(d drawn) bool { return !p.roomIn(d, &r.use, at) }) {
+		return false
+	}
+	s.lookAt = 0
+	return true
+}
+
+// prospect returns what the present job would be promised if its quotas had room; nil if it needs no promise, would get none, or was looked at lately.
+func (p *pass) prospect(c *class, j *job, s *classShape) (best *promise) {
+	most := p.limits.Reservations
+	if p.now < s.lookAt || p.limits.Policy != Promises || len(p.lack.of.waiters) >= waitersKept || p.prospects >= most ||
+		len(p.v.promises) >= most && p.v.promises[most-1].place.compare(p.ask.place) < 0 {
+		return nil
+	}
+	p.prospects++
+	for _, in := range p.v.berthsOf(c) {
+		p.inWindow(in)
+		if r := p.reserve(j, s); r != nil && (best == nil || r.start < best.start) {
+			best = r
+		}
+	}
+	if s.lookAt, s.nowhere = p.now+prospectAgain, best == nil; s.nowhere || best.start <= p.now+soon || best.start == Never {
+		return nil
+	}
+	return best
 }
 
 // earmarkPromised keeps for the present job what it will need when it begins as promised; nil is no promise.
@@ -200,18 +237,18 @@ func (p *pass) earmarkPromised(c *class, r *promise) {
 	}
 }
 
-// earmarkFirst keeps for the present job what a quota had no room for, if nobody before it waits for that quota. If nobody can say when it begins nothing is
+// earmarkLacking keeps for the present job what a quota had no room for, if few before it wait for that quota. If nobody can say when it begins nothing is
 // kept of its other quotas: it would be for ever.
-func (p *pass) earmarkFirst(c *class) {
+func (p *pass) earmarkLacking(c *class) {
 	q, use := p.lack.of, &p.lack.use
-	if q.first != 0 {
+	if len(q.waiters) >= waitersKept || !slices.ContainsFunc(c.shapes, func(s classShape) bool { return s.never.Code == None && !s.nowhere }) {
 		return
 	}
 	at, ever := p.opening(c, use, p.now)
 	if !ever {
 		return
 	}
-	q.first, q.opens = p.ask.place.id, at
+	q.waiters = append(q.waiters, waiter{p.ask.place.id, at})
 	for _, d := range c.drawn {
 		if at != Never || !p.roomIn(d, use, at) {
 			p.earmark(d, use, at)
@@ -220,7 +257,7 @@ func (p *pass) earmarkFirst(c *class) {
 }
 
 func (p *pass) earmark(d drawn, use *Use, at Time) {
-	if d.Code == ArrayLimit || len(d.earmarks) >= earmarksKept && d.first != p.ask.place.id {
+	if d.Code == ArrayLimit || len(d.earmarks) >= earmarksKept+len(d.waiters) {
 		return
 	}
 	t := tenure{p.ask.place.id, p.endAt(at), use.atATime(d.units)}

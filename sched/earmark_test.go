@@ -159,3 +159,27 @@ func TestNoJobStarvesUnderQuotas(t *testing.T) {
 		}
 	}
 }
+
+// So it is for a new leader, who knows of no promise.
+func TestAJobIsPromisedNodesIfItsQuotaHasRoomBeforeThem(t *testing.T) {
+	b := newBudgeted(t, 4, 32)
+	b.submit(gang(1, 1, 8, 3600))
+	b.submit(gang(2, 1, 1, 300), licences(1))
+	b.submit(gang(3, 4, 8, 600), licences(4))
+	b.submit(gang(4, 1, 8, 86_400))
+	b.submit(gang(5, 1, 1, 1800), licences(1))
+	b.run(1, 2, 5)
+	finishOne(b.w, 1)
+	b.RemoveClaim(1)
+	if d := b.run(2, 5); d.Reservations[0].Start != b.now+1_800_000 {
+		t.Errorf("after an early end: %+v", d.Reservations)
+	}
+}
+
+func TestTheSecondWhoWaitsForAQuotaIsNotDelayedEither(t *testing.T) {
+	b := newBudgeted(t, 4, 32)
+	for i, j := range [][2]uint32{{2, 600}, {1, 1200}, {2, 300}, {4, 600}, {1, 86_400}} {
+		b.submit(gang(JobID(i+1), 1, 1, j[1]), licences(uint64(j[0])))
+	}
+	b.run(1, 2)
+}

@@ -25,6 +25,10 @@ type classShape struct {
 	extra []extra
 	shape
 
+	// lookAt is when pass.prospect looks again; nowhere tells that it found no nodes at any time.
+	lookAt  Time
+	nowhere bool
+
 	typ int
 	// largest is the most units that an empty node of the partition takes.
 	largest uint32

@@ -35,7 +35,7 @@ type Decisions struct {
 	placed map[JobID]bool
 }
 
-// Reservation is the promise to a job that did not fit: its nodes by the time that running jobs' limits give them back. It stays as it is, unless
+// Reservation is the promise to a job that did not fit: its nodes by the time that running jobs' limits give them back. It gets no later, unless
 // something gets worse; the job may start earlier.
 type Reservation struct {
 	Job       JobID
@@ -75,6 +75,8 @@ type pass struct {
 	// lack is the last that a quota had no room for; shortages has the sentences about such.
 	lack      lack
 	shortages map[shortage]string
+	// prospects counts the jobs that wait for a quota and for which nodes were looked for.
+	prospects int
 	// barred has those that reservations keep from the present job.
 	barred bitset
 	// firsts counts promises to the first job of a partition, refreshed those that were looked for again. stale tells that some were not.
@@ -261,12 +263,7 @@ func (p *pass) consider(c *class) outcome {
 	p.ask.firm = p.ask.own != nil && p.ask.own.firm
 	shapes := p.v.shapesOf(c, j)
 	if c.blocked && p.ask.own == nil {
-		if len(c.drawn) > 0 && !slices.ContainsFunc(shapes, func(s classShape) bool {
-			return s.never.Code == None && !s.over && p.within(c, &s).Code == None
-		}) {
-			return p.toFirm(c)
-		}
-		return p.block(c, j, shapes)
+		return p.follow(c, j, shapes)
 	}
 	p.dec.Considered++
 	c.verdict.known = true
@@ -293,22 +290,12 @@ func (p *pass) consider(c *class) outcome {
 				p.ask.passing = nil
 			}
 		}
-		if s.over = why.Code != None && !p.staysPromised(c, s); s.over {
-			over = why
-		} else {
-			waits = true
+		if why.Code != None {
+			if s.over = !p.nodesComeLast(c, j, s); s.over || !c.windowed && p.fit(s, end) != nil {
+				over = why
+			}
 		}
-	}
-	if possible && !waits { // It waits for a quota, and keeps no nodes from anybody.
-		if !c.blocked {
-			c.verdict = verdict{known: true, quota: true, first: over, rest: over}
-		}
-		if r := p.ask.own; r != nil {
-			p.drop(r)
-			p.ask.own, p.v.better = nil, p.v.better || !r.firm
-		}
-		p.earmarkFirst(c)
-		return p.toFirm(c)
+		waits = waits || !s.over
 	}
 	if !possible {
 		r := worst(shapes)
@@ -319,10 +306,48 @@ func (p *pass) consider(c *class) outcome {
 		c.verdict = verdict{known: true, first: r, rest: r}
 		return outcomeDone
 	}
+	if !waits {
+		return p.await(c, over)
+	}
 	if c.preempts && p.borrow(c, j, shapes, end) {
 		return outcomePlaced
 	}
-	return p.block(c, j, shapes)
+	blocked := p.block(c, j, shapes)
+	if over.Code != None && !c.blocked && len(shapes) == 1 { // Its nodes were free sooner than expected.
+		c.verdict.first = over
+	}
+	return blocked
+}
+
+// follow is the turn of a job without a promise behind one of its class that did not fit.
+func (p *pass) follow(c *class, j *job, shapes []classShape) outcome {
+	over := Reason{}
+	for i := range shapes {
+		if s := &shapes[i]; s.never.Code == None {
+			if over = p.within(c, s); over.Code == None || p.nodesComeLast(c, j, s) {
+				return p.block(c, j, shapes)
+			}
+		}
+	}
+	if over.Code == None { // It can start nowhere.
+		return outcomeDone
+	}
+	return p.await(c, over)
+}
+
+// await records that a job waits for a quota. It keeps no nodes from anybody.
+func (p *pass) await(c *class, over Reason) outcome {
+	if !c.blocked {
+		c.verdict = verdict{known: true, quota: true, first: over, rest: over}
+	} else if c.next == c.cursor+1 {
+		c.verdict.quota, c.verdict.rest = true, over
+	}
+	if r := p.ask.own; r != nil {
+		p.drop(r)
+		p.ask.own, p.v.better = nil, p.v.better || !r.firm
+	}
+	p.earmarkLacking(c)
+	return p.toFirm(c)
 }
 
 // toFirm ends the turn of a class whose job waits for a quota, unless way is being made for one behind that: its part is kept.

@@ -88,7 +88,7 @@ func jobsOf(claims []yielder) map[JobID]bool {
 // mayGo returns the claims that may be told at a time to end for the present job.
 func (p *pass) mayGo(j *job, at Time) (may []yielder) {
 	for _, y := range p.yielders() {
-		if y.lost <= j.PreemptS && !p.goes[y.Job] && !y.Yields.Suspends && y.yieldsTo(j, p.ask.in, at) {
+		if max(y.lost, y.restart) <= j.PreemptS && !p.goes[y.Job] && !y.Yields.Suspends && y.yieldsTo(j, p.ask.in, at) {
 			may = append(may, y)
 		}
 	}
@@ -108,7 +108,7 @@ func graceOf(claims []yielder) (grace Time) {
 // lossOf returns the GPU-seconds that the end of some claims costs.
 func lossOf(claims []yielder) (sum uint64) {
 	for _, y := range claims {
-		sum += y.lost
+		sum += max(y.lost, y.restart)
 	}
 	return sum
 }

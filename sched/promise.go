@@ -7,7 +7,7 @@ import (
 )
 
 // promise is nodes that a job will have from a time on, as far as running jobs' limits tell. View keeps promises between passes: they stay
-// as they are, unless something gets worse.
+// as they are, unless something gets worse, or better for the first of a partition.
 type promise struct {
 	job       JobID
 	class     *class
@@ -201,17 +201,9 @@ func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 	}
 	if own != nil {
 		own.seen = true
-		// A promise with a time is kept as it is, also when others end early: the job starts as soon as it fits, and until then short jobs fill what is
-		// free before it. Promises that follow every early end leave no such room: see docs/simulator.md for what that costs.
-		if own.start != Never || own.round == p.v.round {
+		if !p.looksAgain(own, first) {
 			return own
 		}
-		if p.refreshed >= p.limits.Refreshes {
-			p.stale = true
-			return own
-		}
-		p.refreshed++
-		own.round = p.v.round
 	}
 	var best *promise
 	for i := range shapes {
@@ -241,6 +233,24 @@ func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 	}
 	p.enter(best)
 	return best
+}
+
+// looksAgain tells whether an earlier time is looked for in place of a promise, and counts that. The first of a partition gains by every early end. For the
+// others a time is kept as it is: they start as soon as they fit, and until then short jobs fill what is free before them. If all followed every early end there
+// would be no such room: see docs/simulator.md for what that costs.
+func (p *pass) looksAgain(own *promise, first bool) bool {
+	switch {
+	case first && own.start > p.now+soon && (own.round != p.v.round || p.v.better):
+	case own.start != Never || own.round == p.v.round:
+		return false
+	case p.refreshed >= p.limits.Refreshes:
+		p.stale = true
+		return false
+	default:
+		p.refreshed++
+	}
+	own.round = p.v.round
+	return true
 }
 
 // enter books a new promise, and drops those of jobs behind for which there is no room any more.
@@ -487,6 +497,11 @@ func (p *pass) reserve(j *job, s *classShape) *promise {
 		return nil
 	}
 	start, picks := p.earliestOf(s, eligible)
+	if own := p.ask.own; own != nil && picks != nil && len(j.Draws) > 0 { // It would lose a promise that comes before its quotas have room.
+		if at, _ := p.opening(j.class, &own.use, start); at > start {
+			start, picks = at, p.picksAt(s, eligible, at)
+		}
+	}
 	if picks == nil {
 		return nil
 	}

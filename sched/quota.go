@@ -19,9 +19,8 @@ type quota struct {
 	// earmarks are those of the jobs that had their turn; peak has the most that is taken beside any, of each measure.
 	earmarks []earmark
 	peak     Use
-	// first is the first job that waits for it, and opens when that one has room.
-	first JobID
-	opens Time
+	// waiters are the first that wait for it.
+	waiters []waiter
 }
 
 // lack is a use for which a quota had no room.

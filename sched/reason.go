@@ -444,9 +444,14 @@ func (d *Decisions) reason(j *job) Reason {
 	if !c.verdict.known {
 		return j.Shown // The pass stopped before its turn.
 	}
-	if c.verdict.quota && sameStem(c.verdict.rest, j.Shown) {
+	if c.verdict.quota && c.reasonOf(j) == c.verdict.rest && sameStem(c.verdict.rest, j.Shown) {
 		return j.Shown // What was in use when it was written.
 	}
+	return c.reasonOf(j)
+}
+
+// reasonOf is the verdict on one of its jobs.
+func (c *class) reasonOf(j *job) Reason {
 	if c.cursor < len(c.queue) && c.queue[c.cursor] == j {
 		return c.verdict.first
 	}

@@ -35,9 +35,9 @@ func TestAPromiseLeavesWhatIsFreeNowToOthersIfItCan(t *testing.T) {
 	}
 }
 
-// A job ends long before its limit. The first that waits can't start yet, and its promise stays where it was: so a short job may fill the hole. A promise that
-// followed every early end would make all wait longer: see docs/simulator.md.
-func TestAPromiseDoesNotFollowEarlyEnds(t *testing.T) {
+// A job ends long before its limit. The first that waits gains by that. The promise of the second stays where it was, so a short job may fill the hole: if all
+// followed every early end all would wait longer: see docs/simulator.md.
+func TestOnlyTheFirstPromiseFollowsEarlyEnds(t *testing.T) {
 	v := cluster(2, 8)
 	for id, limitS := range []uint32{1000, 100} {
 		v.SetJob(gang(JobID(id+1), 1, 8, limitS))
@@ -52,10 +52,7 @@ func TestAPromiseDoesNotFollowEarlyEnds(t *testing.T) {
 	v.RemoveClaim(1)
 	v.SetJob(gang(5, 1, 8, 200))
 	d := v.Plan(10_000, DefaultLimits())
-	if len(d.Placements) != 1 || d.Placements[0].Job != 5 {
-		t.Errorf("placed %+v; job 5 ends long before job 3 is promised to start", d.Placements)
-	}
-	if len(d.Reservations) == 0 || d.Reservations[0].Job != 3 || d.Reservations[0].Start != 1_000_000 {
-		t.Errorf("promised %+v", d.Reservations)
+	if r := d.Reservations; len(r) != 3 || r[0].Start != 100_000 || r[1].Start != 1_500_000 || r[2].Start != 600_000 {
+		t.Errorf("placed %+v, promised %+v", d.Placements, r)
 	}
 }

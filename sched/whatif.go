@@ -19,7 +19,7 @@ type Forecast struct {
 	Reason Reason
 	// Victims are the jobs that make way for it, ascending.
 	Victims []JobID
-	// Room is when its quotas have room at the latest, if it is the first that waits for one; else 0.
+	// Room is when its quotas have room at the latest, if it is among the first that wait for one; else 0.
 	Room Time
 }
 
@@ -65,6 +65,9 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 	limits.Placements, limits.Tests, limits.Work = 1<<30, 1<<30, 1<<50
 	d := v.Plan(now, limits)
 	f := Forecast{Start: Never, Reason: d.Reason(id)}
+	if j := v.jobs[id]; j != nil && j.wake == 0 && j.class.verdict.known {
+		f.Reason = j.class.reasonOf(j) // with what is in use now
+	}
 	for i := range d.Placements {
 		if p := &d.Placements[i]; p.Job == id {
 			f = Forecast{Start: now, Partition: p.Partition, Victims: slices.Sorted(slices.Values(p.Suspends))}
@@ -82,8 +85,8 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 		}
 	}
 	for _, q := range v.quotas {
-		if q.first == id {
-			f.Room = q.opens
+		if i := slices.IndexFunc(q.waiters, func(w waiter) bool { return w.job == id }); i >= 0 {
+			f.Room = q.waiters[i].room
 		}
 	}
 	for _, p := range d.Preemptions {

@@ -113,9 +113,9 @@ func outlook(job *apiv1.Job, f sched.Forecast) string {
 		return fmt.Sprintf("; nodes are expected at %s, too late for its deadline: unless others end early it never begins",
 			f.Start.Stamp())
 	case f.Room == sched.Never:
-		return "; it is the next, when jobs without a time limit have ended"
+		return "; there is room after jobs whose end nobody knows"
 	case f.Room != 0:
-		return fmt.Sprintf("; it is the next, and there is room at %s at the latest", f.Room.Stamp())
+		return fmt.Sprintf("; there is room for it at %s at the latest", f.Room.Stamp())
 	case len(f.Victims) == 1:
 		return fmt.Sprintf("; job %d makes way for it", f.Victims[0])
 	case len(f.Victims) > 1:
@@ -212,11 +212,25 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	}
 	until := time.Now().Add(remediesFor)
 	remedies := view.Remedies(a.now, limits, id, f.Start, a.elsewhere(job), func() bool { return a.ctx.Err() == nil && time.Now().Before(until) })
-	answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f), "; ")
+	answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f)+a.overBudget(job, f), "; ")
 	for _, r := range remedies {
 		answer.Remedies = append(answer.Remedies, &apiv1.Remedy{Sentence: r.Sentence, Options: r.Options, StartTime: moment(r.Start)})
 	}
 	return answer, nil
+}
+
+// overBudget says so, to follow on a sentence, if only its budget keeps others from making way for a job.
+func (a *around) overBudget(job *apiv1.Job, f sched.Forecast) string {
+	if len(f.Victims) > 0 || !a.m.customs.rules.Any() {
+		return ""
+	}
+	rich := a.m.waiting(a.v, job)
+	rich.PreemptS, rich.Kind = sched.NoLimit, rich.Kind+" " // A class of its own: for the job's, victims were just looked for.
+	if len(a.m.view.Try(a.now, a.r.c.limits, rich).Victims) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; nobody makes way, because that would cost more than is left of its budget: %.1f of %d GPU-hours (preempt_budget_gpu_hours)",
+		float64(a.m.customs.rules.Left(job))/3600, a.v.Settings().GetPreemptBudgetGpuHours())
 }
 
 // helps has the reasons against which another request may help.

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
@@ -197,4 +198,22 @@ func TestPreemptionComesToRest(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAJobIsToldThatItsBudgetStopsPreemption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := contested(t, 1, waysToYield[0])
+		defer r.end()
+		c := proto.CloneOf(r.log.View().Configuration())
+		c.Settings.PreemptBudgetGpuHours = 1
+		r.must(&logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: c}}})
+		r.contend("g8")
+		time.Sleep(10 * time.Minute)
+		for words, told := range map[string]bool{"phigh": true, "plow": false} {
+			question := &peerv1.AskPlanRequest_Explain{Explain: &apiv1.ExplainJobRequest{JobId: r.contend(words)}}
+			if why := r.ask(&peerv1.AskPlanRequest{Question: question}).GetExplain().Sentence; strings.Contains(why, "1.0 of 1 GPU-hours") != told {
+				t.Errorf("%s: %s", words, why)
+			}
+		}
+	})
 }
