@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -24,6 +26,19 @@ const (
 	// launchSignal is what Slurm shows as the signal of a job that could not be launched: its own number, beyond the kernel's use of it.
 	launchSignal = 53
 )
+
+// levelOwnStep is the feature level from which a step of the element that has its array's id is not that of all elements, and from which what is ended
+// after the time limit ends by that.
+const levelOwnStep = 6
+
+// overTime says that an attempt has reached its time limit; empty if it has not. Its srun or salloc hears of that first, and ends what it began.
+func (m *Machine) overTime(a *apiv1.Attempt) string {
+	limit := time.Duration(a.TimeLimitS) * time.Second
+	if m.s.Level() < levelOwnStep || a.State != attemptRunning || limit == 0 || suspension.Ran(a, m.s.StateTime()) < limit {
+		return ""
+	}
+	return fmt.Sprintf("reached its time limit of %v", limit)
+}
 
 func jobSubject(id uint32) string { return fmt.Sprintf("job %d", id) }
 
@@ -55,6 +70,11 @@ func (m *Machine) cancelJobs(c *logv1.CancelJobs) *logv1.Result {
 		return refused(refuse("PERMISSION_DENIED", "missed_deadline", "only controllers find out that deadlines are missed"))
 	}
 	all, refusals := m.targets(c.JobIds, c.Elements, true)
+	if c.Step != nil && m.s.Level() >= levelOwnStep {
+		for i, id := range c.JobIds {
+			all[i] = target{id: id, records: []uint32{id}}
+		}
+	}
 	changed, more := m.each(all, func(job *apiv1.Job) *apiv1.ErrorDetail {
 		switch {
 		case state.Ended(job.Status.State):
@@ -95,6 +115,9 @@ func (m *Machine) giveBack(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDeta
 	end := ending{sentence: "given back by " + m.cmd.Principal.Name, exit: exit{code: c.ExitCode, signal: c.ExitSignal}}
 	if end.exit != (exit{}) {
 		end.class = apiv1.FailureClass_FAILURE_CLASS_USER_CODE
+		if sentence := m.overTime(attempt); sentence != "" {
+			end = ending{class: apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, sentence: sentence}
+		}
 	}
 	m.finishAttempt(attempt, end)
 	return nil
@@ -157,7 +180,7 @@ func (m *Machine) cancelStep(job *apiv1.Job, id uint32) *apiv1.ErrorDetail {
 	if refusal != nil {
 		return refusal
 	}
-	m.orderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, fmt.Sprintf("cancelled by %s", m.cmd.Principal.Name))
+	m.orderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, cmp.Or(m.overTime(m.lastAttempt(job)), "cancelled by "+m.cmd.Principal.Name))
 	return nil
 }
 

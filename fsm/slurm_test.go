@@ -3,6 +3,7 @@ package fsm
 import (
 	"strings"
 	"testing"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -126,5 +127,19 @@ func TestAnAllocationEndsAsWhatUsedItEnded(t *testing.T) {
 		if result := r.do(alice, senseless); len(result.Refusals) == 0 && result.Refusal == nil || r.status(batch).State != jobPending {
 			t.Errorf("%v: %v", senseless, result)
 		}
+	}
+}
+
+// Supervisors end tasks at the limit; srun and salloc then end what they began, before the leader looks.
+func TestWhatIsEndedAfterItsTimeLimitEndsByThat(t *testing.T) {
+	r := twoNodes(t)
+	job := r.submit(alice, &apiv1.JobSpec{Name: "interactive", Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, WorkDir: "/home", TimeLimitS: 60})
+	r.start(job, r.placement(1, 0, 1))
+	r.must(alice, &logv1.CreateStep{JobId: job, Spec: &apiv1.StepSpec{Name: "s", Args: []string{"s"}, WorkDir: "/"}})
+	r.ms += time.Minute.Milliseconds()
+	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Step: new(uint32)})
+	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Complete: true, ExitSignal: sigterm})
+	if a, step := r.m.s.Attempt(job, 1), r.m.s.Step(job, 1, 0); a.FinalState != apiv1.JobState_JOB_STATE_TIMEOUT || step.EndSentence != "reached its time limit of 1m0s" {
+		t.Errorf("%s, %s", text(a), text(step))
 	}
 }

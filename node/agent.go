@@ -181,6 +181,9 @@ type attempt struct {
 	// never was one.
 	notice   *apiv1.Notice
 	signalAt time.Duration
+	// vetted: what a site wants before a job was done, though no step begins here with the job. stopVetting ends that and waits; nil if it has not begun.
+	vetted      bool
+	stopVetting func()
 	// unchecked: it was reported that its checkpoints cannot be looked at here.
 	unchecked bool
 }
@@ -554,7 +557,13 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 	case ActionReap:
 		at.reaping, at.ended = true, true
 		a.progress.Forget(attemptFile(at.record))
-		a.wg.Go(func() { a.reap(ctx, at, action.Order) })
+		stop := at.stopVetting
+		a.wg.Go(func() {
+			if stop != nil {
+				stop()
+			}
+			a.reap(ctx, at, action.Order)
+		})
 	case ActionReportReaped:
 		at.settled = a.boot()
 		a.wg.Go(func() { a.reportReaped(ctx, at) })
@@ -578,9 +587,6 @@ func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
 	a.attempts[key] = at
 	a.save(at)
 	a.touch()
-	if len(order.GetSteps()) == 0 { // there is nothing to prepare: it is ready
-		a.announce()
-	}
 }
 
 // save writes the attempt's record. If the disk is full the attempt goes on: its steps say so when they are prepared,

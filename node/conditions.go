@@ -260,6 +260,29 @@ func (a *Agent) beforeJob(ctx context.Context, order *nodev1.DesiredAttempt) err
 	return err
 }
 
+// vet begins beforeJob on a node where no step begins with the job: a node that fails it is to be replaced before the script runs. The leader bounds the
+// time. a.mu is held.
+func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) {
+	if at.stopVetting != nil || order.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED || len(order.GetSteps()) > 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	at.stopVetting = func() { cancel(); <-done }
+	a.wg.Go(func() {
+		defer close(done)
+		defer cancel()
+		if err := a.health.BeforeJob(ctx, order); err == nil {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			at.vetted = true
+			a.announce()
+		} else if ctx.Err() == nil {
+			a.unprepared(ctx, order, err)
+		}
+	})
+}
+
 // afterJob runs what a site wants after the last step of an attempt; false if the agent ends. An attempt of which a later placement is
 // here goes on.
 func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) bool {

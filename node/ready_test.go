@@ -25,6 +25,10 @@ func TestAnAttemptOfWhichAStepIsMissingIsNotPrepared(t *testing.T) {
 	if got := at.state(with(0)); got != preparing {
 		t.Errorf("an agent that has forgotten the step says %v", got)
 	}
+	if got := at.state(with()); got != preparing {
+		t.Errorf("a node without steps says %v before its prolog", got)
+	}
+	at.vetted = true
 	if got := at.state(with()); got != prepared {
 		t.Errorf("a node without steps says %v", got)
 	}

@@ -208,7 +208,11 @@ func (r *reconciler) unknown(order *nodev1.DesiredAttempt) {
 			}
 			if !a.Reaped {
 				clear = false
-				r.end(a, nil, order.GetKillGraceS(), "A later placement of the job takes its place.")
+				sentence := "" // Of the same attempt nothing has run, and its output is yet to come.
+				if a.Fence.GetAttempt() != fence.GetAttempt() || a.Started {
+					sentence = "A later placement of the job takes its place."
+				}
+				r.end(a, nil, order.GetKillGraceS(), sentence)
 			}
 		}
 		if !clear {

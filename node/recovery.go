@@ -49,6 +49,7 @@ func (a *Agent) attend(ctx context.Context) {
 		if at == nil || at.ended || at.reaping || at.record.GetReaped() || order.GetWant() == nodev1.WorkState_WORK_STATE_ENDED {
 			continue
 		}
+		a.vet(ctx, at, order)
 		a.giveNotice(at, order)
 		if order.GetNodeIndex() != 0 {
 			continue
@@ -58,11 +59,7 @@ func (a *Agent) attend(ctx context.Context) {
 			a.ledger.Tend(ctx, entries)
 			if _, _, err := a.ledger.Checked(entries); err != nil && !at.unchecked {
 				at.unchecked = true
-				a.wg.Go(func() {
-					a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(),
-						Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: clip(err.Error())}}})
-					a.poke(a.news)
-				})
+				a.wg.Go(func() { a.unprepared(ctx, order, err) })
 			}
 		}
 		if order.GetJob().GetSpec().GetRecovery().GetHang() != nil && at.record.GetStartBootNs() != 0 {
@@ -275,4 +272,11 @@ func (a *Agent) noticeWarning(s *step) *supervisorv1.Warning {
 	}
 	after := max(at.signalAt-time.Duration(s.startNS)-s.halt.stood, time.Millisecond)
 	return &supervisorv1.Warning{Number: noticesWarning, Signal: w.GetSignal(), AfterMs: uint64(after / time.Millisecond), Tree: !w.GetBatchOnly()}
+}
+
+// unprepared reports that the node can't take part in an attempt, for a reason that is not a step's.
+func (a *Agent) unprepared(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
+	a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(),
+		Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: clip(why.Error())}}})
+	a.poke(a.news)
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -589,8 +590,9 @@ func foldExits(ranks []uint32, byRank map[uint32]*apiv1.TaskExit, missing *apiv1
 	return exits
 }
 
-// clip bounds a sentence.
+// clip bounds a sentence, and makes it fit for a message.
 func clip(sentence string) string {
+	sentence = strings.ToValidUTF8(sentence, "?")
 	if len(sentence) <= maxSentence {
 		return sentence
 	}

@@ -590,7 +590,7 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 }
 
 // state is how far the attempt is under its order, nil if none is known: prepared when all steps that the order names are
-// here and are, which is at once if it names none. Without an order nobody knows what is missing: an agent that was killed
+// here and are, or after the prolog if it names none. Without an order nobody knows what is missing: an agent that was killed
 // may have forgotten steps.
 func (at *attempt) state(order *nodev1.DesiredAttempt) nodev1.WorkState {
 	switch {
@@ -611,7 +611,7 @@ func (at *attempt) state(order *nodev1.DesiredAttempt) nodev1.WorkState {
 			return nodev1.WorkState_WORK_STATE_PREPARING
 		}
 	}
-	if order == nil {
+	if order == nil || len(order.GetSteps()) == 0 && !at.vetted {
 		return nodev1.WorkState_WORK_STATE_PREPARING
 	}
 	return nodev1.WorkState_WORK_STATE_PREPARED

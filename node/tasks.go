@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -140,9 +141,16 @@ func (a *Agent) tasks(s *step, src source, l *layout, environments [][]string) [
 	for i, rank := range order.GetSteps()[0].GetRanks() {
 		files, options := s.record.GetFiles()[i], l.portions[l.part[i]].Options
 		task := &supervisorv1.TaskPlan{
-			Rank: rank, Args: l.args[i], Env: environments[i],
+			Rank: rank, Args: l.args[i],
 			StdinPath: a.stdin(order, src, rank), StdoutPath: files.GetStdoutPath(), StderrPath: files.GetStderrPath(),
 			Append: src.openAppend || order.GetFence().GetAttempt() > 1 && !order.GetJob().GetSpec().GetOpenTruncate(), Lines: l.lines[i],
+		}
+		for _, variable := range environments[i] {
+			if utf8.ValidString(variable) {
+				task.Env = append(task.Env, variable)
+			} else {
+				task.RawEnv = append(task.RawEnv, []byte(variable))
+			}
 		}
 		if a.cfg.BindCPUs {
 			task.CpuMask = l.masks[i]

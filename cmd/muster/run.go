@@ -68,7 +68,7 @@ It starts again after a failure only with --recover or --on-failure; then the ou
 				spec.Name = filepath.Base(args[0])
 			}
 			a.patient = true
-			o := launch.Options{Program: "muster run", Label: label, Stdin: a.in, Stdout: a.out, Stderr: a.errOut, StdinRank: -1}
+			o := launch.Options{Program: "muster run", Label: label, Stdin: a.in, Stdout: a.out, Stderr: a.errOut, StdinRank: -1, Launcher: true}
 			switch stdin {
 			case "all":
 				spec.TaskOptions.StdinAll = true

@@ -100,7 +100,7 @@ func TestAcceleratorsAreBoundAsTasksAsk(t *testing.T) {
 		{"none", 1, false, "[[4 5 6 7] [4 5 6 7] [4 5 6 7] [4 5 6 7]]"},
 		{"closest", 0, false, "[[4 5] [6 7] [4 5 6 7] [4 5 6 7]]"},
 		{"single:1", 0, false, "[[4] [6] [5] [7]]"},
-		{"single:2", 0, false, "[[4] [6] [5] [7]]"},
+		{"single:2", 0, false, "[[4] [6] [4] [5]]"},
 		{"verbose,per_task:2", 0, false, "[[4 5] [6 7] [4 5] [6 7]]"},
 		{"map_gpu:7,4*2", 0, false, "[[7] [4] [4] [7]]"},
 		{"map_gpu:3,0", 0, true, "[[7] [4] [7] [4]]"},

@@ -103,26 +103,12 @@ func (r GPURequest) closest(i int) []int {
 	return mine
 }
 
-// single gives each task one accelerator, near to it while fewer than n tasks have that, then any that fewer than n have, then the one that
-// fewest have.
+// single gives each task one accelerator: the first near to it that fewer than n tasks have, else the first such of all, else the one that fewest have.
 func (r GPURequest) single(each [][]int, n int) {
 	users := make(map[int]int)
-	fewest := func(among []int, most int) (int, bool) {
-		best, found := 0, false
-		for _, gpu := range among {
-			if users[gpu] < most && (!found || users[gpu] < users[best]) {
-				best, found = gpu, true
-			}
-		}
-		return best, found
-	}
 	for i := range each {
-		gpu, ok := fewest(r.closest(i), n)
-		if !ok {
-			if gpu, ok = fewest(r.GPUs, n); !ok {
-				gpu, _ = fewest(r.GPUs, len(each)+1)
-			}
-		}
+		among := slices.Concat(r.closest(i), r.GPUs)
+		gpu := slices.MinFunc(among, func(a, b int) int { return max(users[a], n-1) - max(users[b], n-1) })
 		users[gpu]++
 		each[i] = []int{gpu}
 	}

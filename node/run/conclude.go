@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -72,7 +73,7 @@ func conclude(ctx context.Context, dir string, abandon bool) (*supervisorv1.Step
 		lost(state, plan)
 		if err != nil {
 			state.Stuck = StuckProcesses(stuck)
-			state.Sentence = "The supervisor of this step was lost, and processes of it do not end: " + cgroup.Describe(stuck) + "."
+			state.Sentence = "The supervisor of this step was lost, and processes of it do not end: " + strings.ToValidUTF8(cgroup.Describe(stuck), "?") + "."
 		}
 	}
 	if err := WriteResult(dir, state); err != nil {

@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -35,7 +36,7 @@ func destroyGroups(ctx context.Context, plan *supervisorv1.StepPlan) ([]cgroup.P
 func StuckProcesses(all []cgroup.Process) []*supervisorv1.StuckProcess {
 	var told []*supervisorv1.StuckProcess
 	for _, p := range all {
-		told = append(told, &supervisorv1.StuckProcess{Pid: uint32(p.PID), Name: p.Name, State: p.State, WaitsIn: p.Where, StartTicks: p.Start})
+		told = append(told, &supervisorv1.StuckProcess{Pid: uint32(p.PID), Name: strings.ToValidUTF8(p.Name, "?"), State: p.State, WaitsIn: p.Where, StartTicks: p.Start})
 	}
 	return told
 }

@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/node/run"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -22,13 +23,18 @@ import (
 // firstPiece is the size of pieces until there is more to read at once: most steps say little.
 const firstPiece = 4 << 10
 
+// forgetEvery is after how many bytes the space of delivered output is given back, where it is needed.
+const forgetEvery = 1 << 20
+
 // source is one stream of one task, being read.
 type source struct {
 	rank   uint32
 	kind   nodev1.OutputStream
 	stream Stream
 	offset int64
-	file   *os.File
+	// forgotten is the offset at which space was given back last.
+	forgotten int64
+	file      *os.File
 	// empty: there is nothing to read and never will be.
 	empty bool
 }
@@ -57,6 +63,9 @@ func (s *nodeService) ReadOutput(ctx context.Context, req *nodev1.ReadOutputRequ
 	}
 	r := &reader{s: s, req: req, send: stream.Send, step: step, buffer: make([]byte, firstPiece), ended: map[uint32]bool{}}
 	defer r.close()
+	if req.GetLauncher() {
+		defer s.launchers.attach(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()})()
+	}
 	return r.run(ctx)
 }
 
@@ -233,8 +242,20 @@ func (r *reader) piece(src *source) (int, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("read the output of rank %d: %w", src.rank, err)
 	}
+	if src.stream.Spool && r.req.GetLauncher() && src.offset >= src.forgotten+forgetEvery && run.SpoolCrowds(src.file) {
+		if err := run.ForgetSpool(src.stream.Path, src.offset); err != nil && src.forgotten == 0 {
+			r.s.log.Warn("output that was delivered cannot be removed from a disk that is nearly full", "file", src.stream.Path, "err", err)
+		}
+		src.forgotten = src.offset
+	}
 	if n == 0 {
 		return 0, nil
+	}
+	if src.stream.Spool && !r.req.GetLauncher() {
+		if begin := run.SpoolBegin(src.file, src.offset); begin > src.offset { // The reader sees the gap.
+			src.offset = begin
+			return r.piece(src)
+		}
 	}
 	err = r.send(&nodev1.ReadOutputResponse{Rank: src.rank, Stream: src.kind, Offset: uint64(src.offset), Data: r.buffer[:n]})
 	src.offset += int64(n)

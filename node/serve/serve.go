@@ -113,7 +113,8 @@ type Host interface {
 // Handler answers over the network: clients by the NodeService and other nodes by the PeerService, behind the guard, which finds out who calls.
 func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 	server := connect.NewServer(guard.Interceptor())
-	nodev1connect.RegisterNodeServiceHandler(server, &nodeService{host: host, log: log, puts: make(chan struct{}, maxPuts)})
+	nodev1connect.RegisterNodeServiceHandler(server, &nodeService{host: host, log: log, puts: make(chan struct{}, maxPuts),
+		launchers: &launchers{host: host, of: map[stepKey]*launcher{}}})
 	nodev1connect.RegisterPeerServiceHandler(server, &peerService{host, host.Status().GetNode()})
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes))
@@ -125,6 +126,8 @@ type nodeService struct {
 	host Host
 	log  *slog.Logger
 	puts chan struct{} // pieces of files that are being written
+
+	launchers *launchers
 }
 
 // Status describes the agent.
@@ -141,6 +144,10 @@ func (s *nodeService) WriteInput(ctx context.Context, req *nodev1.WriteInputRequ
 	step, err := s.await(ctx, req.GetJobId(), req.GetAttempt(), req.GetStepId(), 0)
 	if err != nil {
 		return nil, err
+	}
+	if len(req.GetData()) > 0 && s.launchers.cut(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()}) {
+		return nil, rpc.Refuse(connect.CodeDataLoss, "INPUT_CUT", subject(req.GetJobId(), req.GetStepId()),
+			fmt.Sprintf("the input of step %d.%d was ended early: node %s had not heard of its srun for %v", req.GetJobId(), req.GetStepId(), s.host.Status().GetNode(), launcherGone))
 	}
 	taken, err := s.host.Input(ctx, req.GetJobId(), step.Attempt, req.GetStepId(), req.GetOffset(), req.GetData(), req.GetEnd())
 	switch {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 	case "muster-agent":
 		fakeAgent(arguments())
 	case "muster-supervisor":
-		select {}
+		time.Sleep(time.Hour) // Without cgo a program that waits for nothing is ended.
 	default:
 		os.Exit(m.Run())
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -24,6 +25,8 @@ import (
 const (
 	// stepPoll is how long a controller may hold the question for the step's end.
 	stepPoll = 20 * time.Second
+	// placePoll is the same while its nodes may still be replaced.
+	placePoll = 500 * time.Millisecond
 	// stepWait is how long an agent may wait for the step to appear on its node.
 	stepWait = 10 * time.Second
 	// drainAfterEnd is how long a silent agent is waited for once the controllers know the step's end. It is counted in
@@ -91,6 +94,8 @@ type Options struct {
 	Abandon <-chan struct{}
 	// Leaving, if set, is closed when the caller was told to end: silent nodes are waited for less after the step's end.
 	Leaving <-chan struct{}
+	// Launcher tells the nodes that the caller began the step and stays to its end.
+	Launcher bool
 	// Quiet leaves out the messages about how tasks ended.
 	Quiet bool
 	// Created is the answer of CreateStep, if the caller has it: it saves a question.
@@ -154,6 +159,13 @@ type attachment struct {
 	// notice is the controllers' last notice; noticed are all of them, which were printed.
 	notice  string
 	noticed map[string]bool
+	// placing ends, by placed, when the step's nodes are certain; readers look at it. running counts those on which tasks were executed.
+	placing context.Context
+	placed  context.CancelFunc
+	running map[*nodeReader]bool
+	feeding bool
+	// inputCut is set by the feeder: tasks did not get all input.
+	inputCut atomic.Bool
 	// toldStart and toldEnd: the trace has the times of the step's record.
 	toldStart, toldEnd bool
 
@@ -174,6 +186,7 @@ type nodeReader struct {
 	heard  uint64 // of contact, at the last look
 	silent int    // looks at which nothing had come
 
+	started atomic.Bool
 	contact contact
 }
 
@@ -222,12 +235,10 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 		step, shares = answer.GetStep(), answer.GetShares()
 	}
 	a.printer = newPrinter(a.options, step.GetNumTasks())
+	a.placing, a.placed = context.WithCancel(ctx)
+	a.running = map[*nodeReader]bool{}
 	a.adopt(ctx, step, shares)
 	a.spawn(func() { a.watch(ctx) })
-	if a.options.Stdin != nil {
-		// The feeder is not waited for: a blocked Read of a terminal cannot be interrupted.
-		go a.guarded(func() { a.feed(ctx) })
-	}
 	if a.options.Terminal != nil {
 		a.spawn(func() { a.resize(ctx) })
 	}
@@ -314,6 +325,9 @@ func (a *attachment) take(ctx context.Context, e event) error {
 			a.looks = a.ended.C
 		}
 	case e.started:
+		if a.running[e.reader] = true; len(a.running) == len(a.nodes) {
+			a.begun(ctx)
+		}
 		a.options.Progress.began(e.reader.ranks)
 		select {
 		case a.sizes <- struct{}{}: // what the size was when the step was made may be wrong by now
@@ -363,10 +377,25 @@ func (a *attachment) firstEnd() {
 	}
 }
 
+// begun takes in that the step runs on the nodes that are read. Input is sent only then: what went to a node that is replaced would be lost.
+func (a *attachment) begun(ctx context.Context) {
+	a.placed()
+	if a.options.Stdin != nil && !a.feeding {
+		a.feeding = true
+		go a.guarded(func() { a.feed(ctx) }) // It is not waited for: a blocked Read of a terminal cannot be interrupted.
+	}
+}
+
 // adopt takes the step's newest record: readers begin on nodes that are new, and stop on nodes that left the placement.
 func (a *attachment) adopt(ctx context.Context, step *apiv1.Step, shares []*apiv1.NodeShare) {
 	a.step = step
 	a.traceRecord(step)
+	switch { // Each only when the readers are those of this record.
+	case step.GetStartTime() != nil || step.GetState() == apiv1.StepState_STEP_STATE_RUNNING:
+		defer a.begun(ctx)
+	case ended(step) || step.GetEnding():
+		defer a.placed()
+	}
 	if len(shares) == 0 {
 		return
 	}
@@ -508,7 +537,7 @@ func (a *attachment) explain(ctx context.Context) {
 
 // outcome sums up what is known.
 func (a *attachment) outcome() Outcome {
-	o := Outcome{Step: a.step, Cut: a.cut}
+	o := Outcome{Step: a.step, Cut: a.cut || a.inputCut.Load()}
 	known := false
 	for _, reader := range a.nodes {
 		reader.contact.mu.Lock()
@@ -533,7 +562,7 @@ func (a *attachment) outcome() Outcome {
 }
 
 // ExitCode is the exit code of a shell for such an end: 128 plus the signal's number for a signal, 2 for a program
-// that could not be executed, 1 for tasks that could not be prepared (a file that cannot be opened).
+// that could not be executed, 1 for tasks that could not be prepared (a file that cannot be opened) or of which another process than the first was killed for memory.
 func ExitCode(exit *apiv1.TaskExit) int {
 	switch {
 	case unprepared(exit):
@@ -542,6 +571,8 @@ func ExitCode(exit *apiv1.TaskExit) int {
 		return 128 + int(exit.GetSignal())
 	case exit.GetLaunchError() != "" && exit.GetCode() == 0:
 		return 2
+	case exit.GetOutOfMemory() && exit.GetCode() == 0:
+		return 1
 	}
 	return int(exit.GetCode())
 }
@@ -578,6 +609,9 @@ func (a *attachment) watch(ctx context.Context) {
 		sleep(ctx, watchAfter)
 	}
 	for ctx.Err() == nil {
+		if a.placing.Err() == nil {
+			question.WaitEndMs = uint32(placePoll.Milliseconds())
+		}
 		answer, err := a.cluster.Jobs().GetStep(ctx, question)
 		switch {
 		case err == nil:
@@ -592,6 +626,7 @@ func (a *attachment) watch(ctx context.Context) {
 			return
 		case connect.CodeOf(err) == connect.CodeNotFound && a.options.Attempt != 0:
 			// The record left the hot state; only the agents can tell.
+			a.placed()
 			return
 		default:
 			if !said && pause >= retryMost {

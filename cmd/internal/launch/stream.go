@@ -10,6 +10,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // source names one stream of one task.
@@ -23,9 +24,15 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 	offsets := a.skipped(reader)
 	pause := retryFirst
 	for ctx.Err() == nil {
+		placed := a.placing.Err() != nil
 		exits, progress, err := a.readOnce(ctx, reader, offsets)
 		reader.contact.broke(err)
 		switch {
+		case exits != nil && !placed && !reader.started.Load() && (exits[0].GetEndedBySupervisor() || unprepared(exits[0])):
+			// Another node may take the place of this one, or this one prepare again beside another.
+			sleep(a.placing, pause)
+			pause = min(2*pause, retryMost)
+			continue
 		case exits != nil:
 			a.tell(ctx, event{reader: reader, exits: exits})
 			return
@@ -63,7 +70,7 @@ func (a *attachment) skipped(reader *nodeReader) map[source]uint64 {
 func (a *attachment) readOnce(ctx context.Context, reader *nodeReader, offsets map[source]uint64) (exits []*apiv1.TaskExit, progress bool, err error) {
 	request := &nodev1.ReadOutputRequest{
 		JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step,
-		Follow: true, WaitMs: uint32(stepWait.Milliseconds()),
+		Follow: true, Launcher: a.options.Launcher, WaitMs: uint32(stepWait.Milliseconds()),
 	}
 	for at, offset := range offsets {
 		request.Offsets = append(request.Offsets, &nodev1.OutputOffset{Rank: at.rank, Stream: at.stream, Offset: offset})
@@ -89,6 +96,7 @@ func (a *attachment) readOnce(ctx context.Context, reader *nodeReader, offsets m
 			return piece.GetExits(), true, nil
 		case piece.GetStarted():
 			a.options.Trace.Mark("started on " + reader.share.GetNode())
+			reader.started.Store(true)
 			a.started()
 			a.tell(ctx, event{reader: reader, started: true})
 			continue
@@ -179,6 +187,12 @@ func (a *attachment) input(ctx context.Context, address string, offset uint64, d
 		_, err := a.cluster.Node(address).WriteInput(ctx, &nodev1.WriteInputRequest{
 			JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step, Offset: offset, Data: data, End: end,
 		})
+		if connect.CodeOf(err) == connect.CodeDataLoss {
+			if !a.inputCut.Swap(true) {
+				a.printer.message("error: %s", rpc.Sentence(err))
+			}
+			return
+		}
 		if err == nil || refused(err) || connect.CodeOf(err) == connect.CodeFailedPrecondition {
 			return // taken, or its tasks have ended
 		}

@@ -4,7 +4,7 @@
 //
 // One goroutine, bound to the process's main thread, owns all state (supervisor.loop). Everything that may block on
 // somebody else runs beside it and reports through a channel: preparing (file systems of the user), connections, writing
-// to stdin pipes, notices in the user's output. Only the two fsyncs of "started" and "result" happen in the loop: at those
+// to stdin pipes, spooling, notices in the user's output. Only the two fsyncs of "started" and "result" happen in the loop: at those
 // times no process of the step exists.
 //
 // Invariants:

@@ -258,6 +258,8 @@ func (s *supervisor) notified(sentence string) string {
 		return s.words("")
 	case strings.HasPrefix(sentence, "requeued by "):
 		return s.words("DUE TO JOB REQUEUE")
+	case strings.HasPrefix(sentence, "reached its time limit"):
+		return s.words("DUE TO TIME LIMIT")
 	case drained(sentence):
 		return s.words("DUE TO PREEMPTION")
 	case strings.HasPrefix(sentence, "node "): // it was lost, or booted anew

@@ -161,6 +161,9 @@ func load(c Config) (*supervisor, error) {
 	s.warn(s.plan.GetWarnings())
 	s.asides = make(chan func(), len(s.plan.GetTasks())) // each task has one at a time
 	for _, t := range s.plan.GetTasks() {
+		for _, variable := range t.GetRawEnv() {
+			t.Env = append(t.Env, string(variable))
+		}
 		s.tasks = append(s.tasks, &task{plan: t})
 	}
 	unix.Umask(int(s.plan.GetUmask() & 0o777))

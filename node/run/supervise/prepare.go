@@ -27,6 +27,8 @@ type prepared struct {
 	tasks    []preparedTask
 	// inputs are descriptors that only tasks need; outputs are also used for notices.
 	inputs, outputs []int
+	// spools are behind those of them that go to no file of the user.
+	spools []*spool
 	// began are the sizes of the files among them when they were opened, by descriptor.
 	began map[int]int64
 	// pipes are the writing ends of stdin pipes, and the keyboards of terminals.
@@ -258,8 +260,8 @@ func enterable(dir string) error {
 	return errors.Join(unix.Faccessat(unix.AT_FDCWD, dir, unix.X_OK, unix.AT_EACCESS), unix.Close(fd))
 }
 
-// openSpools opens the spool files, in the step's directory, and gives them to the user: /dev/stdout can be opened
-// again only by the owner of the file behind it.
+// openSpools opens the spool files, in the step's directory, and gives their pipes to the user: /dev/stdout can be opened
+// again only by the owner of what is behind it.
 func (p *prepared) openSpools(plan *supervisorv1.StepPlan) (map[string]int, error) {
 	spools := make(map[string]int)
 	for _, t := range plan.GetTasks() {
@@ -271,18 +273,15 @@ func (p *prepared) openSpools(plan *supervisorv1.StepPlan) (map[string]int, erro
 			names = append(names, run.ErrFile(t.GetRank()))
 		}
 		for _, name := range names {
-			fd, err := unix.Open(name, unix.O_WRONLY|unix.O_CREAT|unix.O_APPEND|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+			s, fd, err := openSpool(name)
 			if err != nil {
-				return nil, fmt.Errorf("opening the spool file %s: %w", name, err)
+				return nil, err
 			}
-			p.outputs = append(p.outputs, fd)
-			spools[name] = fd
-			err = unix.Fchmod(fd, 0o600)
-			if err == nil && os.Geteuid() == 0 {
-				err = unix.Fchown(fd, int(plan.GetUid()), int(plan.GetGid()))
-			}
-			if err != nil {
-				return nil, fmt.Errorf("giving the spool file %s to the user: %w", name, err)
+			p.spools, p.outputs, spools[name] = append(p.spools, s), append(p.outputs, fd), fd
+			if os.Geteuid() == 0 {
+				if err := unix.Fchown(fd, int(plan.GetUid()), int(plan.GetGid())); err != nil {
+					return nil, fmt.Errorf("giving the way to the spool file %s to the user: %w", name, err)
+				}
 			}
 		}
 	}

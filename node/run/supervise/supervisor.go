@@ -498,7 +498,11 @@ func (s *supervisor) seal(last supervisorv1.Phase) {
 		s.ready.groups.remove(s.log)
 	}
 	written := s.ready.drain()
-	if s.notice.flush() && written {
+	written = s.notice.flush() && written
+	if err := s.ready.finishSpools(); err != nil {
+		s.say(fmt.Sprintf("The last output of tasks is lost: it cannot be written on the node (%s).", errnoText(err)))
+	}
+	if written {
 		s.ready.close()
 	}
 	s.fault("sealed")
@@ -546,9 +550,9 @@ func (s *supervisor) say(sentence string) {
 func (s *supervisor) state() *supervisorv1.StepState {
 	state := &supervisorv1.StepState{
 		Version: run.Version, Phase: s.phase, TimeLimit: s.limitHit, Deadline: s.deadlineHit,
-		Sentence: s.sentence, UsersFault: s.users, Pid: uint32(s.tree.self), SignalsDelivered: s.signals,
+		Sentence: legible(s.sentence), UsersFault: s.users, Pid: uint32(s.tree.self), SignalsDelivered: s.signals,
 		StartBootNs: int64(s.started), InputOffset: s.input.taken, PmiPort: s.mpi.told(),
-		Stuck: run.StuckProcesses(s.abandoned), EndBootNs: int64(s.finished), Warned: s.warned(), FirstFailure: s.first, Failure: s.reason,
+		Stuck: run.StuckProcesses(s.abandoned), EndBootNs: int64(s.finished), Warned: s.warned(), FirstFailure: s.first, Failure: legible(s.reason),
 		AlivePort: s.alive.told(), WitnessedBootNs: int64(s.witnessed), Suspended: s.suspension.since != 0, SuspendedNs: int64(s.suspension.before),
 	}
 	if !s.startedAt.IsZero() {
@@ -565,6 +569,9 @@ func (s *supervisor) state() *supervisorv1.StepState {
 	}
 	return state
 }
+
+// legible makes a text fit for a message, whatever bytes of the user are in it.
+func legible(text string) string { return strings.ToValidUTF8(text, "?") }
 
 // publish tells a change to everybody who watches.
 func (s *supervisor) publish() {

@@ -40,7 +40,7 @@ type task struct {
 }
 
 func (t *task) end(exit *apiv1.TaskExit) {
-	exit.FirstRank, exit.Count = t.plan.GetRank(), 1
+	exit.FirstRank, exit.Count, exit.LaunchError = t.plan.GetRank(), 1, legible(exit.LaunchError)
 	t.exit = exit
 }
 

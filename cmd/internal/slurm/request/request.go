@@ -14,7 +14,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -39,6 +41,10 @@ const (
 
 // Parse reads a command line. When only a text was asked for, or the line is wrong, done is true and code is the exit code.
 func Parse(s *session.Session, table *option.Table, operands, purpose string, failure Failure) (line *option.Set, words []string, code int, done bool) {
+	if i := slices.IndexFunc(s.Args, func(word string) bool { return !utf8.ValidString(word) }); i >= 0 {
+		s.Errorf("the argument %q is no UTF-8 text; pass such bytes in a variable or a file", s.Args[i])
+		return nil, nil, submit.CodeRefused, true
+	}
 	line, words, err := table.Parse(s.Args)
 	switch {
 	case err != nil:

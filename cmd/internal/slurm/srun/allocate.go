@@ -71,7 +71,7 @@ func (q *queue) serve(ctx context.Context) int {
 			return r.lost(err)
 		}
 		if len(outcome.Exits) > 0 || outcome.Step.GetStartTime() != nil || outcome.Step.GetState() == apiv1.StepState_STEP_STATE_CANCELLED && q.finalSoon(ctx) {
-			if q.again(ctx, attempt) {
+			if q.again(ctx, attempt, outcome.Step) {
 				continue
 			}
 			r.runProgram(ctx, "epilog", r.epilog, step.GetStep())
@@ -89,9 +89,10 @@ func (q *queue) allocated() {
 	}
 }
 
-// again tells whether the job begins again after an attempt that has run, and says so. Only one that asked for it does (--on-failure).
-func (q *queue) again(ctx context.Context, attempt uint32) bool {
-	if !q.run.spec.GetRequeue() {
+// again tells whether the job begins again after an attempt, and says so. If its step has run only one that asked for it does (--on-failure).
+func (q *queue) again(ctx context.Context, attempt uint32, step *apiv1.Step) bool {
+	unstarted := step.GetStartTime() == nil && (step.GetEnding() || step.GetState() > apiv1.StepState_STEP_STATE_RUNNING)
+	if !q.run.spec.GetRequeue() && !unstarted {
 		return false
 	}
 	job, err := follow.Until(ctx, q.cluster, q.id, func(job *apiv1.Job) bool {

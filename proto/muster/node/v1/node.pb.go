@@ -1802,7 +1802,10 @@ type ReadOutputRequest struct {
 	// Wait for more until the tasks have ended and everything is read.
 	Follow bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
 	// Wait up to this long for the step to appear on the node, in milliseconds.
-	WaitMs        uint32 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs uint32 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The caller began the step and stays to its end (srun). Where the node's disk is nearly full, what it was sent is not kept; when it is gone for
+	// long, the tasks' standard input ends.
+	Launcher      bool `protobuf:"varint,9,opt,name=launcher,proto3" json:"launcher,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1891,6 +1894,13 @@ func (x *ReadOutputRequest) GetWaitMs() uint32 {
 		return x.WaitMs
 	}
 	return 0
+}
+
+func (x *ReadOutputRequest) GetLauncher() bool {
+	if x != nil {
+		return x.Launcher
+	}
+	return false
 }
 
 // OutputOffset is a place in one stream of a task.
@@ -3655,7 +3665,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tquestions\x18\v \x03(\v2\x1c.muster.node.v1.PeerQuestionR\tquestions\x125\n" +
 	"\tpeer_book\x18\f \x01(\v2\x18.muster.node.v1.PeerBookR\bpeerBook\x12\x1f\n" +
 	"\vtest_wanted\x18\r \x01(\bR\n" +
-	"testWanted\"\x92\x02\n" +
+	"testWanted\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -3664,7 +3674,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x06stream\x18\x05 \x01(\x0e2\x1c.muster.node.v1.OutputStreamR\x06stream\x126\n" +
 	"\aoffsets\x18\x06 \x03(\v2\x1c.muster.node.v1.OutputOffsetR\aoffsets\x12\x16\n" +
 	"\x06follow\x18\a \x01(\bR\x06follow\x12\x17\n" +
-	"\await_ms\x18\b \x01(\rR\x06waitMs\"p\n" +
+	"\await_ms\x18\b \x01(\rR\x06waitMs\x12\x1a\n" +
+	"\blauncher\x18\t \x01(\bR\blauncher\"p\n" +
 	"\fOutputOffset\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x124\n" +
 	"\x06stream\x18\x02 \x01(\x0e2\x1c.muster.node.v1.OutputStreamR\x06stream\x12\x16\n" +

@@ -1,0 +1,90 @@
+package launch
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/muster-hpc/muster/e2e/cluster"
+)
+
+// withProlog makes a cluster of three nodes whose prolog is a line of the shell; $0.x names files beside it.
+func withProlog(t *testing.T, line string) *cluster.Cluster {
+	dir := t.TempDir()
+	prolog, config := filepath.Join(dir, "prolog"), filepath.Join(dir, "config")
+	for path, text := range map[string]string{
+		prolog: "#!/bin/sh\n" + line + "\n",
+		config: fmt.Sprintf(`{"clusterName":"dev","partitions":[{"name":"main","nodes":"ALL","isDefault":true}],"settings":{"prolog":%q}}`, prolog),
+	} {
+		if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return cluster.Up(t, "--controllers", "1", "--nodes", "3", "--config", config)
+}
+
+func TestANodeWhosePrologFailsIsReplacedBeforeAnythingRuns(t *testing.T) {
+	const task = `read word; echo $SLURMD_NODENAME:$word`
+	for name, c := range map[string]struct {
+		prolog string
+		words  []string
+		want   string
+	}{
+		"srun":       {`[ $SLURMD_NODENAME != n2 ] || { sleep 1; false; }`, []string{"srun", "-N2"}, "n1:in n3:in"},
+		"salloc":     {`[ $SLURMD_NODENAME != n2 ]`, []string{"salloc", "-N2", "srun"}, "n1:in n3:in"},
+		"all of one": {`! mkdir $0.once`, []string{"srun", "-w", "n1"}, "n1:in"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			on := withProlog(t, c.prolog)
+			out := on.RunWith(cluster.Command{Dir: on.Dir, Name: c.words[0], Args: append(c.words[1:], "sh", "-c", task), Stdin: "in\n"})
+			if got := strings.Join(slices.Sorted(strings.FieldsSeq(out.Stdout)), " "); got != c.want || out.Code != 0 {
+				t.Errorf("%+v", out)
+			}
+		})
+	}
+}
+
+func TestNoByteOfOutputOrEnvironmentIsLost(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	out := c.RunWith(cluster.Command{Dir: c.Dir, Name: "srun", Env: []string{"X=\xff"}, Args: []string{"sh", "-c", `echo first; echo "$X" >/dev/stdout; echo 3`}})
+	if out.Stdout != "first\n\xff\n3\n" || out.Code != 0 {
+		t.Errorf("%+v", out)
+	}
+}
+
+// The last element has the id of its array, and its srun ends its own step by that id.
+func TestTheEndOfAnElementLeavesTheStepsOfOthersAlone(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	c.Must(c.Dir, "sbatch", "-W", "-a", "1-2", "--wrap", `
+srun sh -c "touch runs.$SLURM_JOB_ID; until [ -e over ]; do sleep 0.1; done" &
+[ $SLURM_JOB_ID = 1 ] || { wait $!; exit; }
+until [ -e runs.1 ] && [ -e runs.2 ]; do sleep 0.1; done
+kill $!; wait; sleep 1; touch over`)
+}
+
+func TestTheInputOfAKilledSrunEnds(t *testing.T) {
+	t.Parallel()
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	c.Must(c.Dir, "sbatch", "--wrap", `sleep 600 | srun sh -c 'echo runs; cat; touch ended' > said &
+until [ -s said ]; do sleep 0.1; done; kill -KILL $!
+until [ -e ended ]; do sleep 0.1; done`)
+	c.WaitState(90*time.Second, "1", "COMPLETED")
+}
+
+func TestAStalledReaderDoesNotFillTheDiskOfItsNode(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	steps := filepath.Join(filepath.Dir(c.Socket()), "steps")
+	if err := syscall.Mount("tmpfs", steps, "tmpfs", 0, "size=40m"); err != nil {
+		t.Skipf("needs a small disk: %v", err)
+	}
+	defer syscall.Unmount(steps, syscall.MNT_DETACH)
+	const script = `srun --overlap seq 15000000 | { sleep 3; srun --overlap head -c 5000000 /dev/zero </dev/null | wc -c; cksum; }; seq 15000000 | cksum`
+	if lines := strings.Split(c.Must(c.Dir, "salloc", "sh", "-c", script), "\n"); len(lines) < 3 || lines[0] != "5000000" || lines[1] != lines[2] {
+		t.Errorf("%q", lines)
+	}
+}

@@ -1,0 +1,74 @@
+package serve
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// launcherGone is for how long a step's launcher may be away before the standard input of its tasks ends; a row of docs/limits.md.
+const launcherGone = 20 * time.Second
+
+type stepKey struct{ job, attempt, step uint32 }
+
+// launchers knows whether those who began steps are there. Tasks that read what a killed srun was to send would wait for ever.
+type launchers struct {
+	host Host
+
+	mu sync.Mutex
+	of map[stepKey]*launcher
+}
+
+type launcher struct {
+	connections int
+	// away fires when there was none for too long; cut tells that it did.
+	away *time.Timer
+	cut  bool
+}
+
+// attach counts a connection of a step's launcher until detach is called.
+func (l *launchers) attach(key stepKey) (detach func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	one := l.of[key]
+	if one == nil {
+		one = &launcher{}
+		one.away = time.AfterFunc(launcherGone, func() { l.gone(key, one) })
+		l.of[key] = one
+	}
+	one.away.Stop()
+	one.connections++
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if one.connections--; one.connections == 0 {
+			one.away.Reset(launcherGone)
+		}
+	}
+}
+
+// gone ends the input of a step, again and again until the step is over and forgotten here.
+func (l *launchers) gone(key stepKey, one *launcher) {
+	step, known := l.host.Step(key.job, key.attempt, key.step)
+	l.mu.Lock()
+	away, over := one.connections == 0, !known || step.Over
+	if away && over {
+		delete(l.of, key)
+	} else if away {
+		one.cut = true
+		one.away.Reset(launcherGone)
+	}
+	l.mu.Unlock()
+	if away && !over {
+		ctx, cancel := context.WithTimeout(context.Background(), launcherGone)
+		defer cancel()
+		_, _ = l.host.Input(ctx, key.job, key.attempt, key.step, 0, nil, true) // It is tried again.
+	}
+}
+
+// cut reports whether the input of a step was ended for want of its launcher.
+func (l *launchers) cut(key stepKey) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.of[key] != nil && l.of[key].cut
+}
