@@ -224,7 +224,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	next.ChargedUntil = m.chargeUse(a, e.at, true).ChargedUntil
 	next.Suspension = lifted(a.Suspension, e.at)
 	next.State, next.EndTime, next.Failure, next.EndSentence, next.Revision = attemptEnding, e.at, e.class, e.sentence, m.rev
-	if n := m.s.Node(e.fault); n != nil {
+	if n := m.s.Node(e.fault); n != nil && !(e.usersFault && m.s.Level() >= levelUnstarted) {
 		next.FaultNode = n.Spec.Name
 	}
 	var reason apiv1.WaitReason

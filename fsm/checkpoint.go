@@ -15,6 +15,9 @@ import (
 // levelRecovery is the feature level from which jobs recover: ledgers, kept nodes, spares, notices.
 const levelRecovery = 3
 
+// levelOverwritten is the feature level from which a report that waited in a journal does not displace what was entered of its path meanwhile.
+const levelOverwritten = 6
+
 // commitCheckpoint enters a checkpoint that the training code says is complete.
 func (m *Machine) commitCheckpoint(c *logv1.CommitCheckpoint) *logv1.Result {
 	job, refusal := m.ownedJob(c.Checkpoint.GetJobId())
@@ -144,6 +147,9 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	}
 	if refusal := checkCheckpoint(e); refusal != nil {
 		return refusal
+	}
+	if m.s.Level() >= levelOverwritten && a.StartTime != nil && recovery.Overwritten(m.s.Ledger(a.JobId), a.Number, e) {
+		return nil
 	}
 	m.enterCheckpoint(a, m.writerOf(a), e)
 	return nil

@@ -262,7 +262,19 @@ func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
-// fenceAttempt accounts for one attempt on a node where it has stopped itself. The node's own state does not matter.
+// levelUnstarted is the feature level from which a node need not account for what never started there.
+const levelUnstarted = 6
+
+// levelResumes is the feature level from which Node.resumes counts.
+const levelResumes = 6
+
+// NeverStartsOn reports whether an attempt has left a node, or has ended, before it was started: no order to execute it was or will be given there, so
+// nobody need wait for that node's word.
+func NeverStartsOn(v *View, a *apiv1.Attempt, node uint32) bool {
+	return v.Level() >= levelUnstarted && (a.StartTime == nil && !isLive(a) || slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node }))
+}
+
+// fenceAttempt accounts for one attempt on a node where it has stopped itself, or never started. The node's own state does not matter.
 func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result {
 	subject := jobSubject(f.JobId)
 	a := m.s.Attempt(f.JobId, f.Attempt)
@@ -272,7 +284,7 @@ func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result 
 	if slices.Contains(a.Unaccounted, n.Number) {
 		h, index := holding(a, n.Number)
 		switch {
-		case f.PoweredOff || !m.s.Job(f.JobId).Spec.AutomaticRecovery:
+		case f.PoweredOff || !m.s.Job(f.JobId).Spec.AutomaticRecovery && !NeverStartsOn(&m.s.View, a, n.Number):
 			return refused(refuse("ATTEMPT_GOES_ON", subject, "job %d does not stop itself without a lease: node %s must account for it", f.JobId, n.Spec.Name))
 		case index >= 0 && (a.State == attemptPreparing || a.State == attemptRunning):
 			return refused(refuse("ATTEMPT_LIVE", subject, "attempt %d of job %d has not ended; it is ended before it is accounted for", a.Number, f.JobId))
@@ -362,6 +374,9 @@ func (m *Machine) resume(n *apiv1.Node) {
 		m.s.Touch(n.Number)
 	}
 	m.changeNode(n, func(n *apiv1.Node) {
+		if m.s.Level() >= levelResumes && n.Drain && !n.DrainedByHealth {
+			n.Resumes++
+		}
 		n.Drain, n.LaunchFailures, n.Untested = false, 0, false
 		waive(n)
 		if n.State == nodeUp {

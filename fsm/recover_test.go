@@ -679,3 +679,20 @@ func TestBelowItsLevelNothingIsKept(t *testing.T) {
 		t.Errorf("suspected: %q", got)
 	}
 }
+
+// The training writes over one file. Its agent saw one save and died; the training entered the next by itself.
+func TestALateReportDoesNotDisplaceALaterSaveOfItsPath(t *testing.T) {
+	r, job, fence := gang(t, runSpec())
+	at := func(step uint64) *apiv1.Checkpoint {
+		c := checkpointAt(step)
+		c.JobId, c.Fence, c.Path, c.Verdict = job, fence, "/scratch/latest", apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
+		return c
+	}
+	r.must(alice, &logv1.CommitCheckpoint{Checkpoint: at(200)})
+	for _, step := range []uint64{100, 300} {
+		r.report(1, job, fence, &logv1.CheckpointSeen{Checkpoint: at(step)})
+		if l := r.m.s.Ledger(job); len(l) != 1 || l[0].Step != max(step, 200) {
+			t.Errorf("after a report of step %d: %v", step, l)
+		}
+	}
+}

@@ -19,6 +19,9 @@ func checkRoom(v *View, spec *apiv1.JobSpec, partitions []*apiv1.Partition) *api
 	}
 	nodes := max(shape.Of(spec.Resources).NodesMin, 1)
 	spares := uint64(spec.Recovery.GetSpares()) + (nodes*uint64(spec.Recovery.GetSparePercent())+99)/100
+	if spares > 0 && len(spec.Resources.GetComponents()) > 0 {
+		return refuse("REQUEST_INVALID", "spares", "a heterogeneous job can have no spare nodes; a free node takes the place of one that it loses")
+	}
 	largest := slices.MaxFunc(partitions, func(a, b *apiv1.Partition) int { return v.PartitionSize(a.Name) - v.PartitionSize(b.Name) }).Name
 	if size := v.PartitionSize(largest); spares > 0 && nodes+spares > uint64(size) {
 		return refuse("NODES_TOO_MANY", "partition "+largest, "asks for %d nodes, %d of them spare; partition %s has %d", nodes+spares, spares, largest, size)
@@ -58,7 +61,7 @@ func checkRoomIn(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, partitions 
 	}
 	span := reserve.First(r)
 	if reserve.Period(r) == 0 {
-		span.Begin = max(span.Begin, v.Now().GetSeconds())
+		span.Begin = max(span.Begin, v.Now().GetSeconds(), spec.BeginTime.GetSeconds())
 	}
 	if left := max(span.End-span.Begin, 0); int64(limit) > left {
 		return refuse("TIME_LIMIT_INVALID", subject, "asks for %s; reservation %s has room for %s: give it a shorter --time", duration(limit), r.Name, duration(uint32(left)))

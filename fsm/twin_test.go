@@ -661,7 +661,11 @@ func (w *twin) report(r *logv1.ReportTasks) {
 				w.reaped(j, a, r.Node)
 			}
 		case *logv1.TaskReport_CheckpointSeen:
-			if a != nil && a.has(r.Node) {
+			later := func(o *twinEntry) bool {
+				c := e.CheckpointSeen.Checkpoint
+				return a.started && o.path == c.Path && o.attempt == a.number && o.step > c.Step && !o.torn && !o.pruned
+			}
+			if a != nil && a.has(r.Node) && !slices.ContainsFunc(j.ledger, later) {
 				for a != nil && !a.started { // It was left by those before.
 					a = j.before(a)
 				}
@@ -844,7 +848,7 @@ func (w *twin) fenceAttempt(c *logv1.FenceNode) string {
 	switch {
 	case !has:
 		return ""
-	case c.PoweredOff || !j.spec.AutomaticRecovery:
+	case c.PoweredOff || !j.spec.AutomaticRecovery && !s.leftover && (a.started || a.live()):
 		return "ATTEMPT_GOES_ON"
 	case a.live() && !s.leftover:
 		return "ATTEMPT_LIVE"

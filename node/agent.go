@@ -20,6 +20,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/bind"
+	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/ledger"
@@ -167,6 +168,8 @@ func keyOf(job uint32, fence *apiv1.Fence) attemptKey {
 type attempt struct {
 	record *nodev1.AttemptRecord
 	steps  map[uint32]*step
+	// admitted is the order with which it came, until it is started; nil if that was in an earlier life of the agent.
+	admitted *nodev1.DesiredAttempt
 	// reaping: a goroutine makes sure that nothing is left.
 	reaping bool
 	// ended: an order to end it was seen, or a later placement.
@@ -262,6 +265,7 @@ func (a *Agent) open() error {
 	a.health = health.New(health.Config{
 		Dir: filepath.Join(a.cfg.Dir, "health"), Node: a.cfg.Spec.GetName(), BootID: boot, Commands: a.cfg.Commands, GPU: a.gpuNumber, Log: a.log,
 		Changed: func() { a.poke(a.news) },
+		Visible: func(gpus []int) string { return environ.Visible(a.cfg.Spec.GetGpus(), a.gpuFailed(), gpus) },
 	})
 	a.loadWitness()
 	if err := a.load(); err != nil {
@@ -484,9 +488,10 @@ func (a *Agent) local() Local {
 			named[want.GetStep().GetId()] = true
 		}
 	}
-	l := Local{Node: a.control.number, Leased: a.leased()}
+	l := Local{Node: a.control.number, Leased: a.leased(), Told: a.control.holds != nil}
+	l.Lapsed = !l.Leased && a.lease.end != 0
 	for key, at := range a.attempts {
-		if !spoken[key.job] {
+		if !spoken[key.job] && (at.record.GetReaped() || at.record.GetStartBootNs() != 0) {
 			continue
 		}
 		la := LocalAttempt{
@@ -521,7 +526,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 	case ActionAdmit:
 		a.admit(key, action.Order)
 	case ActionBegin:
-		at.record.StartBootNs = int64(a.boot())
+		at.record.StartBootNs, at.admitted = int64(a.boot()), nil
 		a.save(at)
 		a.touch()
 	case ActionPrepare:
@@ -582,7 +587,7 @@ func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
 		record: &nodev1.AttemptRecord{
 			JobId: key.job, Fence: order.GetFence(), BootId: a.instance.GetBootId(), Owner: order.GetJob().GetOwner(),
 		},
-		steps: make(map[uint32]*step),
+		steps: make(map[uint32]*step), admitted: order,
 	}
 	a.attempts[key] = at
 	a.save(at)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/node/gpu"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
@@ -52,6 +53,8 @@ type ailments struct {
 	// drained: an operator keeps new work off the node. resumed is when that ended last.
 	drained bool
 	resumed time.Time
+	// resumes is how often it has ended; nil before the first answer.
+	resumes *uint32
 }
 
 // drainedFile is there while an operator keeps new work off the node: who services a machine starts its agent again, too.
@@ -246,7 +249,7 @@ func (l *ailments) clock() *apiv1.Condition {
 func (a *Agent) busyNow() {
 	busy := false
 	for _, at := range a.attempts {
-		busy = busy || !at.record.GetReaped() && !a.settledAttempt(at)
+		busy = busy || !at.record.GetReaped() && !a.ofEarlierBoot(at) && !a.settledAttempt(at)
 	}
 	a.health.Busy(busy)
 }
@@ -286,11 +289,11 @@ func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttem
 // afterJob runs what a site wants after the last step of an attempt; false if the agent ends. An attempt of which a later placement is
 // here goes on.
 func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) bool {
-	if order.GetJob() == nil {
-		return true
-	}
 	fence := at.record.GetFence()
 	a.mu.Lock()
+	if order == nil {
+		order = at.admitted
+	}
 	goesOn := slices.ContainsFunc(a.control.desired, func(o *nodev1.DesiredAttempt) bool {
 		f := o.GetFence()
 		return o.GetJob().GetId() == at.record.GetJobId() && f.GetIncarnation() == fence.GetIncarnation() && f.GetAttempt() == fence.GetAttempt() &&
@@ -306,10 +309,29 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 		}
 	}
 	a.mu.Unlock()
-	if goesOn {
+	if goesOn || order.GetJob() == nil {
 		return true
 	}
 	over := a.health.AfterJob(ctx, order, failed)
 	a.poke(a.used)
 	return over
+}
+
+// gpuFailed reports whether the driver may have lost one of the node's accelerators.
+func (a *Agent) gpuFailed() bool {
+	a.ailments.mu.Lock()
+	defer a.ailments.mu.Unlock()
+	return slices.ContainsFunc(a.ailments.byOwner[gpu.Check], func(c *apiv1.Condition) bool { return c.GetSeverity() == severityFailed })
+}
+
+// countResumes takes in how often an operator's drain has ended, and reports whether one has since the last answer: it may have been too short to be seen.
+func (a *Agent) countResumes(n uint32) bool {
+	l := &a.ailments
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	more := l.resumes != nil && n > *l.resumes
+	if l.resumes = &n; more {
+		l.resumed = time.Now()
+	}
+	return more
 }

@@ -243,3 +243,17 @@ func TestAClockIsWrongOnlyIfSeveralAnswersSaySo(t *testing.T) {
 		t.Errorf("it is right again: %v", c)
 	}
 }
+
+func TestADrainBetweenTwoAnswersIsNoticed(t *testing.T) {
+	a := new(Agent)
+	if first, same, more := a.countResumes(3), a.countResumes(3), a.countResumes(4); first || same || !more || a.ailments.resumed.IsZero() {
+		t.Error(first, same, more)
+	}
+}
+
+func TestAnAllocationOfAnEarlierBootIsOver(t *testing.T) {
+	a := new(Agent)
+	if !a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{BootId: "before"}}) || a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{}}) {
+		t.Error("an attempt without steps is over with its boot, and not before")
+	}
+}

@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -70,7 +72,7 @@ func (a *Agent) confine(s *step, src source, l *layout, plan *supervisorv1.StepP
 	}
 	groups.Step.Pids = stepPIDs
 	var err error
-	if groups.Step.DeniedDevices, err = deniedDevices(a.cfg.Spec.GetGpus(), gpus); err != nil {
+	if groups.Step.DeniedDevices, err = deniedDevices(a.cfg.Spec, gpus, order.GetGres()); err != nil {
 		return err
 	}
 	plan.ControlGroups = groups
@@ -86,18 +88,25 @@ func resourceNames() []string {
 	return names
 }
 
-// deniedDevices are the devices of the node's accelerators that the step does not have. All that it has stay visible to
-// all its tasks: they reach each other's memory through them. A file that one of its own needs, too, stays.
-func deniedDevices(gpus []*apiv1.Gpu, mask []uint64) ([]string, error) {
+// deniedDevices are the devices of the node's accelerators that the step does not have, and of generic resources that its job does not have. All
+// that it has stay visible to all its tasks: they reach each other's memory through them. A file that one of its own needs, too, stays. One that is
+// gone, as that of a GPU that fell off the bus, cannot be opened anyway.
+func deniedDevices(spec *apiv1.NodeSpec, gpus notation.Mask, shares []*apiv1.GresShare) ([]string, error) {
 	own := make(map[string]bool)
-	has := func(g *apiv1.Gpu) bool {
-		word := g.GetIndex() / 64
-		return int(word) < len(mask) && mask[word]&(1<<(g.GetIndex()%64)) != 0
-	}
-	for _, g := range gpus {
+	for _, g := range spec.GetGpus() {
 		for _, file := range g.GetDeviceFiles() {
-			own[file] = own[file] || has(g)
+			own[file] = own[file] || slices.Contains(gpus.Devices(), int(g.GetIndex()))
 		}
+	}
+	held, first := map[string][]int{}, map[string]int{}
+	for _, s := range shares {
+		held[s.GetName()] = append(held[s.GetName()], notation.Mask(s.GetMask()).Devices()...)
+	}
+	for _, g := range spec.GetGres() {
+		for i, file := range g.GetDeviceFiles() {
+			own[file] = own[file] || slices.Contains(held[g.GetName()], first[g.GetName()]+i)
+		}
+		first[g.GetName()] += int(g.GetCount())
 	}
 	var denied []string
 	for file, yes := range own {
@@ -105,8 +114,10 @@ func deniedDevices(gpus []*apiv1.Gpu, mask []uint64) ([]string, error) {
 			continue
 		}
 		d, err := cgroup.DeviceOf(file)
-		if err != nil {
-			return nil, fmt.Errorf("keeping a job from the accelerators of others: %w", err)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil, fmt.Errorf("keeping a job from the devices of others: %w", err)
 		}
 		denied = append(denied, d.String())
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
 // armForce arranges that a step which should be over by then is ended without its supervisor's help. a.mu is held.
@@ -95,7 +96,7 @@ func (a *Agent) deadlineOver(s *step) {
 // one that hangs does not tell its process id.
 func killSupervisor(dir string) (killed int, err error) { return signalSupervisor(dir, unix.SIGKILL) }
 
-// signalSupervisor signals them, and returns how many were.
+// signalSupervisor signals them (with CONT those that are stopped), and returns how many were.
 func signalSupervisor(dir string, sig unix.Signal) (signalled int, err error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -111,7 +112,8 @@ func signalSupervisor(dir string, sig unix.Signal) (signalled int, err error) {
 		if openErr != nil {
 			continue // it has ended
 		}
-		if supervises(pid, dir) {
+		// A task whose exec takes long looks like its supervisor, which traces it: any signal but KILL would stop both for good.
+		if p, _ := cgroup.Look(pid); supervises(pid, dir) && (sig == unix.SIGKILL || p.State == "T") {
 			if sendErr := unix.PidfdSendSignal(fd, sig, nil, 0); sendErr == nil {
 				signalled++
 			} else if !errors.Is(sendErr, unix.ESRCH) {

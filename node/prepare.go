@@ -351,7 +351,7 @@ func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Req
 		Node: a.cfg.Spec.GetName(), Cluster: a.clusterName(), AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
 		NoticeFile: a.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], User: in.User, Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
-		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.reachable(gpus),
+		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.reachable(gpus), GPUFailed: a.gpuFailed(),
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -76,6 +76,10 @@ type Local struct {
 	Node uint32
 	// Leased: the lease is valid.
 	Leased bool
+	// Lapsed: it had one, which is over. The orders may be old then, and preparing empties files that another node writes by now.
+	Lapsed bool
+	// Told: the orders are what a controller said since the node joined, and not merely none.
+	Told bool
 	// Attempts on the node, in any order.
 	Attempts []LocalAttempt
 }
@@ -145,7 +149,7 @@ func CompareFences(a, b *apiv1.Fence) int {
 // done now, in this order. It is pure. The caller records each action as begun before it calls again; the result is
 // empty when nothing more can be done until something changes.
 //
-// What is absent from desired is left alone. An end is always explicit: an order that wants ENDED under the same fence,
+// What is absent from desired is left alone, if it was started. Its end is always explicit: an order that wants ENDED under the same fence,
 // or an order to run a later placement or attempt of the same job here.
 func Reconcile(desired []*nodev1.DesiredAttempt, local Local) []Action {
 	r := reconciler{desired: desired, local: local}
@@ -156,7 +160,19 @@ func Reconcile(desired []*nodev1.DesiredAttempt, local Local) []Action {
 			r.unknown(order)
 		}
 	}
+	for i := range local.Attempts {
+		if a := &local.Attempts[i]; r.givenUp(a) {
+			r.end(a, nil, 0, "")
+		}
+	}
 	return r.actions
+}
+
+// givenUp reports whether an attempt of which certainly nothing was executed is not spoken of any more: it went on without this node while that was silent.
+func (r *reconciler) givenUp(a *LocalAttempt) bool {
+	return r.local.Told && !a.Started && !a.Reaped &&
+		!slices.ContainsFunc(a.Steps, func(s LocalStep) bool { return s.Phase != PhasePrepared && !s.Phase.over() }) &&
+		!slices.ContainsFunc(r.desired, func(o *nodev1.DesiredAttempt) bool { return o.GetJob().GetId() == a.Job })
 }
 
 type reconciler struct {
@@ -281,8 +297,9 @@ func (r *reconciler) step(order *nodev1.DesiredAttempt, here *LocalAttempt, want
 	if i < 0 {
 		switch want.GetWant() {
 		case nodev1.WorkState_WORK_STATE_PREPARED:
-			action.Kind = ActionPrepare
-			r.do(action)
+			if action.Kind = ActionPrepare; !r.local.Lapsed {
+				r.do(action)
+			}
 		case nodev1.WorkState_WORK_STATE_RUNNING, nodev1.WorkState_WORK_STATE_ENDED:
 			// It was started, or was to be ended, and this node knows nothing of it: its tasks may have run.
 			action.Kind = ActionReportMissing

@@ -335,3 +335,19 @@ func (w *world) reconcile() {
 	}
 	w.t.Fatalf("reconciling does not come to an end")
 }
+
+func TestOnlyWhatNeverStartedEndsWhenItIsNotSpokenOf(t *testing.T) {
+	for name, c := range map[string]struct {
+		told, started bool
+		phase         Phase
+		ends          int
+	}{
+		"prepared": {true, false, PhasePrepared, 1}, "nothing was heard yet": {false, false, PhasePrepared, 0}, "started": {true, true, PhasePrepared, 0},
+		"adopted, and it may run": {true, false, PhasePreparing, 0}, "its record was lost": {true, false, PhaseRunning, 0},
+	} {
+		local := Local{Told: c.told, Attempts: []LocalAttempt{{Job: 1, Started: c.started, Steps: []LocalStep{{Phase: c.phase}}}}}
+		if actions := Reconcile(nil, local); len(actions) != c.ends || c.ends > 0 && actions[0].Kind != ActionEnd {
+			t.Errorf("%s: %+v", name, actions)
+		}
+	}
+}

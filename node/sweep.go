@@ -111,7 +111,12 @@ func (a *Agent) settledAttempt(at *attempt) bool {
 			return false
 		}
 	}
-	return at.record.GetReaped() || len(at.steps) > 0
+	return at.record.GetReaped() || len(at.steps) > 0 || a.ofEarlierBoot(at)
+}
+
+// ofEarlierBoot reports whether an attempt ended with the machine. Nobody orders its end: the new boot accounts for it.
+func (a *Agent) ofEarlierBoot(at *attempt) bool {
+	return at.record.GetBootId() != a.instance.GetBootId()
 }
 
 // settledStep reports the same of a step. One that was settled before this life of the agent counts from now. a.mu is held.

@@ -490,7 +490,7 @@ func (a *Agent) take(x *exchange, res *nodev1.SyncResponse) (idle bool) {
 	// An answer to a Sync that was overtaken has neither.
 	if res.GetControllerTime() != nil {
 		a.wantTest(res.GetTestWanted())
-		if a.drained(res.GetDrainedByOperator()) {
+		if more := a.countResumes(res.GetResumes()); a.drained(res.GetDrainedByOperator()) || more {
 			a.poke(a.resumed)
 		}
 	}

@@ -135,3 +135,30 @@ func TestCPUsAndTasksFollowFromGPUs(t *testing.T) {
 		}
 	}
 }
+
+func TestAJobThatNamesANodeWithAnUnusableGPUStopsNobody(t *testing.T) {
+	v := cluster(2, 8)
+	n := v.nodes[1].Node
+	n.UnusableGPUs = Mask{1}
+	v.SetNode(n)
+	named := gang(1, 1, 8, 60)
+	named.Request.Include = []string{n.Name}
+	v.SetJob(named)
+	v.SetJob(gang(2, 1, 8, 600))
+	if d := v.Plan(1000, DefaultLimits()); len(d.Placements) != 1 || d.Reason(1).Code != NodeNotAvail {
+		t.Errorf("placed %+v; job 1 waits for %+v", d.Placements, d.Reason(1))
+	}
+}
+
+func TestADegradedSpareIsTakenOnlyIfNoOtherNodeIsIdle(t *testing.T) {
+	for _, nodes := range []int{5, 6} {
+		v, j := begun(t, nodes, 4, Request{NodesMin: 4, GPUsPerNode: 8, Spares: 1}, 2)
+		spare := v.nodes[5].Node
+		spare.Degraded = true
+		v.SetNode(spare)
+		v.SetJob(j)
+		if d := v.Plan(1000, DefaultLimits()); len(d.Placements) != 1 || flat(d.Placements[0].Groups)[1] != NodeID(nodes) {
+			t.Errorf("of %d nodes: %+v", nodes, d.Placements)
+		}
+	}
+}

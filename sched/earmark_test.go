@@ -183,3 +183,15 @@ func TestTheSecondWhoWaitsForAQuotaIsNotDelayedEither(t *testing.T) {
 	}
 	b.run(1, 2)
 }
+
+func TestWholeNodesCountForWhatTheyHaveBeforeAnyAreFree(t *testing.T) {
+	b := newBudgeted(t, 4, 16)
+	b.submit(gang(1, 1, 8, 600))
+	j := gang(2, 4, 0, 600)
+	j.Request.Whole = true
+	b.submit(j, ofLab)
+	b.submit(gang(3, 1, 8, 3600))
+	if why := b.run(1, 3).Reason(2); why.Code != AssociationLimit {
+		t.Error(why)
+	}
+}

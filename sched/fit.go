@@ -32,6 +32,8 @@ type classShape struct {
 	typ int
 	// largest is the most units that an empty node of the partition takes.
 	largest uint32
+	// unasked is the least that it gets of any node because it takes all of something.
+	unasked amount
 	// asks is what nodes must have or be besides; nil if nothing. only, if not nil, has the slots that may be part.
 	asks *asks
 	only bitset

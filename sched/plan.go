@@ -375,6 +375,9 @@ func (p *pass) try(c *class, j *job, s *classShape, picks []pick, end Time) (pla
 	}
 	own, spares, ok := p.withSpares(s, picks, end)
 	if !ok {
+		if fewer := p.lessForSpares(s, len(picks), end); fewer != nil {
+			return p.try(c, j, fewer, p.search(fewer, end), end)
+		}
 		return false, Reason{}
 	}
 	if len(c.drawn) > 0 {

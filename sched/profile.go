@@ -158,7 +158,11 @@ func (p *pass) earliest(s *classShape, eligible bitset) (Time, []pick) {
 	if moments > manyTimes && equal {
 		return p.earliestShares(s, eligible)
 	}
-	return p.firstOf(p.moments(eligible), func(at Time) []pick { return p.picksAt(s, eligible, at) })
+	times := p.moments(eligible)
+	if a := s.asks; a != nil && a.switches > 0 && a.until > p.now {
+		times = append(times, a.until)
+	}
+	return p.firstOf(times, func(at Time) []pick { return p.picksAt(s, eligible, at) })
 }
 
 // moments returns the times at which some slots may get room, in no order.

@@ -236,20 +236,46 @@ func leastUse(s *classShape, limitS uint32) Use {
 		return inTime(sum, limitS)
 	}
 	all := s.inAll()
-	n := uint64(all.nodesMin)
+	n, use := uint64(all.fewest()), Use{}
 	if all.uneven != nil {
-		sum := Use{Jobs: 1}
 		for i := range all.nodesMin {
-			a := all.share(i)
-			sum.add(&Use{Nodes: 1, CPUs: uint64(a.cpus), GPUs: uint64(a.gpus), MemoryMB: a.memory})
+			use.count(all.share(i), 1)
 		}
-		return inTime(sum, limitS)
+	} else {
+		use.count(all.fixed, n)
+		use.count(all.unit, uint64(all.units))
 	}
-	return inTime(Use{
-		Jobs: 1, Nodes: n, CPUs: n*uint64(all.fixed.cpus) + uint64(all.units)*uint64(all.unit.cpus),
-		GPUs:     n*uint64(all.fixed.gpus) + uint64(all.units)*uint64(all.unit.gpus),
-		MemoryMB: n*all.fixed.memory + uint64(all.units)*all.unit.memory,
-	}, limitS)
+	whole := Use{Jobs: 1, Nodes: n}
+	whole.count(s.unasked, n)
+	use.raise(&whole)
+	return inTime(use, limitS)
+}
+
+// count adds an amount so many times.
+func (u *Use) count(a amount, n uint64) {
+	u.add(&Use{CPUs: n * uint64(a.cpus), GPUs: n * uint64(a.gpus), MemoryMB: n * a.memory})
+}
+
+// unasked returns what the smallest nodes that a shape could have give to it as a whole.
+func (x *index) unasked(s *classShape) (least amount) {
+	first := true
+	for k, kind := range x.kinds {
+		if !s.whole && !s.memoryAll || s.part.upN[k] == 0 || x.capacity(k, s) == 0 {
+			continue
+		}
+		var a amount
+		if s.whole {
+			a.cpus, a.gpus = uint32(kind.cpus), uint32(kind.gpus[0])
+		}
+		if s.memoryAll || s.wholeMemory {
+			a.memory = kind.memory
+		}
+		if first {
+			least, first = a, false
+		}
+		least = amount{0, min(least.cpus, a.cpus), min(least.gpus, a.gpus), min(least.memory, a.memory)}
+	}
+	return least
 }
 
 // inTime adds the seconds that follow from the time limit.

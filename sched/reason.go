@@ -67,6 +67,7 @@ func (v *View) evenShape(j *job, part *partition) classShape {
 			s.largest = max(s.largest, v.idx.capacity(k, &s))
 		}
 	}
+	s.unasked = v.idx.unasked(&s)
 	s.never = v.named(j, &s)
 	if s.never.Code == None {
 		s.never = v.possible(s.inAll())
@@ -94,6 +95,8 @@ func (v *View) named(j *job, s *classShape) Reason {
 			return Reason{BadConstraints, fmt.Sprintf("asks for node %s, which is smaller than the job asks for: %s", name, need(s))}
 		case !v.idx.up.has(n.slot):
 			return Reason{NodeNotAvail, "needs node " + nodeState(n)}
+		case v.idx.capacity(n.usable, s) == 0:
+			return Reason{NodeNotAvail, fmt.Sprintf("needs node %s, which is short of devices that can be used", name)}
 		}
 		if !slices.Contains(s.include, n.slot) {
 			s.include = append(s.include, n.slot)

@@ -158,7 +158,10 @@ func (f *refit) instead(left *Group) (Group, bool) {
 		if s.CPUs.Count() < left.CPUs.Count() || s.GPUs.Count() < left.GPUs.Count() || s.MemoryMB < left.MemoryMB || !f.suits(f.shape.of(left.Component), s.Nodes[0], old) {
 			continue
 		}
-		if best < 0 || f.near(s.Nodes[0], old) && !f.near(f.spares[best].Nodes[0], old) {
+		if best < 0 || cmp.Or(
+			cmp.Compare(boolInt(f.degraded(s.Nodes[0])), boolInt(f.degraded(f.spares[best].Nodes[0]))),
+			cmp.Compare(boolInt(f.near(f.spares[best].Nodes[0], old)), boolInt(f.near(s.Nodes[0], old))),
+		) < 0 {
 			best = i
 		}
 	}
@@ -166,6 +169,11 @@ func (f *refit) instead(left *Group) (Group, bool) {
 		return f.idle(left)
 	}
 	g := f.spares[best]
+	if f.degraded(g.Nodes[0]) {
+		if sound, ok := f.idleOf(left, true); ok {
+			return sound, true
+		}
+	}
 	g.Tasks, g.Component = left.Tasks, left.Component
 	f.spares = slices.Delete(f.spares, best, best+1)
 	f.joins(g.Nodes[0])
@@ -193,7 +201,16 @@ func (f *refit) near(id NodeID, old *node) bool {
 
 // idle finds a node that is not the job's and has free what another one gives, and takes it. Degraded ones come last; then the same block comes
 // first, and then the node that it leaves the least of: fewest free GPUs, then CPUs, then the first.
-func (f *refit) idle(left *Group) (Group, bool) {
+func (f *refit) idle(left *Group) (Group, bool) { return f.idleOf(left, false) }
+
+// degraded tells whether others are preferred to a node.
+func (f *refit) degraded(id NodeID) bool {
+	n := f.p.v.nodes[id]
+	return n != nil && f.p.x.degraded.has(n.slot)
+}
+
+// idleOf is idle; with sound it takes no degraded node.
+func (f *refit) idleOf(left *Group, sound bool) (Group, bool) {
 	units, old := f.unitsOf(left), f.p.v.nodes[left.Nodes[0]]
 	x, st, shape := f.p.x, f.p.st, f.shape.of(left.Component)
 	if shape.uneven != nil {
@@ -217,7 +234,7 @@ func (f *refit) idle(left *Group) (Group, bool) {
 			best = slot
 		}
 	}
-	if best < 0 {
+	if best < 0 || sound && x.degraded.has(best) {
 		return Group{}, false
 	}
 	n := x.nodes[best]

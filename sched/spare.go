@@ -1,18 +1,26 @@
 package sched
 
-import "slices"
+import (
+	"slices"
+	"sort"
+)
 
 // sparesFor is the number of spares of a job that runs on so many nodes.
 func (s *shape) sparesFor(nodes int) int {
 	return int(s.spares) + (nodes*int(s.sparePercent)+99)/100
 }
 
+// fewest is the least number of nodes that could do.
+func (s *classShape) fewest() uint32 {
+	if s.units == 0 || s.largest == 0 {
+		return s.nodesMin
+	}
+	return min(max(s.nodesMin, (s.units+s.largest-1)/s.largest), s.nodesMax)
+}
+
 // inAll returns the shape with its spares as nodes like the others, to see whether and when there is room for all.
 func (s *classShape) inAll() *classShape {
-	nodes := s.nodesMin
-	if s.units > 0 && s.largest > 0 {
-		nodes = min(max(nodes, (s.units+s.largest-1)/s.largest), s.nodesMax)
-	}
+	nodes := s.fewest()
 	n := uint32(s.sparesFor(int(nodes)))
 	if n == 0 {
 		return s
@@ -66,4 +74,26 @@ func (p *pass) withSpares(s *classShape, picks []pick, end Time) (own, spares []
 	}
 	slices.SortFunc(spares, func(a, b pick) int { return a.slot - b.slot })
 	return own, spares, true
+}
+
+// lessForSpares returns a range of nodes cut to the most, below a number, beside which there are spares; nil if there is no such number.
+func (p *pass) lessForSpares(s *classShape, below int, end Time) *classShape {
+	if s.units > 0 {
+		return nil // It has as few as will do.
+	}
+	fewer := *s
+	n := sort.Search(below-int(s.nodesMin), func(i int) bool {
+		fewer.nodesMax = s.nodesMin + uint32(i)
+		picks := p.search(&fewer, end)
+		if picks == nil {
+			return false // too few for a segment
+		}
+		_, _, ok := p.withSpares(&fewer, picks, end)
+		return !ok
+	})
+	if n == 0 {
+		return nil
+	}
+	fewer.nodesMax = s.nodesMin + uint32(n) - 1
+	return &fewer
 }

@@ -412,7 +412,17 @@ func (v *View) narrowed(part *partition, in *window) *partition {
 	}
 	p := &partition{Partition: part.Partition}
 	p.Name += " within reservation " + in.Name
-	p.Nodes = slices.DeleteFunc(slices.Clone(in.Nodes), func(id NodeID) bool { return v.nodes[id] == nil || !part.slots.has(v.nodes[id].slot) })
+	p.Nodes = nil
+	left := in.slots.count() - int(in.Spares) // The last are kept free.
+	in.slots.each(func(slot int) bool {
+		if left--; left >= 0 && part.slots.has(slot) {
+			p.Nodes = append(p.Nodes, v.idx.nodes[slot].ID)
+		}
+		return true
+	})
+	if in.Spares > 0 {
+		p.Name += " without its spares"
+	}
 	p.count(v.idx, v.nodes)
 	p.countUp(v.idx)
 	return p

@@ -162,6 +162,7 @@ func (a *app) readNode(ctx context.Context, c *client.Client, r logRequest, atte
 		return fmt.Errorf("read the output on %s: %w", share.Node, err)
 	}
 	defer stream.Close()
+	have := map[[2]uint32]uint64{} // by rank and stream
 	for {
 		piece, err := stream.Receive()
 		if errors.Is(err, io.EOF) {
@@ -169,6 +170,11 @@ func (a *app) readNode(ctx context.Context, c *client.Client, r logRequest, atte
 		} else if err != nil {
 			return fmt.Errorf("read the output on %s: %w", share.Node, err)
 		}
+		at := [2]uint32{piece.Rank, uint32(piece.Stream)}
+		if piece.Offset > have[at] {
+			fmt.Fprintf(a.errOut, "muster: task %d: %d bytes of output are missing: the spool keeps only the end of what was read\n", piece.Rank, piece.Offset-have[at])
+		}
+		have[at] = max(have[at], piece.Offset+uint64(len(piece.Data)))
 		to := a.out
 		if piece.Stream == nodev1.OutputStream_OUTPUT_STREAM_STDERR {
 			to = a.errOut

@@ -79,12 +79,38 @@ until [ -e ended ]; do sleep 0.1; done`)
 func TestAStalledReaderDoesNotFillTheDiskOfItsNode(t *testing.T) {
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	steps := filepath.Join(filepath.Dir(c.Socket()), "steps")
-	if err := syscall.Mount("tmpfs", steps, "tmpfs", 0, "size=40m"); err != nil {
+	if err := syscall.Mount("tmpfs", steps, "tmpfs", 0, "size=80m"); err != nil {
 		t.Skipf("needs a small disk: %v", err)
 	}
 	defer syscall.Unmount(steps, syscall.MNT_DETACH)
 	const script = `srun --overlap seq 15000000 | { sleep 3; srun --overlap head -c 5000000 /dev/zero </dev/null | wc -c; cksum; }; seq 15000000 | cksum`
 	if lines := strings.Split(c.Must(c.Dir, "salloc", "sh", "-c", script), "\n"); len(lines) < 3 || lines[0] != "5000000" || lines[1] != lines[2] {
 		t.Errorf("%q", lines)
+	}
+	if got := c.Must(c.Dir, "salloc", "-n32", "sh", "-c", "srun head -c 4000000 /dev/zero | wc -c"); got != "128000000" {
+		t.Errorf("of many tasks: %q", got)
+	}
+	if out := c.Run(c.Dir, "muster", "logs", "1.0"); !strings.Contains(out.Stderr, "bytes of output are missing") || strings.Contains(out.Stdout, "\x00") {
+		t.Errorf("read again: %d bytes, %s", len(out.Stdout), out.Stderr)
+	}
+}
+
+// The node has the orders in its socket when it goes on, long after the jobs have run elsewhere.
+func TestJobsDoNotWaitForANodeThatFellSilentBeforeTheirStart(t *testing.T) {
+	t.Parallel()
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "4", "--lease", "4s")
+	c.Must(c.Dir, "srun", "-N4", "true")
+	c.Dev("pause", "n2")
+	for _, nodes := range []string{"-N1", "-N2"} {
+		c.Must(c.Dir, "sbatch", nodes, "-x", "n1", "--wrap", "echo ran")
+	}
+	c.WaitState(50*time.Second, "2", "COMPLETED")
+	c.WaitState(50*time.Second, "3", "COMPLETED")
+	c.Dev("resume", "n2")
+	c.Must(c.Dir, "srun", "-w", "n2", "--exclusive", "true")
+	for _, name := range []string{"slurm-2.out", "slurm-3.out"} {
+		if text, err := os.ReadFile(filepath.Join(c.Dir, name)); string(text) != "ran\n" {
+			t.Errorf("%s: %q, %v", name, text, err)
+		}
 	}
 }

@@ -485,6 +485,11 @@ func (m *machine) mayRepeat(report uint64, settled time.Duration) bool {
 // reconcile carries out what node.Reconcile says until nothing is left.
 func (m *machine) reconcile() {
 	m.sweep()
+	for _, o := range m.desired {
+		if m.order(o.Job.Id, o.Fence) != o {
+			m.s.fail("node %d has two orders for job %d under one fence, %v", m.idx, o.Job.Id, o.Fence)
+		}
+	}
 	for range maxPasses {
 		actions := node.Reconcile(m.desired, m.local())
 		if len(actions) == 0 {
@@ -495,13 +500,13 @@ func (m *machine) reconcile() {
 			m.carryOut(a)
 		}
 	}
-	m.s.fail("reconciling on node %d does not come to an end", m.idx)
+	m.s.fail("reconciling on node %d does not come to an end: %+v", m.idx, node.Reconcile(m.desired, m.local()))
 }
 
 func (m *machine) local() node.Local {
-	l := node.Local{Node: m.number, Leased: m.leased()}
+	l := node.Local{Node: m.number, Leased: m.leased(), Lapsed: !m.leased(), Told: m.holds != nil}
 	for _, a := range m.attempts {
-		if !slices.ContainsFunc(m.desired, func(o *nodev1.DesiredAttempt) bool { return o.Job.Id == a.job }) {
+		if (a.started || a.reaped) && !slices.ContainsFunc(m.desired, func(o *nodev1.DesiredAttempt) bool { return o.Job.Id == a.job }) {
 			continue
 		}
 		la := node.LocalAttempt{Job: a.job, Fence: a.fence, Started: a.started, Reaping: a.reaping, Reaped: a.reaped,

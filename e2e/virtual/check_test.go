@@ -202,11 +202,15 @@ func (s *sim) observeAttempt(v *fsm.View, a *apiv1.Attempt) {
 }
 
 // checkAccounted checks that nothing of an attempt is left where it is accounted for. A step that stops itself and never had a lease
-// can't run, and may wait on a node that was fenced.
+// can't run, and may wait on a node that was fenced; so may one of a placement that was never started.
 func (s *sim) checkAccounted(a *apiv1.Attempt) {
 	for _, m := range s.machines {
 		for _, p := range m.supervisors {
-			if p.job == a.JobId && p.fence.Attempt == a.Number && (p.started || p.deadline > 0 || !p.step.order.StopsItself) {
+			mayStart := p.deadline > 0
+			if !p.step.order.StopsItself {
+				mayStart = a.StartTime != nil && p.fence.Placement == a.Fence.Placement
+			}
+			if p.job == a.JobId && p.fence.Attempt == a.Number && (p.started || mayStart) {
 				s.fail("G2: attempt %d of job %d is accounted for everywhere, and its step %d is still on node %d (started %t)", a.Number, a.JobId,
 					p.step.id, m.idx, p.started)
 			}

@@ -70,3 +70,20 @@ func Newest(ledger []*apiv1.Checkpoint) *apiv1.Checkpoint {
 	}
 	return nil
 }
+
+// Overwritten reports whether a ledger has a later complete save of an attempt at the path of e: later by the files' own times where both
+// entries have them, else by the step.
+func Overwritten(ledger []*apiv1.Checkpoint, attempt uint32, e *apiv1.Checkpoint) bool {
+	i := Find(ledger, e.Path)
+	if i < 0 {
+		return false
+	}
+	c := ledger[i]
+	if c.Fence.Attempt != attempt || c.Verdict != complete || c.Torn || c.Pruned {
+		return false
+	}
+	if c.ModifyTime != nil && e.ModifyTime != nil {
+		return c.ModifyTime.AsTime().After(e.ModifyTime.AsTime())
+	}
+	return c.Step > e.Step
+}

@@ -32,7 +32,7 @@ type Part struct {
 	Options *apiv1.TaskOptions
 	// Apart: no other part of the step is on its nodes. See [SetApart].
 	Apart bool
-	// ByTasks: GPUs that it asks for in all go to nodes as its tasks do; otherwise to the first nodes.
+	// ByTasks: GPUs that it asks for in all go to nodes as its tasks do, and are never more; otherwise to the first nodes.
 	ByTasks bool
 }
 
@@ -203,6 +203,9 @@ func (w *want) lay(p *apiv1.Placement, nodes []node) (uint64, error) {
 		return 0, err
 	}
 	chosen, counts = busyOnes(chosen, counts)
+	if all := max(tasks*w.need.GPUsPerTask, uint64(len(chosen))*w.need.GPUsPerNode); w.byTasks && w.r.GetGpusTotal() > 0 && all > w.need.GPUsTotal {
+		return 0, fmt.Errorf("asks for %d GPUs in all, but its %d tasks on %d nodes come to %d; give it fewer of these", w.need.GPUsTotal, tasks, len(chosen), all)
+	}
 	gpus, err := w.spread(chosen, counts)
 	if err != nil {
 		return 0, err

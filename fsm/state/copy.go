@@ -209,6 +209,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Suspect:             from.Suspect,
 		Faults:              from.Faults,
 		Untested:            from.Untested,
+		Resumes:             from.Resumes,
 		CpusLentMask:        from.CpusLentMask,
 	}
 }

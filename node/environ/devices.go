@@ -69,13 +69,14 @@ func (r Request) gpu(number int) *apiv1.Gpu {
 	return r.GPUs[i]
 }
 
-// visible names accelerators for the libraries that use them. On a node with MIG instances, which shift the numbers, all go by their unique ids. Others
+// visible names accelerators for the libraries that use them. On a node with MIG instances, unused numbers or a failed GPU, which shift
+// the numbers, all go by their unique ids. Others
 // go by their places, in the order of their addresses on the bus, among those that processes of the step can open; by their real numbers
 // where nothing is kept from them.
 func (r Request) visible(gpus []int) string {
-	mig := func(g *apiv1.Gpu) bool { return g.MigParent != nil }
+	shifts := func(g *apiv1.Gpu) bool { return g.MigParent != nil || g.GetUuid() == "" }
 	known := func(n int) bool { return r.gpu(n).GetUuid() != "" }
-	if slices.ContainsFunc(r.GPUs, mig) && !slices.ContainsFunc(gpus, func(n int) bool { return !known(n) }) {
+	if (r.GPUFailed || slices.ContainsFunc(r.GPUs, shifts)) && !slices.ContainsFunc(gpus, func(n int) bool { return !known(n) }) {
 		var names []string
 		for _, n := range gpus {
 			names = append(names, r.gpu(n).GetUuid())
@@ -133,4 +134,9 @@ func Terminal(rows, columns uint32) []string {
 	v.set("SLURM_PTY_WIN_COL", strconv.FormatUint(uint64(columns), 10))
 	v.set("SLURM_PTY_WIN_ROW", strconv.FormatUint(uint64(rows), 10))
 	return v.strings()
+}
+
+// Visible is CUDA_VISIBLE_DEVICES for a program from which no accelerator is kept. all and failed are as GPUs and GPUFailed of Request.
+func Visible(all []*apiv1.Gpu, failed bool, gpus []int) string {
+	return Request{GPUs: all, GPUFailed: failed}.visible(gpus)
 }

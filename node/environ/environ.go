@@ -48,6 +48,8 @@ type Request struct {
 	// Reachable are the numbers of those that the step's processes can open, if the others are kept from them: libraries then count
 	// these from 0. nil means that nothing is kept from them.
 	Reachable []int
+	// GPUFailed: one of the node's has failed, and libraries may not count it.
+	GPUFailed bool
 }
 
 // Binding is which devices a task uses.

@@ -136,6 +136,7 @@ func TestAcceleratorsAreNamedAsLibrariesCountThem(t *testing.T) {
 		{"detected, and others kept away", whole, []int{0, 2}, 1, "CUDA_VISIBLE_DEVICES", "1"},
 		{"MIG instances", mig, []int{1}, 2, "CUDA_VISIBLE_DEVICES", "MIG-1"},
 		{"MIG instances beside a whole one", mig, nil, 3, "CUDA_VISIBLE_DEVICES", "GPU-0,MIG-1"},
+		{"behind an unused number", []*apiv1.Gpu{{Type: "none"}, {Index: 1, Uuid: "GPU-1", Pci: "0000:1b:00.0"}}, nil, 2, "CUDA_VISIBLE_DEVICES", "GPU-1"},
 		{"AMD", []*apiv1.Gpu{{Index: 0, Type: "mi300x"}}, nil, 1, "ROCR_VISIBLE_DEVICES", "0"},
 		{"Intel", []*apiv1.Gpu{{Index: 0, Type: "max1550"}}, nil, 1, "ZE_AFFINITY_MASK", "0"},
 	} {
@@ -145,7 +146,7 @@ func TestAcceleratorsAreNamedAsLibrariesCountThem(t *testing.T) {
 		if got[c.name] != c.want || got["GPU_DEVICE_ORDINAL"] != c.want {
 			t.Errorf("%s: %s is %q, want %q", c.what, c.name, got[c.name], c.want)
 		}
-		detected := c.gpus != nil && c.gpus[0].Pci != ""
+		detected := c.gpus != nil && c.gpus[len(c.gpus)-1].Pci != ""
 		if order, counted := got["CUDA_DEVICE_ORDER"]; counted != detected || counted && order != "PCI_BUS_ID" {
 			t.Errorf("%s: CUDA_DEVICE_ORDER is %q; it is set exactly where places are counted along the bus", c.what, order)
 		}
@@ -158,5 +159,12 @@ func TestAcceleratorsAreNamedAsLibrariesCountThem(t *testing.T) {
 		if vendors != 1 {
 			t.Errorf("%s: the variables of %d vendors are set", c.what, vendors)
 		}
+	}
+}
+
+func TestBesideAFailedAcceleratorOthersGoByTheirIDs(t *testing.T) {
+	all := []*apiv1.Gpu{{Uuid: "GPU-0", Pci: "0000:1b:00.0"}, {Index: 1, Uuid: "GPU-1", Pci: "0000:4c:00.0"}}
+	if sound, failed := Visible(all, false, []int{1}), Visible(all, true, []int{1}); sound != "1" || failed != "GPU-1" {
+		t.Errorf("%q and %q", sound, failed)
 	}
 }

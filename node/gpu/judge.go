@@ -149,7 +149,7 @@ func (j *judge) device(d *nodev1.GpuDevice) {
 	case d.Missing:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeMissing, EndsWork: true, Reason: d.Fault,
-			Clears: "the driver lists it again (reboot the node); if it was taken out for good, tell the agent to forget it",
+			Clears: "the driver lists it again (reboot the node); if it was taken out for good, drain and resume the node",
 		})
 	case d.Lost:
 		j.lost(d, d.Fault)

@@ -98,7 +98,7 @@ func (c *Checks) prepare(ctx context.Context, key attemptKey, order *nodev1.Desi
 	c.mu.Lock()
 	program, timeout, checks := c.settings.Prolog, c.prologTimeout(), c.checksAt(apiv1.CheckTime_CHECK_TIME_BEFORE_JOB)
 	c.mu.Unlock()
-	env := jobEnvironment(order)
+	env := c.jobEnvironment(order)
 	if program != "" {
 		if err := c.prolog(ctx, program, append(c.environment(), append(env, "SLURM_SCRIPT_CONTEXT=prolog_slurmd")...), timeout); err != nil {
 			return err
@@ -189,7 +189,7 @@ func (c *Checks) AfterJob(ctx context.Context, order *nodev1.DesiredAttempt, fai
 			return false
 		}
 	}
-	env := jobEnvironment(order)
+	env := c.jobEnvironment(order)
 	if c.prologOf(key) != prologNever {
 		if program != "" && !c.epilog(ctx, program, append(c.environment(), append(env, "SLURM_SCRIPT_CONTEXT=epilog_slurmd")...), timeout) {
 			return false
@@ -242,7 +242,7 @@ func (c *Checks) epilog(ctx context.Context, program string, env []string, timeo
 }
 
 // jobEnvironment is what programs around a job know of it.
-func jobEnvironment(order *nodev1.DesiredAttempt) []string {
+func (c *Checks) jobEnvironment(order *nodev1.DesiredAttempt) []string {
 	job := order.GetJob()
 	spec, owner := job.GetSpec(), job.GetOwner()
 	gpus := notation.FoldIndexes(notation.Mask(order.GetGpuMask()).Devices())
@@ -260,7 +260,11 @@ func jobEnvironment(order *nodev1.DesiredAttempt) []string {
 		"MUSTER_JOB_ID=" + number(job.GetId()), "MUSTER_ATTEMPT=" + number(f.GetAttempt()), "MUSTER_PLACEMENT=" + number(f.GetPlacement()),
 	}
 	if len(list) > 0 { // in the order of the bus, as the numbers are
-		env = append(env, "CUDA_VISIBLE_DEVICES="+strings.Join(list, ","), "CUDA_DEVICE_ORDER=PCI_BUS_ID")
+		visible := strings.Join(list, ",")
+		if c.cfg.Visible != nil {
+			visible = c.cfg.Visible(notation.Mask(order.GetGpuMask()).Devices())
+		}
+		env = append(env, "CUDA_VISIBLE_DEVICES="+visible, "CUDA_DEVICE_ORDER=PCI_BUS_ID")
 	}
 	return env
 }

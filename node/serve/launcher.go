@@ -2,8 +2,12 @@ package serve
 
 import (
 	"context"
+	"log/slog"
+	"os"
 	"sync"
 	"time"
+
+	"github.com/muster-hpc/muster/node/run"
 )
 
 // launcherGone is for how long a step's launcher may be away before the standard input of its tasks ends; a row of docs/limits.md.
@@ -13,7 +17,9 @@ type stepKey struct{ job, attempt, step uint32 }
 
 // launchers knows whether those who began steps are there. Tasks that read what a killed srun was to send would wait for ever.
 type launchers struct {
-	host Host
+	host   Host
+	log    *slog.Logger
+	warned sync.Once
 
 	mu sync.Mutex
 	of map[stepKey]*launcher
@@ -59,7 +65,9 @@ func (l *launchers) gone(key stepKey, one *launcher) {
 		one.away.Reset(launcherGone)
 	}
 	l.mu.Unlock()
-	if away && !over {
+	if away && over {
+		l.forgetAllButEnds(step)
+	} else if away {
 		ctx, cancel := context.WithTimeout(context.Background(), launcherGone)
 		defer cancel()
 		_, _ = l.host.Input(ctx, key.job, key.attempt, key.step, 0, nil, true) // It is tried again.
@@ -71,4 +79,31 @@ func (l *launchers) cut(key stepKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.of[key] != nil && l.of[key].cut
+}
+
+// forget gives back the space of a spool file up to an offset; false if its disk has room enough.
+func (l *launchers) forget(path string, until int64) bool {
+	if !run.NearlyFull(path) {
+		return false
+	}
+	if err := run.ForgetSpool(path, until); err != nil {
+		l.warned.Do(func() {
+			l.log.Warn("output that was delivered cannot be removed from a disk that is nearly full", "file", path, "err", err)
+		})
+	}
+	return true
+}
+
+// forgetAllButEnds does so for a step that is over, up to the last piece of each stream.
+func (l *launchers) forgetAllButEnds(step Step) {
+	for _, t := range step.Tasks {
+		for _, stream := range []Stream{t.Stdout, t.Stderr} {
+			if !stream.Spool {
+				continue
+			}
+			if info, err := os.Stat(stream.Path); err == nil && !l.forget(stream.Path, info.Size()-maxPiece) {
+				return
+			}
+		}
+	}
 }

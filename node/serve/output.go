@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,18 +24,15 @@ import (
 // firstPiece is the size of pieces until there is more to read at once: most steps say little.
 const firstPiece = 4 << 10
 
-// forgetEvery is after how many bytes the space of delivered output is given back, where it is needed.
-const forgetEvery = 1 << 20
-
 // source is one stream of one task, being read.
 type source struct {
 	rank   uint32
 	kind   nodev1.OutputStream
 	stream Stream
 	offset int64
-	// forgotten is the offset at which space was given back last.
-	forgotten int64
-	file      *os.File
+	// arrived is an offset up to which the client has it for certain; marked will be the next such.
+	arrived, marked int64
+	file            *os.File
 	// empty: there is nothing to read and never will be.
 	empty bool
 }
@@ -48,6 +46,8 @@ type reader struct {
 	sources []*source
 	buffer  []byte
 	started bool
+	// unmarked counts the bytes sent since the sources were marked.
+	unmarked int
 	// chosen: sources has the streams of all tasks. A step is known before the files of its tasks are.
 	chosen bool
 	// ended are the ranks whose ends were told.
@@ -109,6 +109,7 @@ func (r *reader) add(rank uint32, kind nodev1.OutputStream, stream Stream) {
 			src.offset = int64(min(o.GetOffset(), 1<<62))
 		}
 	}
+	src.arrived, src.marked = src.offset, src.offset
 	r.sources = append(r.sources, src)
 }
 
@@ -148,11 +149,22 @@ func (r *reader) run(ctx context.Context) error {
 		}
 		if moved {
 			pause = pollMin
+		} else if pause == pollMax { // Tasks may be waiting for room.
+			r.makeRoom()
 		}
 		if err := r.pause(ctx, changed, pause); err != nil {
 			return err
 		}
 		pause = min(2*pause, pollMax)
+	}
+}
+
+// makeRoom gives back the space of what the step's launcher has got, if the disk is nearly full.
+func (r *reader) makeRoom() {
+	for _, src := range r.sources {
+		if r.req.GetLauncher() && src.stream.Spool && src.arrived > 0 && !r.s.launchers.forget(src.stream.Path, src.arrived) {
+			return
+		}
 	}
 }
 
@@ -220,7 +232,7 @@ func (r *reader) pass(ctx context.Context) (moved bool, err error) {
 
 // piece sends one piece of a stream and returns its length; 0 if nothing more is there now.
 func (r *reader) piece(src *source) (int, error) {
-	if src.empty {
+	if src.empty || !src.stream.Spool && !r.step.Started && r.req.GetLauncher() {
 		return 0, nil
 	}
 	if src.file == nil {
@@ -242,23 +254,24 @@ func (r *reader) piece(src *source) (int, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("read the output of rank %d: %w", src.rank, err)
 	}
-	if src.stream.Spool && r.req.GetLauncher() && src.offset >= src.forgotten+forgetEvery && run.SpoolCrowds(src.file) {
-		if err := run.ForgetSpool(src.stream.Path, src.offset); err != nil && src.forgotten == 0 {
-			r.s.log.Warn("output that was delivered cannot be removed from a disk that is nearly full", "file", src.stream.Path, "err", err)
-		}
-		src.forgotten = src.offset
-	}
 	if n == 0 {
 		return 0, nil
 	}
-	if src.stream.Spool && !r.req.GetLauncher() {
-		if begin := run.SpoolBegin(src.file, src.offset); begin > src.offset { // The reader sees the gap.
+	if src.stream.Spool && bytes.IndexByte(r.buffer[:n], 0) >= 0 {
+		if begin := run.SpoolBegin(src.stream.Path); begin > src.offset { // The reader sees the gap.
 			src.offset = begin
 			return r.piece(src)
 		}
 	}
 	err = r.send(&nodev1.ReadOutputResponse{Rank: src.rank, Stream: src.kind, Offset: uint64(src.offset), Data: r.buffer[:n]})
 	src.offset += int64(n)
+	if r.unmarked += n; r.unmarked >= run.SpoolBehind && err == nil {
+		for _, src := range r.sources {
+			src.arrived, src.marked = src.marked, src.offset
+		}
+		r.unmarked = 0
+		r.makeRoom()
+	}
 	return n, err
 }
 

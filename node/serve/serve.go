@@ -114,7 +114,7 @@ type Host interface {
 func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 	server := connect.NewServer(guard.Interceptor())
 	nodev1connect.RegisterNodeServiceHandler(server, &nodeService{host: host, log: log, puts: make(chan struct{}, maxPuts),
-		launchers: &launchers{host: host, of: map[stepKey]*launcher{}}})
+		launchers: &launchers{host: host, log: log, of: map[stepKey]*launcher{}}})
 	nodev1connect.RegisterPeerServiceHandler(server, &peerService{host, host.Status().GetNode()})
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes))

@@ -306,6 +306,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	}
 	node := view.Node(h.request.Node)
 	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth()
+	response.Resumes = node.GetResumes()
 	response.TestWanted = node.GetUntested()
 	response.Questions = h.server.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)

@@ -44,7 +44,7 @@ func (a *around) drain(q *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, err
 		a.m.view.End(sched.JobID(d.JobId))
 		if job := a.v.Job(d.JobId); job.Spec.Requeue {
 			again := waitingJob(a.v, job)
-			again.Ahead, again.Cleaning, again.Held = true, false, 0
+			again.Ahead, again.Cleaning, again.Held, again.Draws = true, false, 0, nil // It counts against its limits already.
 			a.m.view.SetJob(again)
 		}
 	}

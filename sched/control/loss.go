@@ -69,7 +69,7 @@ type survey struct {
 // look over all nodes at a time.
 func (l *liveness) look(v *fsm.View, at time.Time) survey {
 	s := survey{bounds: boundsOf(v), silent: map[uint32]bool{}, expired: map[uint32]bool{}}
-	var silent, lost, returned, gone, down []*apiv1.Node
+	var silent, lost, returned, gone, down, away []*apiv1.Node
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// oldest is the age of the oldest peer book by which anybody may go on now; who has a lease asks nobody.
@@ -81,6 +81,9 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 	}
 	for n := range v.Nodes() {
 		x := l.of(n)
+		if at.Sub(x.heard) > s.lease {
+			away = append(away, n)
+		}
 		if n.State != apiv1.NodeState_NODE_STATE_UP {
 			l.forget(v, n, at)
 			switch {
@@ -145,7 +148,20 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 		s.declare("fenced", n, 0, fencing(n))
 	}
 	l.findStopped(v, &s)
+	for _, n := range away {
+		for a := range v.NodeAttempts(n.Number) {
+			if !v.Job(a.JobId).GetSpec().GetAutomaticRecovery() && fsm.NeverStartsOn(v, a, n.Number) {
+				s.without(n, a)
+			}
+		}
+	}
 	return s
+}
+
+// without declares that nothing of an attempt runs on a node.
+func (s *survey) without(n *apiv1.Node, a *apiv1.Attempt) {
+	s.declare(fmt.Sprintf("without job %d", a.JobId), n, a.JobId, &logv1.Command{Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{
+		Node: n.Number, Epoch: n.Epoch, JobId: a.JobId, Attempt: a.Number}}})
 }
 
 // forget notes since when a node that is down is left out of the peer books. The caller holds mu.
@@ -187,8 +203,7 @@ func (l *liveness) findStopped(v *fsm.View, s *survey) {
 			}
 			switch {
 			case !live(a, number):
-				s.declare(fmt.Sprintf("without job %d", a.JobId), n, a.JobId, &logv1.Command{Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{
-					Node: number, Epoch: n.Epoch, JobId: a.JobId, Attempt: a.Number}}})
+				s.without(n, a)
 			case s.silent[number] && a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !j.Spec.NoKill:
 				s.declare(fmt.Sprintf("the end of job %d", a.JobId), n, a.JobId, breaking(a, n, l.lastSign(n),
 					fmt.Sprintf("node %s was not heard of for %v, and what ran there has stopped itself", n.Spec.Name, s.lease+s.window)))

@@ -80,7 +80,7 @@ func (g *gate) without(v *fsm.View, key workKey, w *waiting, nodes []uint32) *lo
 	if len(leave) == 0 {
 		return nil
 	}
-	return g.replace(v, key, w, len(nodes), leave, &logv1.Place{})
+	return g.replace(v, key, w, len(nodes)+1, leave, &logv1.Place{}) // also all of them: it is not the job that silences them
 }
 
 // replace fills in a placement of the same attempt without the nodes that leave, nil if there is none or there were too many.

@@ -1,11 +1,13 @@
 package private
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -39,6 +41,7 @@ func name(job, attempt uint32) string { return fmt.Sprintf("%d.%d", job, attempt
 // Make makes the directories of a job, or finds them.
 func (s Store) Make(job, attempt uint32) (Dirs, error) {
 	dirs := Dirs{Tmp: filepath.Join(s.Disk, name(job, attempt)), Shm: filepath.Join(s.Memory, name(job, attempt))}
+	s.setAside()
 	for _, dir := range []string{dirs.Tmp, dirs.Shm} {
 		// Users cannot pass through the parent; the bind mount leads around it.
 		err := os.MkdirAll(filepath.Dir(dir), 0o700)
@@ -60,6 +63,26 @@ func (s Store) Make(job, attempt uint32) (Dirs, error) {
 	return dirs, nil
 }
 
+// asideMu keeps one step from setting aside what another has just made.
+var asideMu sync.Mutex
+
+// setAside renames what a user put where Store.Memory belongs, which would keep all jobs off the node. If that fails, Make says what is in the way.
+func (s Store) setAside() {
+	asideMu.Lock()
+	defer asideMu.Unlock()
+	if err := trusted(s.Memory); err != nil && !errors.Is(err, os.ErrNotExist) {
+		_ = os.Rename(s.Memory, s.Memory+".aside-"+rand.Text())
+	}
+}
+
+// bases are the store's directories, less one that somebody else made: it may lead anywhere.
+func (s Store) bases() []string {
+	if trusted(s.Memory) != nil {
+		return []string{s.Disk}
+	}
+	return []string{s.Disk, s.Memory}
+}
+
 // trusted refuses what somebody else put there: everybody may write in /dev/shm.
 func trusted(dir string) error {
 	var st unix.Stat_t
@@ -74,7 +97,10 @@ func trusted(dir string) error {
 
 // Remove removes the directories of a job with everything in them. What does not exist is removed.
 func (s Store) Remove(job, attempt uint32) error {
-	err := errors.Join(os.RemoveAll(filepath.Join(s.Disk, name(job, attempt))), os.RemoveAll(filepath.Join(s.Memory, name(job, attempt))))
+	var err error
+	for _, base := range s.bases() {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(base, name(job, attempt))))
+	}
 	if err != nil {
 		return fmt.Errorf("removing the private directories of job %d: %w", job, err)
 	}
@@ -84,7 +110,7 @@ func (s Store) Remove(job, attempt uint32) error {
 // Clean removes the directories of all jobs that are not to be kept, and returns how many jobs those were.
 func (s Store) Clean(keep func(job, attempt uint32) bool) (int, error) {
 	found := make(map[[2]uint32]bool)
-	for _, base := range []string{s.Disk, s.Memory} {
+	for _, base := range s.bases() {
 		entries, err := os.ReadDir(base)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return 0, fmt.Errorf("looking for private directories of jobs: %w", err)

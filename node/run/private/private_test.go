@@ -2,6 +2,7 @@ package private_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -131,25 +132,24 @@ func TestUsersCannotReachTheDirectoriesOfOthers(t *testing.T) {
 	}
 }
 
-func TestWhatOthersPutInThePlaceIsRefused(t *testing.T) {
-	s := store(t)
-	if err := os.Symlink(t.TempDir(), s.Memory); err != nil {
+func TestWhatOthersPutInThePlaceIsSetAsideAndNotFollowed(t *testing.T) {
+	s, victim := store(t), filepath.Join(t.TempDir(), "1.1")
+	t.Cleanup(func() {
+		aside, _ := filepath.Glob(s.Memory + ".aside-*")
+		for _, path := range aside {
+			_ = os.Remove(path)
+		}
+	})
+	if err := errors.Join(os.Mkdir(victim, 0o700), os.Symlink(filepath.Dir(victim), s.Memory), s.Remove(1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Make(1, 1); err == nil || !strings.Contains(err.Error(), "remove it") {
-		t.Errorf("a link: %v", err)
-	}
-	if err := os.Remove(s.Memory); err != nil {
+	makeDirs(t, s, 1, 1)
+	if err := errors.Join(s.Remove(1, 1), os.Remove(victim), os.Chown(s.Memory, 65533, 65533), os.Chmod(s.Memory, 0o777)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(s.Memory, 0o777); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Chown(s.Memory, 65533, 65533); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Make(1, 1); err == nil || !strings.Contains(err.Error(), "remove it") {
-		t.Errorf("a user's directory: %v", err)
+	makeDirs(t, s, 1, 1)
+	if info, err := os.Lstat(s.Memory); err != nil || info.Mode() != os.ModeDir|0o700 {
+		t.Errorf("the directory of another user is used: %v, %v", info, err)
 	}
 }
 

@@ -28,7 +28,7 @@ type prepared struct {
 	// inputs are descriptors that only tasks need; outputs are also used for notices.
 	inputs, outputs []int
 	// spools are behind those of them that go to no file of the user.
-	spools []*spool
+	spools spools
 	// began are the sizes of the files among them when they were opened, by descriptor.
 	began map[int]int64
 	// pipes are the writing ends of stdin pipes, and the keyboards of terminals.
@@ -273,11 +273,11 @@ func (p *prepared) openSpools(plan *supervisorv1.StepPlan) (map[string]int, erro
 			names = append(names, run.ErrFile(t.GetRank()))
 		}
 		for _, name := range names {
-			s, fd, err := openSpool(name)
+			fd, err := p.spools.open(name)
 			if err != nil {
 				return nil, err
 			}
-			p.spools, p.outputs, spools[name] = append(p.spools, s), append(p.outputs, fd), fd
+			p.outputs, spools[name] = append(p.outputs, fd), fd
 			if os.Geteuid() == 0 {
 				if err := unix.Fchown(fd, int(plan.GetUid()), int(plan.GetGid())); err != nil {
 					return nil, fmt.Errorf("giving the way to the spool file %s to the user: %w", name, err)

@@ -18,36 +18,62 @@ const (
 	spoolAgain = 20 * time.Millisecond
 )
 
-// pieces are shared: most streams are silent most of the time.
-var pieces = sync.Pool{New: func() any { return new([spoolPiece]byte) }}
+// spools are those of a step. They take turns, and share what they may have of the disk.
+type spools struct {
+	mu      sync.Mutex
+	all     []*spool
+	piece   []byte
+	written int64
+}
+
+// crowd reports whether they take more than their part of a disk that is nearly full. The first and the last block of each can't be given back. mu is held.
+func (s *spools) crowd() bool {
+	if s.written <= run.SpoolAhead || !run.NearlyFull(".") {
+		return false
+	}
+	taken := int64(0)
+	for _, one := range s.all {
+		var file unix.Stat_t
+		if unix.Stat(one.file.Name(), &file) == nil {
+			taken += max(0, file.Blocks*512-2*int64(file.Blksize))
+		}
+	}
+	return taken > run.SpoolAhead
+}
 
 // spool copies one stream of a task from a pipe to its file. The task does not get the file itself: "> /dev/stderr" would open that anew and empty it, and
 // a full disk would fail its writes instead of making it wait.
 type spool struct {
+	of         *spools
 	pipe, file *os.File
 	ending     chan struct{}
 	// done has why output was lost, or nil.
 	done chan error
 }
 
-// openSpool makes a spool file in the step's directory, and returns the descriptor that is written to.
-func openSpool(name string) (*spool, int, error) {
+// open makes a spool file in the step's directory, and returns the descriptor that is written to.
+func (s *spools) open(name string) (int, error) {
 	file, err := unix.Open(name, unix.O_WRONLY|unix.O_CREAT|unix.O_APPEND|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
 	if err != nil {
-		return nil, -1, fmt.Errorf("opening the spool file %s: %w", name, err)
+		return -1, fmt.Errorf("opening the spool file %s: %w", name, err)
 	}
-	s := &spool{file: os.NewFile(uintptr(file), name), ending: make(chan struct{}), done: make(chan error, 1)}
+	one := &spool{of: s, file: os.NewFile(uintptr(file), name), ending: make(chan struct{}), done: make(chan error, 1)}
 	var ends [2]int
 	if err = unix.Fchmod(file, 0o600); err == nil {
 		err = unix.Pipe2(ends[:], unix.O_CLOEXEC)
 	}
 	if err != nil {
-		return nil, -1, errors.Join(fmt.Errorf("making the way to the spool file %s: %w", name, err), s.file.Close())
+		return -1, errors.Join(fmt.Errorf("making the way to the spool file %s: %w", name, err), one.file.Close())
 	}
 	_ = unix.SetNonblock(ends[0], true) // It fails only for what is no descriptor.
-	s.pipe = os.NewFile(uintptr(ends[0]), name)
-	go func() { s.done <- errors.Join(s.copy(), s.pipe.Close(), s.file.Close()) }()
-	return s, ends[1], nil
+	one.pipe = os.NewFile(uintptr(ends[0]), name)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all = append(s.all, one); s.piece == nil {
+		s.piece = make([]byte, spoolPiece)
+	}
+	go func() { one.done <- errors.Join(one.copy(), one.pipe.Close(), one.file.Close()) }()
+	return ends[1], nil
 }
 
 func (s *spool) copy() (lost error) {
@@ -57,16 +83,14 @@ func (s *spool) copy() (lost error) {
 	}
 	var n int
 	move := func(fd uintptr) bool {
-		piece := pieces.Get().(*[spoolPiece]byte)
-		defer pieces.Put(piece)
-		if n, _ = unix.Read(int(fd), piece[:]); n > 0 {
-			lost = s.write(piece[:n])
+		s.of.mu.Lock()
+		defer s.of.mu.Unlock()
+		if n, _ = unix.Read(int(fd), s.of.piece); n > 0 {
+			lost = s.write(s.of.piece[:n])
 		}
 		return n >= 0
 	}
 	for raw.Read(move) == nil && n > 0 && lost == nil {
-		for run.SpoolCrowds(s.file) && s.pause() {
-		}
 	}
 	// The step is over. Somebody outside of it may have the pipe still, so its end is not waited for.
 	err = raw.Control(func(fd uintptr) {
@@ -77,8 +101,11 @@ func (s *spool) copy() (lost error) {
 	return errors.Join(lost, err)
 }
 
-// write waits for room while the step lasts.
+// write waits for room while the step lasts. The mutex of all spools is held.
 func (s *spool) write(data []byte) error {
+	for s.of.crowd() && s.pause() {
+	}
+	s.of.written += int64(len(data))
 	for {
 		n, err := s.file.Write(data)
 		if data = data[n:]; err == nil || !s.pause() {
@@ -102,13 +129,12 @@ func (p *prepared) finishSpools() (lost error) {
 	if p == nil {
 		return nil
 	}
-	for _, s := range p.spools {
+	for _, s := range p.spools.all {
 		close(s.ending)
 		_ = s.pipe.SetReadDeadline(time.Unix(1, 0)) // It may have ended already.
 	}
-	for _, s := range p.spools {
+	for _, s := range p.spools.all {
 		lost = errors.Join(lost, <-s.done)
 	}
-	p.spools = nil
 	return lost
 }

@@ -28,7 +28,7 @@ func readAsked(o *option.Set, _ Caller, r *apiv1.ResourceRequest) error {
 			return invalid("switches")
 		}
 		if timed {
-			if r.SwitchesWaitS, err = value.TimeLimit(wait); err != nil {
+			if r.SwitchesWaitS, err = value.Wait(wait); err != nil {
 				return invalid("switches")
 			}
 		}

@@ -24,7 +24,12 @@ var ErrInvalid = errors.New("invalid value")
 
 // TimeLimit reads a time limit: minutes, MM:SS, HH:MM:SS, D-HH, D-HH:MM, D-HH:MM:SS, "infinite" or "UNLIMITED". It
 // returns seconds, rounded up to whole minutes; 0 asks for no limit as in Slurm.
-func TimeLimit(s string) (uint32, error) {
+func TimeLimit(s string) (uint32, error) { return span(s, 60) }
+
+// Wait reads the same to the second.
+func Wait(s string) (uint32, error) { return span(s, 1) }
+
+func span(s string, unit uint64) (uint32, error) {
 	switch strings.ToLower(s) {
 	case "infinite", "unlimited", "-1":
 		return Unlimited, nil
@@ -60,7 +65,7 @@ func TimeLimit(s string) (uint32, error) {
 	default:
 		seconds = n[0]*3600 + n[1]*60 + n[2]
 	}
-	seconds = (seconds + 59) / 60 * 60
+	seconds = (seconds + unit - 1) / unit * unit
 	if seconds == 0 || seconds >= Unlimited {
 		return Unlimited, nil
 	}

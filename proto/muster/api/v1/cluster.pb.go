@@ -995,7 +995,9 @@ type Node struct {
 	// A failure was charged to it and its checks have not passed since: it gets no new work.
 	Untested bool `protobuf:"varint,30,opt,name=untested,proto3" json:"untested,omitempty"`
 	// Allocated CPUs that a suspended attempt has lent to another.
-	CpusLentMask  []uint64 `protobuf:"varint,31,rep,packed,name=cpus_lent_mask,json=cpusLentMask,proto3" json:"cpus_lent_mask,omitempty"`
+	CpusLentMask []uint64 `protobuf:"varint,31,rep,packed,name=cpus_lent_mask,json=cpusLentMask,proto3" json:"cpus_lent_mask,omitempty"`
+	// How often an operator's drain has ended (feature level 6).
+	Resumes       uint32 `protobuf:"varint,32,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1245,6 +1247,13 @@ func (x *Node) GetCpusLentMask() []uint64 {
 		return x.CpusLentMask
 	}
 	return nil
+}
+
+func (x *Node) GetResumes() uint32 {
+	if x != nil {
+		return x.Resumes
+	}
+	return 0
 }
 
 // Partition is a named set of nodes with limits.
@@ -3679,7 +3688,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\xae\n" +
+	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\xc8\n" +
 	"\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
@@ -3716,7 +3725,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\asuspect\x18\x1c \x01(\bR\asuspect\x120\n" +
 	"\x06faults\x18\x1d \x03(\v2\x18.muster.api.v1.NodeFaultR\x06faults\x12\x1a\n" +
 	"\buntested\x18\x1e \x01(\bR\buntested\x12$\n" +
-	"\x0ecpus_lent_mask\x18\x1f \x03(\x04R\fcpusLentMask\"\xee\x04\n" +
+	"\x0ecpus_lent_mask\x18\x1f \x03(\x04R\fcpusLentMask\x12\x18\n" +
+	"\aresumes\x18  \x01(\rR\aresumes\"\xee\x04\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +

@@ -1658,7 +1658,9 @@ type SyncResponse struct {
 	// Addresses of other nodes, when the agent's are out of date.
 	PeerBook *PeerBook `protobuf:"bytes,12,opt,name=peer_book,json=peerBook,proto3" json:"peer_book,omitempty"`
 	// A failure was charged to the node: run the checks that follow on one.
-	TestWanted    bool `protobuf:"varint,13,opt,name=test_wanted,json=testWanted,proto3" json:"test_wanted,omitempty"`
+	TestWanted bool `protobuf:"varint,13,opt,name=test_wanted,json=testWanted,proto3" json:"test_wanted,omitempty"`
+	// As in Node: by it the agent learns of a drain that began and ended between two answers.
+	Resumes       uint32 `protobuf:"varint,14,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1782,6 +1784,13 @@ func (x *SyncResponse) GetTestWanted() bool {
 		return x.TestWanted
 	}
 	return false
+}
+
+func (x *SyncResponse) GetResumes() uint32 {
+	if x != nil {
+		return x.Resumes
+	}
+	return 0
 }
 
 // ReadOutputRequest reads what tasks of a step wrote on this node.
@@ -3649,7 +3658,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"components\x129\n" +
 	"\n" +
 	"suspension\x18\x1d \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
-	"suspension\"\xf3\x04\n" +
+	"suspension\"\x8d\x05\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -3665,7 +3674,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tquestions\x18\v \x03(\v2\x1c.muster.node.v1.PeerQuestionR\tquestions\x125\n" +
 	"\tpeer_book\x18\f \x01(\v2\x18.muster.node.v1.PeerBookR\bpeerBook\x12\x1f\n" +
 	"\vtest_wanted\x18\r \x01(\bR\n" +
-	"testWanted\"\xae\x02\n" +
+	"testWanted\x12\x18\n" +
+	"\aresumes\x18\x0e \x01(\rR\aresumes\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
