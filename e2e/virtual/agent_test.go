@@ -561,7 +561,10 @@ func (m *machine) carryOut(action node.Action) {
 		m.halt(x, action.Kind == node.ActionSuspend)
 	case node.ActionReap:
 		a.reaping, a.ended = true, true
-		m.later(m.s.between(10*time.Millisecond, 2*time.Second), func() { m.reaped(a) })
+		m.later(m.s.between(10*time.Millisecond, 2*time.Second), func() {
+			m.reaped(a)
+			m.reconcile()
+		})
 	case node.ActionReportReaped:
 		a.settled = m.s.now
 		m.reaped(a)
@@ -687,7 +690,6 @@ func (m *machine) reaped(a *attempt) {
 	a.report = m.append(&logv1.TaskReport{JobId: a.job, Fence: a.fence, Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}})
 	a.reaping, a.ended, a.reaped, a.acked = false, true, true, false
 	m.changed()
-	m.reconcile()
 }
 
 // missing reports the end of a step of which nothing is known here.

@@ -78,6 +78,7 @@ func (r *run) writeAndCheck(ctx context.Context, size int64) (*os.ProcessState, 
 	if err != nil {
 		return nil, err
 	}
+	forgetPeak()
 	cmd := exec.CommandContext(ctx, srun, "--label", "-N4", "-n"+strconv.Itoa(r.Ranks), self, "bench", EmitCommand, strconv.FormatInt(size, 10))
 	cmd.Env, cmd.Dir = r.env, r.dir
 	var stderr strings.Builder

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"os"
+	"runtime/debug"
 	"syscall"
 )
 
@@ -11,6 +12,12 @@ func peakOf(state *os.ProcessState) float64 {
 		return float64(usage.Maxrss) / 1024
 	}
 	return 0
+}
+
+// forgetPeak is called before a process is started for peakOf: a child begins with the peak of its parent, here that of earlier benchmarks.
+func forgetPeak() {
+	debug.FreeOSMemory()
+	_ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) // If it fails the figure is too high, never too low.
 }
 
 // openFiles is how many files this process may have open.

@@ -81,6 +81,7 @@ func (r *run) wideSrun(ctx context.Context, api *client.Client, name string) (w 
 		return w, err
 	}
 	nodes := strconv.Itoa(r.Nodes)
+	forgetPeak()
 	cmd := exec.CommandContext(ctx, path, "-J", name, "-N", nodes, "-n", nodes, "true")
 	var text strings.Builder
 	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, &text, &text
