@@ -48,6 +48,9 @@ func TestPlantedBugsAreNoticed(t *testing.T) {
 						return
 					}
 				}
+				if strings.HasPrefix(err.Error(), "liveness") {
+					continue // On this day it only got jobs stuck; another must show the broken guarantee.
+				}
 				t.Fatalf("seed %d, after %v: it was noticed for another reason than %q: %v", seed, s.now, c.words, err)
 			}
 			t.Errorf("%d days did not notice it", plantedSeeds)
