@@ -50,9 +50,15 @@ func srunOf(_ *cluster.Cluster, srun int, _ string) []int { return []int{srun} }
 // supervisorOf finds it by its command line. Before it has been given its step there is none.
 func supervisorOf(_ *cluster.Cluster, _ int, dir string) []int {
 	return processes(func(args []string) bool {
-		return len(args) > 1 && strings.HasPrefix(filepath.Base(args[0]), "muster-supervisor") && filepath.Base(args[1]) == filepath.Base(dir) &&
-			filepath.Base(filepath.Dir(filepath.Dir(args[1]))) == "n1"
+		return len(args) > 1 && strings.HasPrefix(filepath.Base(args[0]), "muster-supervisor") && sameFile(args[1], dir)
 	})
+}
+
+// sameFile tells whether two paths lead to one file. Other clusters on this machine have steps of the same names.
+func sameFile(a, b string) bool {
+	x, errX := os.Stat(a)
+	y, errY := os.Stat(b)
+	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
 // processes lists those whose command lines are as described.

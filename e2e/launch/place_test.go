@@ -22,6 +22,7 @@ func TestJobsRunOnTheNodesThatTheyAskFor(t *testing.T) {
 		if got := strings.Join(nodes, " "); out.Code != 0 || got != want {
 			t.Errorf("srun %v ran on %q, want %q; exit %d, %s", words, got, want, out.Code, out.Stderr)
 		}
+		c.Eventually(30*time.Second, "its nodes are free again", func() bool { return c.Must(c.Dir, "squeue", "-h", "-n", "sh") == "" })
 	}
 	on("n3 n4", "-N2", "--constraint=b2")
 	busy := strings.TrimSpace(c.Must(c.Dir, "sbatch", "--parsable", "--exclusive", "-w", "n1", "--wrap", "sleep 600"))

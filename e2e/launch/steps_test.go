@@ -40,7 +40,8 @@ func TestStepsShareAnAllocation(t *testing.T) {
 		{"tasks are prepared and followed by programs", aroundTasks},
 		{"64 ranks write at once, and a reader that stalls holds up nothing but them", manyWriters},
 	} {
-		t.Run(test.property, func(t *testing.T) { test.holds(t, c) })
+		idle(c) // srun and salloc return before their nodes are free again
+		t.Run(test.property, func(t *testing.T) { test.holds(t, c.For(t)) })
 	}
 }
 
@@ -143,12 +144,14 @@ func parts(t *testing.T, c *cluster.Cluster) {
 	if !strings.Contains(text, "0: gpus\n") || !strings.Contains(text, "1: gpus 0,1\n") {
 		t.Errorf("a part on each component: %q", text)
 	}
+	idle(c)
 	// Outside of an allocation each part gets nodes and devices of its own, and the job ends as the step does.
 	const say = "echo $SLURMD_NODENAME $CUDA_VISIBLE_DEVICES"
 	out := c.Run(c.Dir, "srun", "-l", "-K0", "-J", "together", "-w", "n2", "sh", "-c", say, ":", "-n2", "--gres=gpu:2", "sh", "-c", say+"; exit 3")
 	if got := strings.Join(slices.Sorted(strings.Lines(out.Stdout)), ""); out.Code != 3 || got != "0: n2\n1: n1 0,1\n2: n1 0,1\n" {
 		t.Errorf("exit %d, %q, %s", out.Code, got, out.Stderr)
 	}
+	idle(c)
 	if out := c.Run(c.Dir, "sacct", "-XnP", "--name=together", "-o", "State,ExitCode"); !strings.HasPrefix(out.Stdout, "FAILED|3:0\n") {
 		t.Errorf("the job: %q %s", out.Stdout, out.Stderr)
 	}
