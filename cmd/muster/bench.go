@@ -33,7 +33,7 @@ These take minutes, and are only run when they are named:
   plan        from the state to decisions, with 10,000 nodes of 8 GPUs and 10,000 jobs that wait: CPU of a pass, of one that looks for 100 promises,
               of one after a job's end, and of one over 1,000,000 jobs
   agents      --agents virtual agents of this process with a certificate and a TLS connection each, for a minute: CPU of leader, followers
-              and agents per agent and minute, memory, log entries, leases lost
+              and agents per agent and minute, memory, log entries, leases lost; then the leader is killed
   output      --ranks tasks on 4 nodes write --bytes each through srun --label: every byte is compared with what was written; rate, and the
               highest memory of any agent, supervisor, controller and of srun
 

@@ -26,6 +26,8 @@ const (
 	agentsWatched = time.Minute
 	// agentsSettle is the rest before that: what the joins left to do.
 	agentsSettle = 10 * time.Second
+	// agentsPatience is how long the last of them is waited for.
+	agentsPatience = 5 * time.Minute
 	// joinsAtOnce bounds the virtual agents that join at a time.
 	joinsAtOnce = 8
 	// dialSpacing is the least time between two new connections of any of them. Real agents shake hands with processors of their own; these take them
@@ -97,17 +99,18 @@ func agents(ctx context.Context, r *run) error {
 		return err
 	}
 	r.tell("joining", "s", time.Since(begin).Seconds())
-	return r.watch(ctx, fleet)
+	if err := r.watch(ctx, fleet); err != nil {
+		return err
+	}
+	return r.loseLeader(ctx, fleet)
 }
 
 func virtualName(i int) string { return fmt.Sprintf("v%d", i+1) }
 
 // watch measures for agentsWatched after every agent has a lease.
 func (r *run) watch(ctx context.Context, fleet *fleet) error {
-	for fleet.leased.Load() < int64(r.Agents) {
-		if err := rest(ctx, 100*time.Millisecond); err != nil {
-			return fmt.Errorf("%d of %d virtual agents have a lease: %w", fleet.leased.Load(), r.Agents, err)
-		}
+	if err := r.allAgents(ctx, &fleet.leased, "have a lease"); err != nil {
+		return err
 	}
 	r.say("%d virtual agents have a lease; measuring for %v", r.Agents, agentsWatched)
 	if err := rest(ctx, agentsSettle); err != nil {
@@ -160,6 +163,60 @@ func (r *run) watch(ctx context.Context, fleet *fleet) error {
 	return nil
 }
 
+// allAgents waits until all virtual agents have counted themselves.
+func (r *run) allAgents(ctx context.Context, count *atomic.Int64, what string) error {
+	ctx, cancel := context.WithTimeout(ctx, agentsPatience)
+	defer cancel()
+	for count.Load() < int64(r.Agents) {
+		if err := rest(ctx, 50*time.Millisecond); err != nil {
+			return fmt.Errorf("%d of %d virtual agents %s: %w", count.Load(), r.Agents, what, err)
+		}
+	}
+	return nil
+}
+
+// loseLeader kills the leader, and measures until a job is taken and every agent has a new lease. Real agents keep a second connection; of these only
+// the leader's own open one, just before, or this process would need twice as many files.
+func (r *run) loseLeader(ctx context.Context, fleet *fleet) error {
+	status, err := r.cluster.Status(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range status.Processes {
+		if p.Name == status.Leader {
+			fleet.doomed.Store(&p.Address)
+		}
+	}
+	if err := r.allAgents(ctx, &fleet.warm, "have a connection to a follower"); err != nil {
+		return err
+	}
+	api, err := r.client(ctx)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	if err := rest(ctx, agentsSettle); err != nil {
+		return err
+	}
+	r.say("kill the leader %s", status.Leader)
+	lost, begin := fleet.lost.Load(), time.Now()
+	if _, err := r.cluster.Kill(ctx, status.Leader, false); err != nil {
+		return err
+	}
+	fleet.killed.Store(new(time.Now()))
+	if err := submitMany(ctx, api, 1, "failover", true); err != nil {
+		return err
+	}
+	r.tell("leader_killed_to_submission", "s", time.Since(begin).Seconds())
+	if err := r.allAgents(ctx, &fleet.renewed, "have a lease of the new leader"); err != nil {
+		return err
+	}
+	r.tell("leader_killed_to_all_leases", "s", time.Since(begin).Seconds())
+	r.tell("leases_late_in_failover", "", float64(fleet.lost.Load()-lost))
+	r.add("nodes_lost", "", 0, false, []float64{float64(fleet.rejoins.Load())})
+	return nil
+}
+
 // index is the Raft index of the newest state that a controller answers with.
 func (r *run) index(ctx context.Context) (uint64, error) {
 	status, err := r.cluster.Status(ctx)
@@ -187,7 +244,11 @@ type fleet struct {
 	turns       <-chan time.Time // to make a connection
 	group       sync.WaitGroup
 	// leased counts agents that had a lease once; syncs, failures and lost count over all of them.
-	leased, syncs, failures, lost atomic.Int64
+	leased, syncs, failures, lost, rejoins atomic.Int64
+	// doomed is the address of the leader that will be killed, and killed when it was. warm counts agents that are ready for it, renewed those that got over it.
+	doomed                 atomic.Pointer[string]
+	killed                 atomic.Pointer[time.Time]
+	warming, warm, renewed atomic.Int64
 
 	mu      sync.Mutex
 	clients []*client.Client
@@ -211,6 +272,8 @@ type virtual struct {
 	seen     *apiv1.Revision
 	holds    *apiv1.Revision
 	book     uint64 // version of the addresses of other nodes
+	// warm and renewed tell that it is counted in those of the fleet.
+	warm, renewed bool
 }
 
 // add lets one more agent join and begin to Sync.
@@ -277,8 +340,9 @@ func (v *virtual) join(ctx context.Context) error {
 // run syncs until ctx ends.
 func (v *virtual) run(ctx context.Context) {
 	for fails := 0; ctx.Err() == nil; {
+		v.warmUp(ctx)
 		v.fleet.syncs.Add(1)
-		if v.sync(ctx) == nil {
+		if v.sync(ctx, v.address(), v.lease/3) == nil {
 			fails, v.slack = 0, max(v.slack/2, syncSlack)
 			continue
 		}
@@ -296,15 +360,31 @@ func (v *virtual) run(ctx context.Context) {
 	}
 }
 
+// warmUp opens a connection to the next controller if its own is doomed; as few at a time as join.
+func (v *virtual) warmUp(ctx context.Context) {
+	f := v.fleet
+	doomed := f.doomed.Load()
+	if doomed == nil || v.warm {
+		return
+	}
+	if v.address() == *doomed {
+		defer f.warming.Add(-1)
+		if f.warming.Add(1) > joinsAtOnce || v.sync(ctx, f.controllers[(v.at+1)%len(f.controllers)], 0) != nil {
+			return
+		}
+	}
+	v.warm = true
+	f.warm.Add(1)
+}
+
 // sync is one Sync: the first one asks for everything, as an agent does that begins.
-func (v *virtual) sync(ctx context.Context) error {
+func (v *virtual) sync(ctx context.Context, address string, hold time.Duration) error {
 	v.sequence++
-	hold := v.lease / 3
 	now := time.Now()
 	v.sent[v.sequence] = now
 	callCtx, cancel := context.WithTimeout(ctx, hold+v.slack)
 	defer cancel()
-	answer, err := v.calls.Sync(callCtx, v.address(), &nodev1.SyncRequest{
+	answer, err := v.calls.Sync(callCtx, address, &nodev1.SyncRequest{
 		Node: v.number, Instance: v.instance, Epoch: v.epoch, Sequence: v.sequence, Seen: v.seen, Holds: v.holds,
 		LastGrant: v.granted, HoldMs: uint32(hold.Milliseconds()), PeerBook: v.book,
 	})
@@ -312,6 +392,7 @@ func (v *virtual) sync(ctx context.Context) error {
 		return err
 	}
 	if answer.Rejoin {
+		v.fleet.rejoins.Add(1)
 		v.holds = nil
 		return v.join(ctx) // it was taken for lost
 	}
@@ -327,6 +408,10 @@ func (v *virtual) sync(ctx context.Context) error {
 			v.fleet.leased.Add(1)
 		} else if time.Now().After(v.until) {
 			v.fleet.lost.Add(1)
+		}
+		if killed := v.fleet.killed.Load(); killed != nil && !v.renewed && v.sent[grant.Sequence].After(*killed) {
+			v.renewed = true
+			v.fleet.renewed.Add(1)
 		}
 		v.until = v.sent[grant.Sequence].Add(time.Duration(grant.LeaseMs) * time.Millisecond)
 		v.granted = grant.Sequence
