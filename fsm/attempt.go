@@ -319,8 +319,7 @@ func (m *Machine) blame(number uint32, sentence string) {
 	m.changeNode(m.s.Node(number), func(n *apiv1.Node) {
 		n.LaunchFailures++
 		if n.LaunchFailures >= nodeLaunchFailures && !n.Drain {
-			n.Drain, n.ReasonBy, n.ReasonTime = true, "muster", m.now()
-			n.Reason = fmt.Sprintf("%d launches failed here in a row, the last one: %s", n.LaunchFailures, sentence)
+			m.drainForFailures(n, fmt.Sprintf("%d launches failed here in a row, the last one: %s", n.LaunchFailures, sentence))
 		}
 	})
 }

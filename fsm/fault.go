@@ -54,8 +54,7 @@ func (m *Machine) charge(number, job uint32, sentence string) {
 			}
 		}
 		if recent >= m.s.Settings().LemonFaults && !n.Drain {
-			n.Drain, n.ReasonBy, n.ReasonTime = true, "muster", m.now()
-			n.Reason = fmt.Sprintf("its hardware failed %d times within 7 days, the last time: %s", recent, sentence)
+			m.drainForFailures(n, fmt.Sprintf("its hardware failed %d times within 7 days, the last time: %s", recent, sentence))
 		}
 	})
 	m.s.Touch(number)

@@ -21,6 +21,8 @@ const (
 	maxConditions = 64
 	// healthDrainWindowS is the time in which only so many nodes may be drained by checks, in seconds of state time.
 	healthDrainWindowS = 3600
+	// restS is how long a node gets no work that would be drained for failures if the hour allowed it; levelRest the feature level of that.
+	restS, levelRest = 600, 7
 )
 
 // reportHealth replaces the conditions of a node. What another instance or an earlier life of the node found is history.
@@ -155,14 +157,14 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 			drains = c
 		}
 	}
+	if next.ResumeTime != nil && !later(next.ResumeTime, m.now()) {
+		undrain(next)
+	}
 	switch {
 	case drains == nil:
 		next.HealthDrainWithheld = false
 		if next.DrainedByHealth {
-			next.Drain, next.DrainedByHealth = false, false
-			if next.State == nodeUp {
-				next.Reason, next.ReasonBy, next.ReasonTime = "", "", nil
-			}
+			undrain(next)
 		}
 	case next.DrainedByHealth:
 		next.Reason = conditionSentence(drains)
@@ -179,7 +181,29 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 	return next
 }
 
-// recentHealthDrains returns the drains by checks within the last hour of state time, in a new list.
+// undrain ends a node's drain. One that is down keeps the reason of that.
+func undrain(n *apiv1.Node) {
+	n.Drain, n.DrainedByHealth, n.ResumeTime = false, false, nil
+	if n.State == nodeUp {
+		n.Reason, n.ReasonBy, n.ReasonTime = "", "", nil
+	}
+}
+
+// drainForFailures drains a node on which too much has failed. Beyond the hour's share it only rests: a prolog that is broken everywhere must not
+// leave the cluster drained, and a node that stayed at work would always be the free one, and fail job after job.
+func (m *Machine) drainForFailures(n *apiv1.Node, reason string) {
+	n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, reason, "muster", m.now()
+	switch {
+	case m.s.Level() < levelRest:
+	case m.mayDrainByHealth():
+		m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
+	default:
+		n.ResumeTime = &timestamppb.Timestamp{Seconds: m.now().Seconds + restS, Nanos: m.now().Nanos}
+		n.Reason += fmt.Sprintf("; it is tried again after %s, because automatic drains stop at %d%% of the nodes an hour", duration(restS), m.s.Settings().HealthDrainPercent)
+	}
+}
+
+// recentHealthDrains returns the automatic drains within the last hour of state time, in a new list.
 func (m *Machine) recentHealthDrains() []*timestamppb.Timestamp {
 	since := &timestamppb.Timestamp{Seconds: m.now().Seconds - healthDrainWindowS, Nanos: m.now().Nanos}
 	return slices.DeleteFunc(slices.Clone(m.s.HealthDrains()), func(t *timestamppb.Timestamp) bool { return !later(t, since) })

@@ -84,7 +84,9 @@ func (w *twin) judge(n *twinNode) {
 	for _, c := range n.conditions {
 		wants = wants || c.whole && !c.waived
 	}
-	w.drains = slices.DeleteFunc(w.drains, func(ms int64) bool { return ms <= w.ms-3600_000 })
+	if n.rests != 0 && n.rests <= w.ms {
+		n.drain, n.rests = false, 0
+	}
 	switch {
 	case !wants:
 		n.drain = n.drain && !n.byHealth
@@ -93,11 +95,28 @@ func (w *twin) judge(n *twinNode) {
 	case n.drain:
 		n.withheld = false
 	case !n.up:
-	case len(w.drains) >= 1: // of at most 20 nodes
+	case !w.mayDrain():
 		n.withheld = true
 	default:
-		w.drains = append(w.drains, w.ms)
 		n.drain, n.byHealth, n.withheld = true, true, false
+	}
+}
+
+// mayDrain takes the one drain that at most 20 nodes have in an hour.
+func (w *twin) mayDrain() bool {
+	if n := len(w.drains); n > 0 && w.drains[n-1] > w.ms-3600_000 {
+		return false
+	}
+	w.drains = append(w.drains, w.ms)
+	return true
+}
+
+// drainAt drains a node that failed too often, or lets it rest.
+func (w *twin) drainAt(n *twinNode, tooOften bool) {
+	if tooOften && !n.drain {
+		if n.drain = true; !w.mayDrain() {
+			n.rests = w.ms + 600_000
+		}
 	}
 }
 
@@ -105,7 +124,7 @@ func (w *twin) resume(n *twinNode) {
 	if !n.drain && n.failures == 0 && !n.withheld && !n.untested {
 		return
 	}
-	n.drain, n.failures, n.byHealth, n.withheld, n.untested = false, 0, false, false, false
+	n.drain, n.failures, n.byHealth, n.withheld, n.untested, n.rests = false, 0, false, false, false, 0
 	for code, c := range n.conditions {
 		if c.whole {
 			c.waived = true
@@ -243,7 +262,7 @@ func (w *twin) stepUnprepared(a *twinAttempt, node uint32, f *logv1.PrepareFaile
 		if !f.UsersFault {
 			n := w.nodes[node]
 			n.failures++
-			n.drain = n.drain || n.failures >= 3
+			w.drainAt(n, n.failures >= 3)
 		}
 	}
 }

@@ -443,3 +443,21 @@ func TestBeginTimeIsShownUntilItComes(t *testing.T) {
 		t.Errorf("status is %s", text(s))
 	}
 }
+
+func TestBeyondTheHoursDrainsNodesThatFailOnlyRest(t *testing.T) {
+	r := twoNodes(t)
+	for i := range uint32(6) {
+		job, node := r.submit(alice, batchSpec()), 1+i/3
+		r.must(member, &logv1.Place{JobId: job, Attempt: 1, PlacementNumber: 1, Partition: "main", Placement: r.placement(1, 0, node)})
+		r.report(node, job, r.m.s.Attempt(job, 1).Fence, &logv1.PrepareFailed{Sentence: "no disk"})
+		r.report(node, job, r.m.s.Attempt(job, 1).Fence, &logv1.AttemptReaped{})
+	}
+	for _, rests := range []bool{true, false} {
+		r.ms += 6 * 60_000
+		r.must(member, &logv1.Tick{})
+		v := r.check()
+		if n := v.Node(2); !v.Node(1).Drain || n.Drain != rests || strings.Contains(n.Reason, "tried again after 10 minutes") != rests {
+			t.Fatalf("nodes are %s and %s", text(v.Node(1)), text(n))
+		}
+	}
+}

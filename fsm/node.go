@@ -361,7 +361,7 @@ func (m *Machine) updateNodes(r *apiv1.UpdateNodesRequest) *logv1.Result {
 func (m *Machine) drain(n *apiv1.Node, reason string) *apiv1.Node {
 	return m.changeNode(n, func(n *apiv1.Node) {
 		n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, reason, m.cmd.Principal.Name, m.now()
-		n.DrainedByHealth, n.HealthDrainWithheld = false, false
+		n.DrainedByHealth, n.HealthDrainWithheld, n.ResumeTime = false, false, nil
 	})
 }
 
@@ -377,11 +377,9 @@ func (m *Machine) resume(n *apiv1.Node) {
 		if m.s.Level() >= levelResumes && n.Drain && !n.DrainedByHealth {
 			n.Resumes++
 		}
-		n.Drain, n.LaunchFailures, n.Untested = false, 0, false
+		n.LaunchFailures, n.Untested = 0, false
 		waive(n)
-		if n.State == nodeUp {
-			n.Reason, n.ReasonBy, n.ReasonTime = "", "", nil
-		}
+		undrain(n)
 	})
 }
 

@@ -89,7 +89,7 @@ func (w *twin) charge(number uint32) {
 			recent++
 		}
 	}
-	n.drain = n.drain || recent >= 3
+	w.drainAt(n, recent >= 3)
 }
 
 // open returns the attempt that a fence names if it may enter checkpoints.

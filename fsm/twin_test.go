@@ -20,7 +20,7 @@ type twin struct {
 	requests map[string]twinRequest
 	nextJob  uint32
 	nextNode uint32
-	drains   []int64 // by checks
+	drains   []int64 // automatic ones
 }
 
 type twinRequest struct {
@@ -85,6 +85,7 @@ type twinNode struct {
 	number, epoch, failures uint32
 	spec                    *apiv1.NodeSpec
 	boot, nonce             string
+	rests                   int64 // until
 	up, drain, silent       bool
 	conditions              map[string]twinCondition
 	byHealth, withheld      bool
@@ -589,7 +590,7 @@ func (w *twin) unprepared(a *twinAttempt, node uint32) {
 	a.unprepared = append(a.unprepared, node)
 	n := w.nodes[node]
 	n.failures++
-	n.drain = n.drain || n.failures >= 3
+	w.drainAt(n, n.failures >= 3)
 }
 
 // account gives a node's devices back.
@@ -874,11 +875,11 @@ func (w *twin) updateNodes(r *apiv1.UpdateNodesRequest) string {
 		}
 		switch r.Change.(type) {
 		case *apiv1.UpdateNodesRequest_Drain:
-			n.drain, n.byHealth, n.withheld = true, false, false
+			n.drain, n.byHealth, n.withheld, n.rests = true, false, false, 0
 		case *apiv1.UpdateNodesRequest_Resume:
 			w.resume(n)
 		case *apiv1.UpdateNodesRequest_Down, *apiv1.UpdateNodesRequest_Fenced:
-			n.drain, n.byHealth, n.withheld = true, false, false
+			n.drain, n.byHealth, n.withheld, n.rests = true, false, false, 0
 			before := n.epoch
 			if n.up {
 				n.up, n.suspect = false, false

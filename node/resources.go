@@ -31,7 +31,8 @@ func Detect() (*apiv1.NodeSpec, error) {
 	}
 	spec.MemoryMb = memory
 	spec.Cpus = uint32(runtime.NumCPU())
-	spec.Sockets, spec.CoresPerSocket, spec.ThreadsPerCore = topology("/sys/devices/system/cpu", spec.Cpus)
+	sockets, cores, threads := topologyOf(spec, true).Parts()
+	spec.Sockets, spec.CoresPerSocket, spec.ThreadsPerCore, spec.ThreadStride = uint32(sockets), uint32(cores), uint32(threads.Threads), uint32(threads.Stride)
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err == nil {
 		spec.BootTime = timestamppb.New(time.Now().Add(-time.Duration(info.Uptime) * time.Second).Truncate(time.Second))
@@ -81,26 +82,6 @@ func memoryMB(path string) (uint64, error) {
 		}
 	}
 	return 0, fmt.Errorf("read how much memory the machine has: %s has no line MemTotal", path)
-}
-
-// topology counts sockets, cores and threads below a sysfs folder; a machine that does not say is one socket of
-// single-threaded cores.
-func topology(root string, cpus uint32) (sockets, cores, threads uint32) {
-	packages, coreIDs := map[string]bool{}, map[string]bool{}
-	for i := range cpus {
-		dir := filepath.Join(root, "cpu"+strconv.Itoa(int(i)), "topology")
-		p, errP := os.ReadFile(filepath.Join(dir, "physical_package_id"))
-		c, errC := os.ReadFile(filepath.Join(dir, "core_id"))
-		if errP != nil || errC != nil {
-			return 1, cpus, 1
-		}
-		packages[string(p)] = true
-		coreIDs[string(p)+"/"+string(c)] = true
-	}
-	if len(packages) == 0 || len(coreIDs)%len(packages) != 0 || int(cpus)%len(coreIDs) != 0 {
-		return 1, cpus, 1
-	}
-	return uint32(len(packages)), uint32(len(coreIDs) / len(packages)), cpus / uint32(len(coreIDs))
 }
 
 // topologyOf is where the CPUs of a node are: as the machine says if they are its own, otherwise as the declaration has them.

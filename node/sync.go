@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -86,11 +88,12 @@ var ErrNotAdmitted = errors.New("the node was not admitted")
 func (a *Agent) join(ctx context.Context) error {
 	name := a.cfg.Spec.GetName()
 	var takenSince time.Duration
+	spec := proto.CloneOf(a.cfg.Spec)
 	after := new(uint32) // nil: the controllers are older and don't ask for it
 	for wait := joinRetryMin; ; wait = min(2*wait, joinRetryMax) {
 		a.mu.Lock()
 		address := a.control.pick(name)
-		req := &nodev1.JoinRequest{Spec: a.cfg.Spec, Instance: a.instance, HighestJobId: a.highestJob(), AfterEpoch: after}
+		req := &nodev1.JoinRequest{Spec: spec, Instance: a.instance, HighestJobId: a.highestJob(), AfterEpoch: after}
 		a.mu.Unlock()
 		callCtx, cancel := context.WithTimeout(ctx, joinTimeout)
 		res, err := a.cfg.Controllers.Join(callCtx, address, req)
@@ -112,6 +115,10 @@ func (a *Agent) join(ctx context.Context) error {
 			return ctx.Err()
 		}
 		detail := a.cfg.Refusal(err)
+		if detail.GetReason() == "UNKNOWN_FIELD" && spec.ThreadStride != 0 { // The controllers are older.
+			spec.ThreadStride = 0
+			continue
+		}
 		if detail.GetReason() == "UNKNOWN_FIELD" && after != nil {
 			after = nil
 			continue

@@ -60,7 +60,7 @@ func (a *Agent) layOut(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep, s
 func (a *Agent) bindPart(l *layout, p environ.Portion, first int) error {
 	cpu, err := bind.CPUs(bind.CPURequest{
 		Topology: a.topology, CPUs: p.CPUs, Tasks: len(p.Ranks), PerTask: int(p.Resources.GetCpusPerTask()),
-		Bind: p.Options.GetCpuBind(), Distribution: p.Options.GetDistribution(),
+		Bind: p.Options.GetCpuBind(), Distribution: p.Options.GetDistribution(), OneThreadPerCore: p.Resources.GetOneThreadPerCore(),
 	})
 	if err != nil {
 		return err

@@ -110,42 +110,86 @@ func (x *index) gather(s *classShape, from bitset, units func(s *classShape, slo
 		turns[i] = i
 	}
 	slices.SortStableFunc(turns, func(a, b int) int { return cmp.Compare(spare[a], spare[b]) })
-	tries, fewest := 0, false
-	var serve func(turns []int, free bitset) []pick
-	serve = func(turns []int, free bitset) []pick {
-		if len(turns) == 0 {
-			return []pick{}
-		}
-		for k := range turns {
-			if tries++; tries > componentTries*len(s.parts) {
-				return nil
-			}
-			i := turns[k]
-			part := s.parts[i]
-			if fewest && part.units <= 1 {
-				part.nodesMax = part.nodesMin
-			}
-			picks := slices.Clone(x.arrange(&part, free, func(_ *classShape, slot int) uint32 { return takes[i][slot] }, preferred, at))
-			if picks == nil {
-				return nil // Nor does it have enough after others.
-			}
-			left := slices.Clone(free)
-			for n := range picks {
-				picks[n].component = uint32(i)
-				left.clear(picks[n].slot)
-			}
-			if others := serve(slices.Delete(slices.Clone(turns), k, k+1), left); others != nil {
-				return append(picks, others...)
-			}
-		}
-		return nil
-	}
-	picks := serve(turns, from)
+	g := gathering{x: x, s: s, takes: takes, preferred: preferred, at: at}
+	picks := g.serve(turns, from)
 	if picks == nil { // One with a range may have taken what others need.
-		tries, fewest = 0, true
-		picks = serve(turns, from)
+		g.tries, g.fewest = 0, true
+		picks = g.serve(turns, from)
+	}
+	if picks == nil {
+		g.tries = 0
+		picks = g.yield(turns, from, from)
 	}
 	return picks
+}
+
+// gathering is one search of gather.
+type gathering struct {
+	x         *index
+	s         *classShape
+	takes     [][]uint32 // units by component and slot
+	preferred func(slot int) uint64
+	at        Time
+	tries     int
+	// fewest: components with a range of nodes take its lower end.
+	fewest bool
+}
+
+// choose picks nodes for a component among some of the free ones, and returns what is free then; nil if there are none or the tries are used up.
+func (g *gathering) choose(i int, free, among bitset) (picks []pick, left bitset) {
+	if g.tries++; g.tries > componentTries*len(g.s.parts) {
+		return nil, nil
+	}
+	part := g.s.parts[i]
+	if g.fewest && part.units <= 1 {
+		part.nodesMax = part.nodesMin
+	}
+	picks = slices.Clone(g.x.arrange(&part, among, func(_ *classShape, slot int) uint32 { return g.takes[i][slot] }, g.preferred, g.at))
+	left = slices.Clone(free)
+	for n := range picks {
+		picks[n].component = uint32(i)
+		left.clear(picks[n].slot)
+	}
+	return picks, left
+}
+
+// serve lets the components have their first choice, in one order after the other.
+func (g *gathering) serve(turns []int, free bitset) []pick {
+	if len(turns) == 0 {
+		return []pick{}
+	}
+	for k, i := range turns {
+		picks, left := g.choose(i, free, free)
+		if picks == nil {
+			return nil // Nor does it have enough after others.
+		}
+		if others := g.serve(slices.Delete(slices.Clone(turns), k, k+1), left); others != nil {
+			return append(picks, others...)
+		}
+	}
+	return nil
+}
+
+// yield is for components whose first choices stand in each other's way in any order: the first does without one of its nodes after the other.
+func (g *gathering) yield(turns []int, free, among bitset) []pick {
+	if len(turns) == 0 {
+		return []pick{}
+	}
+	picks, left := g.choose(turns[0], free, among)
+	if picks == nil {
+		return nil
+	}
+	if others := g.yield(turns[1:], left, left); others != nil {
+		return append(picks, others...)
+	}
+	for _, c := range picks[:min(len(picks), componentTries)] {
+		fewer := slices.Clone(among)
+		fewer.clear(c.slot)
+		if all := g.yield(turns, free, fewer); all != nil {
+			return all
+		}
+	}
+	return nil
 }
 
 // needs describes what each component asks for.

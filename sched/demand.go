@@ -7,13 +7,13 @@ import (
 
 // needKey is what a job asks of each node. Nodes only get fuller in a pass: what failed once fails again, and so does more of it.
 type needKey struct {
-	part             *partition
-	fixed, unit      amount
-	maxUnits         uint32
-	typ              int
-	whole, memoryAll bool
-	asks             *asks
-	in               *window
+	part                    *partition
+	fixed, unit             amount
+	maxUnits                uint32
+	typ                     int
+	whole, memoryAll, cores bool
+	asks                    *asks
+	in                      *window
 }
 
 // demand is what is known of all that ask the same of each node.
@@ -60,7 +60,7 @@ func (p *pass) demandOf(s *classShape) *demand {
 		return n
 	}
 	v := p.v
-	key := needKey{part: s.part, fixed: s.fixed, unit: s.unit, maxUnits: s.maxUnits, typ: s.typ, whole: s.whole, memoryAll: s.memoryAll, asks: s.asks, in: p.ask.in}
+	key := needKey{part: s.part, fixed: s.fixed, unit: s.unit, maxUnits: s.maxUnits, typ: s.typ, whole: s.whole, memoryAll: s.memoryAll, cores: s.cores, asks: s.asks, in: p.ask.in}
 	n := v.demands[key]
 	if n == nil || n.idx != p.x || n.era != v.era {
 		if v.demandsFor != p.x || len(v.demands) >= demandsKept {
@@ -116,7 +116,7 @@ func (p *pass) profile(s *classShape) []Time {
 // freeing finds out when the end of claims leaves room on a slot.
 func (p *pass) freeing(s *classShape, slot int) Time {
 	n, st := p.x.nodes[slot], &p.x.base
-	f := room{cpus: int(st.cpus[slot]), gpus: int(st.gpus[s.typ][slot]), memory: st.memory[slot], idle: st.owners[slot] == 0, memoryWhole: st.used[slot] == 0}
+	f := room{cpus: int(st.cpus[slot]), threads: n.Cores.Threads, gpus: int(st.gpus[s.typ][slot]), memory: st.memory[slot], idle: st.owners[slot] == 0, memoryWhole: st.used[slot] == 0}
 	if s.capacity(f) > 0 {
 		return 0
 	}

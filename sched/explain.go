@@ -212,7 +212,7 @@ func (o *obstacles) takes(n *node, f room, back []hold) bool {
 // roomNow is what is free on a node.
 func roomNow(x *index, n *node, typ int) room {
 	return room{
-		cpus: int(x.base.cpus[n.slot]), gpus: int(x.base.gpus[typ][n.slot]), memory: x.base.memory[n.slot],
+		cpus: int(x.base.cpus[n.slot]), threads: n.Cores.Threads, gpus: int(x.base.gpus[typ][n.slot]), memory: x.base.memory[n.slot],
 		idle: x.base.owners[n.slot] == 0, memoryWhole: x.base.used[n.slot] == 0,
 	}
 }
@@ -251,8 +251,8 @@ func (o *obstacles) missing(n *node, f room) string {
 			name = s.gpuType + " GPU"
 		}
 		return what(f.gpus, whole.gpus, name, int(least.gpus))
-	case f.cpus < int(least.cpus):
-		return what(f.cpus, whole.cpus, "CPU", int(least.cpus))
+	case s.counted(f.cpus, f.threads) < int(least.cpus):
+		return what(s.counted(f.cpus, f.threads), s.counted(whole.cpus, f.threads), s.cpuWord(), int(least.cpus))
 	case s.memoryAll && !f.memoryWhole:
 		return "memory is in use, and the job needs all of it"
 	case f.memory < least.memory:

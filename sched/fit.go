@@ -166,6 +166,9 @@ func (p *pass) roomOf(slot int, s *classShape, blocked bitset) room {
 		cpus: int(p.st.cpus[slot]), gpus: int(p.st.gpus[s.typ][slot]), memory: p.st.memory[slot],
 		idle: p.st.owners[slot] == 0, memoryWhole: p.st.used[slot] == 0,
 	}
+	if s.cores { // The node itself is seldom in the processor's cache.
+		f.threads = p.x.nodes[slot].Cores.Threads
+	}
 	if blocked != nil && blocked.has(slot) {
 		p.limit(slot, s.typ, &f, p.endAt(p.now))
 	}

@@ -211,7 +211,7 @@ func chooseGPUs(n *node, free Mask, count int) Mask {
 	return lowest(count, free, nil)
 }
 
-// cpusNear chooses the lowest free CPUs of those close to the GPUs first.
+// cpusNear chooses free CPUs core by core, those close to the GPUs first.
 func (n *node) cpusNear(gpus Mask, count int, used Mask) Mask {
 	all := upTo(int(n.CPUs))
 	var near Mask
@@ -222,9 +222,9 @@ func (n *node) cpusNear(gpus Mask, count int, used Mask) Mask {
 	}
 	nearby := all.inBoth(near).without(used)
 	if have := nearby.Count(); have < count {
-		return nearby.with(lowest(count-have, all, used.with(nearby)))
+		return nearby.with(n.Cores.Pick(all.without(used.with(nearby)), count-have))
 	}
-	return lowest(count, nearby, nil)
+	return n.Cores.Pick(nearby, count)
 }
 
 // chooseGres chooses the lowest free units of what is asked by type first.

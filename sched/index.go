@@ -35,10 +35,11 @@ type index struct {
 
 // kind is what a node has when nothing runs on it; most clusters have few kinds.
 type kind struct {
-	cpus   int
-	memory uint64
-	gpus   []int // by type
-	gres   []int // by pool
+	cpus    int
+	threads int // of each core
+	memory  uint64
+	gpus    []int // by type
+	gres    []int // by pool
 }
 
 // partition is a partition with its nodes as slots and their number by kind.
@@ -140,7 +141,7 @@ func (p *partition) countUp(x *index) {
 
 // kindOf is the kind of a node without some of its devices.
 func (x *index) kindOf(n *node, cpus, gpus Mask) int {
-	k := kind{cpus: int(n.CPUs) - upTo(int(n.CPUs)).countIn(cpus), memory: n.MemoryMB, gpus: make([]int, len(x.types)), gres: make([]int, len(x.pools))}
+	k := kind{cpus: int(n.CPUs) - upTo(int(n.CPUs)).countIn(cpus), threads: n.Cores.Threads, memory: n.MemoryMB, gpus: make([]int, len(x.types)), gres: make([]int, len(x.pools))}
 	for t, m := range n.byType {
 		k.gpus[x.typeOf[t]] = m.Count() - m.countIn(gpus)
 	}
@@ -149,7 +150,7 @@ func (x *index) kindOf(n *node, cpus, gpus Mask) int {
 		k.gres[i] = m.Count()
 	}
 	for i := range x.kinds {
-		if o := &x.kinds[i]; o.cpus == k.cpus && o.memory == k.memory && slices.Equal(o.gpus, k.gpus) && slices.Equal(o.gres, k.gres) {
+		if o := &x.kinds[i]; o.cpus == k.cpus && o.threads == k.threads && o.memory == k.memory && slices.Equal(o.gpus, k.gpus) && slices.Equal(o.gres, k.gres) {
 			return i
 		}
 	}

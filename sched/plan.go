@@ -535,7 +535,7 @@ func sameShare(a, b *Group) bool {
 
 // give chooses the devices of one node for n units.
 func give(x *index, n *node, s *classShape, units uint32, st *state) Group {
-	a := s.share(units)
+	a := s.on(n, s.share(units))
 	if !s.whole {
 		g := s.devices(x, n, a, st)
 		if s.memoryAll {

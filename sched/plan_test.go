@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -11,7 +12,9 @@ import (
 
 const rounds = 8_000
 
-func seeded(i int) *rand.Rand { return rand.New(rand.NewPCG(uint64(i), 7)) }
+var stream = flag.Uint64("stream", 7, "another number gives all tests other random worlds")
+
+func seeded(i int) *rand.Rand { return rand.New(rand.NewPCG(uint64(i), *stream)) }
 
 func order(w *world) []Job {
 	var jobs []Job

@@ -71,7 +71,7 @@ func (p *pass) roomBeside(slot, typ int, b *booking) room {
 // do not count.
 func (p *pass) roomAt(slot, typ int, at Time) room {
 	n := p.x.nodes[slot]
-	f := room{cpus: int(p.st.cpus[slot]), gpus: int(p.st.gpus[typ][slot]), memory: p.st.memory[slot]}
+	f := room{cpus: int(p.st.cpus[slot]), threads: n.Cores.Threads, gpus: int(p.st.gpus[typ][slot]), memory: p.st.memory[slot]}
 	owners, used := int(p.st.owners[slot]), p.st.used[slot]
 	lent := len(n.LentCPUs) > 0 || p.borrowed
 	for _, list := range [2][]hold{n.holds, p.later[slot]} {

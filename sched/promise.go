@@ -532,7 +532,7 @@ func (p *pass) promiseWith(j *job, s *classShape, start Time, picks []pick) *pro
 		if of.memoryAll {
 			need.memory = n.MemoryMB
 		}
-		r.nodes, r.needs = append(r.nodes, n), append(r.needs, need)
+		r.nodes, r.needs = append(r.nodes, n), append(r.needs, of.on(n, need))
 	}
 	return r
 }

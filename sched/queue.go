@@ -172,6 +172,7 @@ func appendRequest(b []byte, r *Request) []byte {
 	b = strconv.AppendBool(b, r.MemoryAll)
 	b = strconv.AppendBool(b, r.Whole)
 	b = strconv.AppendBool(b, r.Overcommit)
+	b = strconv.AppendBool(b, r.OneThreadPerCore)
 	b = strconv.AppendBool(b, r.Contiguous)
 	b = strconv.AppendBool(b, r.MixedProfiles)
 	b = strconv.AppendQuote(b, r.GPUType)

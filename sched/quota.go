@@ -294,7 +294,7 @@ func (p *pass) useOf(s *classShape, own, spares []pick, limitS uint32) Use {
 	add := func(picks []pick, units []uint32) {
 		for i := range picks {
 			n, s := p.x.nodes[picks[i].slot], s.of(picks[i].component)
-			a := s.share(units[i])
+			a := s.on(n, s.share(units[i]))
 			if s.whole {
 				a.cpus, a.gpus = uint32(upTo(int(n.CPUs)).without(n.UnusableCPUs).Count()), uint32(n.all.without(n.UnusableGPUs).Count())
 				a.memory = min(n.MemoryMB, s.perNode+s.perCPU*uint64(a.cpus)+s.perGPU*uint64(a.gpus))

@@ -107,7 +107,7 @@ func (v *View) named(j *job, s *classShape) Reason {
 
 // whole is the room of a node of a kind when nothing runs there.
 func (x *index) whole(k, typ int) room {
-	return room{cpus: x.kinds[k].cpus, gpus: x.kinds[k].gpus[typ], memory: x.kinds[k].memory, idle: true, memoryWhole: true}
+	return room{cpus: x.kinds[k].cpus, threads: x.kinds[k].threads, gpus: x.kinds[k].gpus[typ], memory: x.kinds[k].memory, idle: true, memoryWhole: true}
 }
 
 // possible finds out whether a shape would fit if nothing ran: on the nodes that are up, or at least on all that there are.
@@ -230,7 +230,7 @@ func (v *View) impossible(s *classShape, all []int) string {
 			continue
 		}
 		nodes += n
-		most.cpus, most.memory = max(most.cpus, v.idx.kinds[k].cpus), max(most.memory, v.idx.kinds[k].memory)
+		most.cpus, most.memory = max(most.cpus, s.counted(v.idx.kinds[k].cpus, v.idx.kinds[k].threads)), max(most.memory, v.idx.kinds[k].memory)
 		most.gpus = append(most.gpus, v.idx.kinds[k].gpus[s.typ])
 		if v.idx.capacity(k, s) > 0 {
 			fits += n
@@ -243,7 +243,7 @@ func (v *View) impossible(s *classShape, all []int) string {
 	case int(least.gpus) > slices.Max(most.gpus):
 		return fmt.Sprintf("asks for %s per node; the largest node in partition %s has %d", gpus(s, least.gpus, ""), part, slices.Max(most.gpus))
 	case int(least.cpus) > most.cpus:
-		return fmt.Sprintf("asks for %d CPUs per node; the largest node in partition %s has %d", least.cpus, part, most.cpus)
+		return fmt.Sprintf("asks for %d %ss per node; the largest node in partition %s has %d", least.cpus, s.cpuWord(), part, most.cpus)
 	case !s.memoryAll && least.memory > most.memory:
 		return fmt.Sprintf("asks for %d MiB of memory per node; the largest node in partition %s has %d", least.memory, part, most.memory)
 	case fits == 0:
@@ -354,7 +354,7 @@ func amounts(s *classShape, a amount) string {
 		parts = append(parts, gpus(s, a.gpus, "free "))
 	}
 	if a.cpus > 1 || a.gpus == 0 {
-		parts = append(parts, plural(int(a.cpus), "free CPU"))
+		parts = append(parts, plural(int(a.cpus), "free "+s.cpuWord()))
 	}
 	if s.memoryAll {
 		parts = append(parts, "all memory free")

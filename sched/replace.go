@@ -147,6 +147,14 @@ func (f *refit) works(g *Group) bool {
 	return n != nil && f.p.x.takes.has(n.slot) && f.part.slots.has(n.slot) && !g.CPUs.Overlaps(n.UnusableCPUs) && !g.GPUs.Overlaps(n.UnusableGPUs)
 }
 
+// cpusOf counts the CPUs of one node's share as the job does.
+func (f *refit) cpusOf(g *Group) int {
+	if n := f.p.v.nodes[g.Nodes[0]]; n != nil {
+		return f.shape.counted(g.CPUs.Count(), n.Cores.Threads)
+	}
+	return g.CPUs.Count()
+}
+
 // instead finds who takes the place of a node: a spare, or else an idle node. false if there is none, or if the job must have that very node.
 func (f *refit) instead(left *Group) (Group, bool) {
 	if f.named(left) {
@@ -155,7 +163,7 @@ func (f *refit) instead(left *Group) (Group, bool) {
 	old, best := f.p.v.nodes[left.Nodes[0]], -1
 	for i := range f.spares {
 		s := &f.spares[i]
-		if s.CPUs.Count() < left.CPUs.Count() || s.GPUs.Count() < left.GPUs.Count() || s.MemoryMB < left.MemoryMB || !f.suits(f.shape.of(left.Component), s.Nodes[0], old) {
+		if f.cpusOf(s) < f.cpusOf(left) || s.GPUs.Count() < left.GPUs.Count() || s.MemoryMB < left.MemoryMB || !f.suits(f.shape.of(left.Component), s.Nodes[0], old) {
 			continue
 		}
 		if best < 0 || cmp.Or(

@@ -38,7 +38,7 @@ func TestAReplacementSatisfiesTheRequestAndMovesNobodyWhoStays(t *testing.T) {
 				impossible++
 				for _, n := range w.nodes {
 					a, b := n, w.nodes[leave]
-					if n.State == NodeUp && n.Owners == 0 && n.ID != avoid && a.CPUs == b.CPUs && a.MemoryMB == b.MemoryMB && slices.Equal(a.GPUs, b.GPUs) && slices.Equal(a.Gres, b.Gres) &&
+					if n.State == NodeUp && n.Owners == 0 && n.ID != avoid && a.CPUs == b.CPUs && a.Cores == b.Cores && a.MemoryMB == b.MemoryMB && slices.Equal(a.GPUs, b.GPUs) && slices.Equal(a.Gres, b.Gres) &&
 						a.UnusableCPUs.Equal(b.UnusableCPUs) && a.UnusableGPUs.Equal(b.UnusableGPUs) &&
 						samePlace(&a, &b) && !(ask.Job.Request.Contiguous && len(nodes) > 1) && !slices.Contains(nodes, n.ID) && !slices.Contains(ask.Job.Request.Exclude, n.Name) && !slices.Contains(ask.Job.Request.Include, b.Name) {
 						t.Fatalf("seed %d: node %s is idle and equal to %s, and does not take its place in %+v", seed, n.Name, b.Name, ask.Job)
@@ -53,6 +53,10 @@ func TestAReplacementSatisfiesTheRequestAndMovesNobodyWhoStays(t *testing.T) {
 					if slices.Contains(g.Nodes, nid) {
 						n.UsedCPUs, n.UsedGPUs = without(n.UsedCPUs, g.CPUs), without(n.UsedGPUs, g.GPUs)
 						n.UsedMemoryMB -= g.MemoryMB
+						n.UsedGres = slices.Clone(n.UsedGres)
+						for i, used := range n.UsedGres {
+							n.UsedGres[i].Units = used.Units.without(unitsIn(g.Gres, used.Name))
+						}
 						n.Owners--
 					}
 				}

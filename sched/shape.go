@@ -25,6 +25,8 @@ type shape struct {
 	maxUnits  uint32
 	memoryAll bool
 	whole     bool
+	// cores tells that the CPUs of its amounts are cores; see on.
+	cores bool
 	// wholeMemory tells that a whole node's memory is charged where none is asked.
 	wholeMemory bool
 	// perCPU, perGPU and perNode are memory as asked, for whole nodes.
@@ -59,7 +61,7 @@ func shapeOf(asked *Request, p *Partition) (shape, string) {
 	}
 	s := shape{
 		nodesMin: max(r.NodesMin, 1), nodesMax: max(r.NodesMin, r.NodesMax, 1),
-		memoryAll: r.MemoryAll, whole: r.Whole || p.Exclusive, gpuType: r.GPUType, perCPU: r.MemoryPerCPUMB,
+		memoryAll: r.MemoryAll, whole: r.Whole || p.Exclusive, cores: r.OneThreadPerCore, gpuType: r.GPUType, perCPU: r.MemoryPerCPUMB,
 		perGPU: r.MemoryPerGPUMB, perNode: r.MemoryPerNodeMB, gpuTypes: gpuTypes, gres: gres, spares: r.Spares, sparePercent: r.SparePercent,
 	}
 	if r.GPUsPerNode == 0 && r.GPUsTotal == 0 && r.GPUsPerTask == 0 {
@@ -315,8 +317,10 @@ func gcd(a, b uint32) uint32 {
 // room is what a node has free, or would have at another time.
 type room struct {
 	cpus, gpus int
-	memory     uint64
-	idle       bool
+	// threads of each core
+	threads int
+	memory  uint64
+	idle    bool
 	// memoryWhole tells that nobody was given memory there.
 	memoryWhole bool
 }
@@ -327,7 +331,7 @@ func (s *shape) capacity(f room) uint32 {
 	if s.whole && !f.idle || s.memoryAll && !f.memoryWhole {
 		return 0
 	}
-	cpus, gpus := f.cpus-int(s.fixed.cpus), f.gpus-int(s.fixed.gpus)
+	cpus, gpus := s.counted(f.cpus, f.threads)-int(s.fixed.cpus), f.gpus-int(s.fixed.gpus)
 	if cpus < 0 || gpus < 0 || (!s.memoryAll && f.memory < s.fixed.memory) {
 		return 0
 	}
@@ -348,6 +352,30 @@ func (s *shape) capacity(f room) uint32 {
 		n = min(n, int((f.memory-s.fixed.memory)/s.unit.memory))
 	}
 	return uint32(n)
+}
+
+// counted returns how many CPUs in the sense of the request those of a node are, whose cores have so many threads.
+func (s *shape) counted(cpus, threads int) int {
+	if s.cores && threads > 1 {
+		return cpus / threads
+	}
+	return cpus
+}
+
+// on returns what an amount takes of a node.
+func (s *shape) on(n *node, a amount) amount {
+	if s.cores {
+		a.cpus *= uint32(max(n.Cores.Threads, 1))
+	}
+	return a
+}
+
+// cpuWord is what sentences call the CPUs of the request.
+func (s *shape) cpuWord() string {
+	if s.cores {
+		return "core"
+	}
+	return "CPU"
 }
 
 // share returns what a node gets that takes n units.

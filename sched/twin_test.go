@@ -376,6 +376,7 @@ func allowed(j Job, part *Partition, nodes []layout) string {
 func allowedNode(r Request, part *Partition, whole bool, l layout) string {
 	perTask := max(int(r.CPUsPerTask), 1)
 	cpus := l.tasks * perTask
+	taken := cpus * threadsOf(r, l.node)
 	wantTasks := max(int(r.TasksPerNode), 1)
 	switch {
 	case r.Tasks == 0 && r.GPUsTotal > 0 && r.GPUsPerTask > 0: // Tasks follow from the GPUs.
@@ -396,7 +397,7 @@ func allowedNode(r Request, part *Partition, whole bool, l layout) string {
 			return "a node without a GPU"
 		}
 	}
-	if whole && (l.cpus < cpus || l.typed < gpus) || !whole && (l.cpus != cpus || l.gpus != gpus) {
+	if whole && (l.cpus < taken || l.typed < gpus) || !whole && (l.cpus != taken || l.gpus != gpus) {
 		return "devices on a node"
 	}
 	perCPU := r.MemoryPerCPUMB
@@ -416,6 +417,14 @@ func allowedNode(r Request, part *Partition, whole bool, l layout) string {
 		return "memory"
 	}
 	return ""
+}
+
+// threadsOf is how many CPUs of a node one of a request takes.
+func threadsOf(r Request, n Node) int {
+	if r.OneThreadPerCore {
+		return max(n.Cores.Threads, 1)
+	}
+	return 1
 }
 
 // shared tells whether some tasks share some GPUs.
@@ -503,6 +512,7 @@ func (w *world) layouts(j Job, part *Partition, n Node, most int) []layout {
 				perCPU = part.DefaultMemoryPerCPUMB
 			}
 			l.memory = r.MemoryPerNodeMB + uint64(l.cpus)*perCPU + uint64(gpus)*r.MemoryPerGPUMB
+			l.cpus *= threadsOf(r, n)
 			if r.MemoryAll {
 				l.memory = n.MemoryMB
 			}
@@ -558,6 +568,9 @@ func ail(r *rand.Rand, n *Node) {
 	}
 	if r.IntN(8) == 0 {
 		n.UnusableCPUs = Mask{1 << r.IntN(4)} // perhaps one that it does not have
+	}
+	if n.CPUs%2 == 0 && r.IntN(2) == 0 {
+		n.Cores = wiring.Cores{Threads: 2, Stride: r.IntN(int(n.CPUs)/2 + 1)}
 	}
 	n.Degraded = r.IntN(6) == 0
 	if r.IntN(2) == 0 {
@@ -640,6 +653,7 @@ func randomJob(r *rand.Rand, id JobID, nodes int) Job {
 	if r.IntN(6) == 0 {
 		q.Exclude = []string{fmt.Sprintf("n%d", 8+r.IntN(nodes))}
 	}
+	q.OneThreadPerCore = r.IntN(4) == 0
 	askFor(r, &q)
 	limit := uint32(10 * (1 + r.IntN(5)))
 	if r.IntN(10) == 0 {

@@ -40,6 +40,7 @@ type Node struct {
 	Reason string
 	// CPUs are numbered from 0.
 	CPUs     uint32
+	Cores    wiring.Cores
 	MemoryMB uint64
 	// GPUs has the type of each GPU by its index; an empty string stands for an index that is missing.
 	GPUs []string
@@ -117,6 +118,8 @@ type Request struct {
 	TasksPerGPU, CPUsPerGPU uint32
 	// Overcommit: tasks need no CPU of their own; each node gives one.
 	Overcommit bool
+	// OneThreadPerCore: each CPU that is asked for is a core, with all its threads.
+	OneThreadPerCore bool
 	// Whole nodes, shared with nobody.
 	Whole bool
 	// Include names nodes that must be part of it, Exclude nodes that must not.

@@ -158,7 +158,7 @@ func sameNode(a, b *Node) bool {
 
 // sameDevices compares what two nodes have, and which of it can be used.
 func sameDevices(a, b *Node) bool {
-	return a.CPUs == b.CPUs && a.MemoryMB == b.MemoryMB && slices.Equal(a.GPUs, b.GPUs) && a.UnusableCPUs.Equal(b.UnusableCPUs) &&
+	return a.CPUs == b.CPUs && a.Cores == b.Cores && a.MemoryMB == b.MemoryMB && slices.Equal(a.GPUs, b.GPUs) && a.UnusableCPUs.Equal(b.UnusableCPUs) &&
 		a.UnusableGPUs.Equal(b.UnusableGPUs) && a.Degraded == b.Degraded && a.DegradedGPUs.Equal(b.DegradedGPUs) && slices.Equal(a.Gres, b.Gres) &&
 		sameWiring(a.Wiring, b.Wiring) && slices.EqualFunc(a.NearCPUs, b.NearCPUs, Mask.Equal) && samePlace(a, b)
 }

@@ -122,8 +122,8 @@ func (v *View) cpusOn(id JobID, partition string, nodes []NodeID) uint32 {
 	if s.uneven != nil && !s.whole {
 		return uint32(leastUse(&s, 0).CPUs)
 	}
-	if !s.whole {
-		return uint32(len(nodes))*s.fixed.cpus + s.units*s.unit.cpus
+	if !s.whole && len(nodes) > 0 {
+		return s.on(v.nodes[nodes[0]], amount{cpus: uint32(len(nodes))*s.fixed.cpus + s.units*s.unit.cpus}).cpus
 	}
 	for _, n := range nodes {
 		all += v.nodes[n].CPUs

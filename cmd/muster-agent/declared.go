@@ -25,6 +25,7 @@ type declared struct {
 	TaskAddress string   `json:"task_address"`
 	Controllers []string `json:"controllers"`
 	CPUs        int      `json:"cpus"`
+	Threads     int      `json:"threads_per_core"`
 	Memory      string   `json:"memory"`
 	GPUs        int      `json:"gpus"`
 	GPUType     string   `json:"gpu_type"`
@@ -108,6 +109,9 @@ func (d *declared) check(prefix string) error {
 	if d.CPUs < 0 || d.GPUs < 0 {
 		return fmt.Errorf("%scpus and %sgpus can't be negative", prefix, prefix)
 	}
+	if d.Threads < 0 || d.Threads > 0 && (d.CPUs == 0 || d.CPUs%d.Threads != 0) {
+		return fmt.Errorf("%d threads per core are declared: that needs %scpus with a multiple of it", d.Threads, prefix)
+	}
 	if _, err := parseMB(d.Memory); err != nil {
 		return fmt.Errorf("%smemory: %w", prefix, err)
 	}
@@ -137,7 +141,10 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 	}
 	if d.CPUs > 0 {
 		spec.Cpus, spec.Declared = uint32(d.CPUs), true
-		spec.Sockets, spec.CoresPerSocket, spec.ThreadsPerCore = 1, uint32(d.CPUs), 1
+		spec.Sockets, spec.CoresPerSocket, spec.ThreadsPerCore, spec.ThreadStride = 1, uint32(d.CPUs), 1, 0
+		if d.Threads > 1 {
+			spec.CoresPerSocket, spec.ThreadsPerCore, spec.ThreadStride = uint32(d.CPUs/d.Threads), uint32(d.Threads), 1
+		}
 	}
 	if mb, err := parseMB(d.Memory); err != nil {
 		return nil, false, err

@@ -118,6 +118,7 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	fs.StringVar(&one.Advertise, "advertise", "", "`host:port` at which others reach it (default: the address of --listen)")
 	fs.StringVar(&one.TaskAddress, "task-address", "", "`host` at which tasks of other nodes reach this node's (default: the host of --advertise)")
 	fs.StringVar(&controllers, "controllers", "", "API `addresses` of controllers, separated by commas")
+	fs.IntVar(&one.Threads, "threads-per-core", 0, "this `number` of the declared CPUs share a core")
 	fs.IntVar(&cpus, "cpus", 0, "declare this `number` of CPUs instead of detecting them")
 	fs.StringVar(&one.Memory, "memory", "", "declare this `size` of memory (512G) instead of detecting it")
 	fs.IntVar(&gpus, "gpus", 0, "declare this `number` of GPUs")

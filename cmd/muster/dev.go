@@ -103,6 +103,7 @@ In a directory that has a cluster, what does not run of it is started; its size 
 	f.IntVar(&o.Nodes, "nodes", 4, "`number` of nodes")
 	f.IntVar(&o.AgentsPerProcess, "agents-per-process", 1, "nodes that share one agent process: for large clusters; they die together")
 	f.IntVar(&o.CPUs, "cpus", 64, "CPUs that each node declares")
+	f.IntVar(&o.Threads, "threads-per-core", 0, "how many of them share a core (default 1)")
 	f.StringVar(&o.Memory, "memory", "512G", "memory that each node declares")
 	f.IntVar(&o.GPUs, "gpus", 8, "GPUs that each node declares")
 	f.StringVar(&o.GPUType, "gpu-type", "h100", "type of the GPUs")

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -43,4 +45,26 @@ func jobName(j *apiv1.Job) string {
 	default:
 		return strconv.Itoa(int(array)) + "_[" + set.List(elementsShown) + "]"
 	}
+}
+
+// oneJob returns the id of the job that a word names: "17", or "17_4", for which the cluster is asked.
+func (a *app) oneJob(ctx context.Context, word string) (uint32, error) {
+	id, index, err := parseElement(word)
+	if err != nil || index == nil {
+		return id, err
+	}
+	c, err := a.open(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	element := &apiv1.ArrayElements{JobId: id, Indexes: fmt.Sprint(*index)}
+	list, err := c.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Elements: []*apiv1.ArrayElements{element}}, Brief: true})
+	if err != nil {
+		return 0, err
+	}
+	if len(list.Jobs) == 0 {
+		return 0, fmt.Errorf("job %d has no element %d; sacct -j %d lists those that it has", id, *index, id)
+	}
+	return list.Jobs[0].Id, nil
 }

@@ -26,7 +26,7 @@ With --cluster, or a choice such as --account, there is a sum over all jobs that
 				return usagef("--cluster means all jobs: leave out %s", strings.Join(args, " "))
 			}
 			if len(args) == 0 && !chosen {
-				job, err := jobHere(c, nil)
+				job, err := a.jobHere(c, nil)
 				if err != nil {
 					return usagef("goodput needs job ids or a choice (--account, --user, --cluster …): %s", c.UseLine())
 				}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/recovery"
+	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -20,7 +21,7 @@ import (
 // logRequest is what to read.
 type logRequest struct {
 	job, step, attempt uint32
-	stepGiven          bool
+	stepGiven, element bool
 	rank               int64 // -1: all
 	label, follow      bool
 }
@@ -37,20 +38,15 @@ restarts.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			var err error
 			if strings.Contains(args[0], ".") {
-				r.job, r.step, err = parseStep(args[0])
+				r.job, r.step, err = a.oneStep(c.Context(), args[0])
 				r.stepGiven = true
 			} else {
-				var ids []uint32
-				if ids, err = parseJobs(args); err == nil {
-					r.job = ids[0]
-				}
-				if len(ids) > 1 {
-					err = usagef("logs takes one job, not %q", args[0])
-				}
+				r.job, err = a.oneJob(c.Context(), args[0])
 			}
 			if err != nil {
 				return err
 			}
+			r.element = strings.Contains(args[0], "_")
 			a.patient = r.follow
 			return a.logs(c.Context(), r)
 		},
@@ -73,6 +69,9 @@ func (a *app) logs(ctx context.Context, r logRequest) error {
 		return err
 	}
 	job := answer.Job
+	if set, err := indexes.Read(job.Status.ArrayIndexes); r.element && err == nil && set.Count() > 1 {
+		return fmt.Errorf("the element has not begun: it is among %s; ask again when it runs", jobName(job))
+	}
 	if !r.stepGiven && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
 		r.step = batchStep
 	}

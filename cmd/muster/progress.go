@@ -30,26 +30,22 @@ const (
 )
 
 // jobHere returns the job that an argument names, or without one that in which the command was called.
-func jobHere(c *cobra.Command, args []string) (uint32, error) {
+func (a *app) jobHere(c *cobra.Command, args []string) (uint32, error) {
 	if len(args) == 0 {
 		if in := recovery.Find(os.Getenv); in.Job != 0 {
 			return in.Job, nil
 		}
 		return 0, usagef("%s needs a job id outside of a job: %s", c.CommandPath(), c.UseLine())
 	}
-	ids, err := parseJobs(args)
-	if err != nil {
-		return 0, err
+	if len(args) > 1 {
+		return 0, usagef("%s takes one job id, and there are %d", c.CommandPath(), len(args))
 	}
-	if len(ids) != 1 {
-		return 0, usagef("%s takes one job id, and there are %d", c.CommandPath(), len(ids))
-	}
-	return ids[0], nil
+	return a.oneJob(c.Context(), args[0])
 }
 
 // atJob calls f with a connection and the job of jobHere.
 func (a *app) atJob(c *cobra.Command, args []string, f func(ctx context.Context, api *client.Client, job uint32) error) error {
-	job, err := jobHere(c, args)
+	job, err := a.jobHere(c, args)
 	if err != nil {
 		return err
 	}
@@ -105,7 +101,7 @@ func (a *app) noticeCommand() *cobra.Command {
 Exit codes: 0 it is; 4 it is not; 1, 2 and 3 as of every command.`,
 		Example: "  if muster notice; then save_now; muster checkpoint commit --final; fi\n  muster notice --wait && kill -USR1 $trainer &",
 		RunE: func(c *cobra.Command, args []string) error {
-			job, err := jobHere(c, args)
+			job, err := a.jobHere(c, args)
 			if err != nil {
 				return err
 			}

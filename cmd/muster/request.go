@@ -27,6 +27,7 @@ type request struct {
 	memoryPerGPU, timeLimit, begin         string
 	tasks, tasksPerNode, cpusPerTask       uint32
 	gpusTotal, gpusPerTask                 uint32
+	oneThread                              bool
 	exclusive, hold, recover               bool
 	noRequeue, noRendezvous                bool
 	nodeList, exclude, directory           string
@@ -71,6 +72,7 @@ func (r *request) flags(f *pflag.FlagSet) {
 	f.StringVar(&r.gres, "gres", "", "other devices on each node, and GPUs of several types, `NAME[:TYPE][:N],…`")
 	f.Uint32Var(&r.cpusPerGPU, "cpus-per-gpu", 0, "CPUs for each GPU")
 	f.Uint32Var(&r.tasksPerGPU, "tasks-per-gpu", 0, "tasks for each GPU")
+	f.BoolVar(&r.oneThread, "one-thread-per-core", false, "each CPU that is asked for is a core, of which one thread is used")
 	f.BoolVarP(&r.overcommit, "overcommit", "O", false, "more tasks than CPUs may be put on a node")
 	r.launch.flags(f)
 	r.survival = map[string]*listed{}
@@ -166,6 +168,7 @@ func (r *request) resources() (*apiv1.ResourceRequest, error) {
 	q := &apiv1.ResourceRequest{
 		Ntasks: r.tasks, NtasksPerNode: r.tasksPerNode, CpusPerTask: r.cpusPerTask, GpusTotal: r.gpusTotal,
 		GpusPerTask: r.gpusPerTask, Exclusive: r.exclusive, CpusPerGpu: r.cpusPerGPU, NtasksPerGpu: r.tasksPerGPU, Overcommit: r.overcommit,
+		OneThreadPerCore: r.oneThread,
 	}
 	var err error
 	if q.NodesMin, q.NodesMax, err = parseRange(r.nodes); err != nil {

@@ -37,19 +37,16 @@ func (a *app) showCommand() *cobra.Command {
 }
 
 func (a *app) showJob(ctx context.Context, text string) error {
-	ids, err := parseJobs([]string{text})
+	id, err := a.oneJob(ctx, text)
 	if err != nil {
 		return err
-	}
-	if len(ids) != 1 {
-		return usagef("show job takes one job id, not %q", text)
 	}
 	c, err := a.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	answer, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: ids[0]})
+	answer, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
 	if err != nil {
 		return err
 	}
@@ -321,22 +318,22 @@ func asked(q *apiv1.ResourceRequest) string {
 	return strings.Join(parts, ", ")
 }
 
-// parseStep reads "17.0", "17.batch".
-func parseStep(text string) (job, step uint32, err error) {
-	first, second, ok := strings.Cut(text, ".")
-	id, err1 := strconv.ParseUint(first, 10, 32)
-	number, err2 := strconv.ParseUint(second, 10, 32)
+// oneStep reads "17.0", "17.batch", "17_4.0".
+func (a *app) oneStep(ctx context.Context, text string) (job, step uint32, err error) {
+	first, second, _ := strings.Cut(text, ".")
+	number, err := strconv.ParseUint(second, 10, 32)
 	if second == "batch" {
-		number, err2 = batchStep, nil
+		number, err = batchStep, nil
 	}
-	if !ok || err1 != nil || err2 != nil || id == 0 {
+	if err != nil {
 		return 0, 0, usagef("%q names no step: write JOB.STEP, for example 17.0 or 17.batch", text)
 	}
-	return uint32(id), uint32(number), nil
+	job, err = a.oneJob(ctx, first)
+	return job, uint32(number), err
 }
 
 func (a *app) showStep(ctx context.Context, text string) error {
-	job, step, err := parseStep(text)
+	job, step, err := a.oneStep(ctx, text)
 	if err != nil {
 		return err
 	}

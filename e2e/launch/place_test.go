@@ -93,3 +93,41 @@ func TestNoJobIsTakenThatCanNeverStart(t *testing.T) {
 		"Users="+strings.Fields(c.Must(c.Dir, "sacct", "-nXP", "-o", "user"))[0])
 	try(map[string]string{"--reservation=m -G16": "", "--reservation=m -G24": "within reservation m", "--reservation=m -C b1": "within reservation m"})
 }
+
+func TestCPUsAreCoresForWhoUsesOneThreadOfEach(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--cpus", "16", "--threads-per-core", "2")
+	say := " " + c.Script("say", "#!/bin/sh\n[ $SLURM_PROCID != 0 ] || echo $SLURM_CPUS_PER_TASK $SLURM_CPUS_ON_NODE $SLURM_CPU_BIND_LIST\n")
+	run := func(line string) cluster.Outcome {
+		words := strings.Fields(line)
+		return c.Run(c.Dir, words[0], words[1:]...)
+	}
+	for _, test := range []struct{ job, step, want string }{
+		{"-n2 -c2", "", "2 4 0x3,0xc"},
+		{"-n2 -c2 --hint=nomultithread", "", "2 8 0x5,0x50"},
+		{"-n2 -c2 --threads-per-core=1 --export=NONE", "--exact -n1", "2 4 0x5"},
+		{"-n2 -c2 --hint=nomultithread", "--hint=multithread -c4", "4 8 0xf,0xf0"},
+		{"-n2 -c2 --hint=nomultithread --exclusive", "", "2 16 0x5555,0x5555"},
+		{"-c1", "--hint=nomultithread", "1 1 0x1"},
+		{"-c2 : -c2 --hint=nomultithread", "--het-group=1", "2 4 0x5"},
+		{"-c2 --hint=nomultithread : -c2", "--het-group=1", "2 2 0x3"},
+	} {
+		if got := batch(t, c, test.job, "srun "+test.step+say); got != test.want+"\n" {
+			t.Errorf("sbatch %s, srun %s: %q, want %q", test.job, test.step, got, test.want)
+		}
+	}
+	for _, line := range []string{"srun -c2 --hint=nomultithread", "salloc -c2 --hint=nomultithread srun", "salloc -c1 : -c2 --hint=nomultithread srun --het-group=1"} {
+		idle(c)
+		if out := run(line + say); out.Stdout != "2 4 0x5\n" {
+			t.Errorf("%s: %+v", line, out)
+		}
+	}
+	for line, refusal := range map[string]string{
+		"sbatch -c9 --hint=nomultithread --wrap=true": "asks for 9 cores per node; the largest node in partition main has 8",
+		"salloc -c4 srun --hint=nomultithread true":   "no room for a task of 4 cores",
+		"srun --threads-per-core=2 true":              "--hint=multithread",
+	} {
+		if out := run(line); out.Code == 0 || !strings.Contains(out.Stderr, refusal) {
+			t.Errorf("%s: %+v", line, out)
+		}
+	}
+}

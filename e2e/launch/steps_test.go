@@ -52,7 +52,8 @@ func batch(t *testing.T, c *cluster.Cluster, flags, script string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := append(strings.Fields(flags), "--wait", "-D", dir, "-o", filepath.Join(dir, "output"), "--wrap", "waits() { n=0; until eval \"$1\"; do n=$((n+1)); [ $n -lt 1200 ] || exit 99; sleep 0.05; done; }\n"+script)
+	args := append([]string{"--wait", "-D", dir, "-o", filepath.Join(dir, "output")}, strings.Fields(flags)...)
+	args = append(args, "--wrap", "waits() { n=0; until eval \"$1\"; do n=$((n+1)); [ $n -lt 1200 ] || exit 99; sleep 0.05; done; }\n"+script)
 	out := c.Run(dir, "sbatch", args...)
 	text, err := os.ReadFile(filepath.Join(dir, "output"))
 	if out.Code != 0 || err != nil {

@@ -114,3 +114,29 @@ func TestJobsDoNotWaitForANodeThatFellSilentBeforeTheirStart(t *testing.T) {
 		}
 	}
 }
+
+func TestFilesOfSrunMayBeNamedPipes(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	text := batch(t, c, "-n1 -t1", `mkfifo in out
+echo sent >in & srun -i in cat
+srun -o out sh -c 'touch runs; sleep 600' & waits '[ -e runs ]'
+kill $!; wait $!; echo $?; srun -Q echo free`)
+	if text != "sent\n143\nfree\n" {
+		t.Errorf("%q", text)
+	}
+}
+
+func TestElementsAreNamedByTheirIndex(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	c.Must(c.Dir, "sbatch", "-W", "-a", "4-6", "--wrap", "echo I am $SLURM_ARRAY_TASK_ID")
+	for name, want := range map[string]string{"1_4": "I am 4\n", "1_5.batch": "I am 5\n", "1_6": "I am 6\n", "1_7": ""} {
+		if out := c.Run(c.Dir, "muster", "logs", name); out.Stdout != want || (out.Code != 0) != (want == "") {
+			t.Errorf("%s: %+v", name, out)
+		}
+	}
+	c.Must(c.Dir, "sbatch", "-H", "-a", "1-2", "--wrap", "true")
+	c.Must(c.Dir, "muster", "why", "4_1")
+	if out := c.Run(c.Dir, "muster", "logs", "-f", "4_1"); !strings.Contains(out.Stderr, "has not begun") {
+		t.Errorf("it would follow another element: %+v", out)
+	}
+}

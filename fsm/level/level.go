@@ -10,7 +10,7 @@ import (
 )
 
 // Max is the highest level that this program knows.
-const Max uint32 = 6
+const Max uint32 = 7
 
 // Current returns the ladder of this program.
 func Current() *Ladder { return current }
@@ -179,6 +179,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.PREEMPT_MODE_SUSPEND":     5,
 	"muster.api.v1.UpdateJobRequest.suspend": 5,
 	"muster.log.v1.Place.suspends":           5,
+
+	"muster.api.v1.ResourceRequest.one_thread_per_core": 7,
+	"muster.api.v1.NodeSpec.thread_stride":              7,
 }))
 
 func must(l *Ladder, err error) *Ladder {

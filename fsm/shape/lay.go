@@ -382,14 +382,14 @@ func (w *want) deal(nodes []*node, tasks uint64) ([]uint64, error) {
 				}
 			}
 			if counts[i] > room[i] {
-				return nil, fmt.Errorf("puts %d tasks of %d CPUs each on node %s; it has room for %d", counts[i], w.need.CPUsPerTask, n.share.Name, room[i])
+				return nil, fmt.Errorf("puts %d tasks of %d %s each on node %s; it has room for %d", counts[i], w.need.CPUsPerTask, w.cpuWord(), n.share.Name, room[i])
 			}
 		}
 		return counts, nil
 	}
 	if total < tasks {
-		return nil, fmt.Errorf("asks for %d tasks of %d CPUs each; the %d nodes of the allocation have room for %d",
-			tasks, w.need.CPUsPerTask, len(nodes), total)
+		return nil, fmt.Errorf("asks for %d tasks of %d %s each; the %d nodes of the allocation have room for %d",
+			tasks, w.need.CPUsPerTask, w.cpuWord(), len(nodes), total)
 	}
 	turn := max(1, uint64(w.distribution.Plane))
 	if _, perGPU, follows := w.byTask(); follows {

@@ -99,7 +99,7 @@ func (w *want) lacks(n *node) error {
 		return fmt.Errorf("takes all GPUs and other devices of its nodes, because it asks for none, and some of node %s are not free", name)
 	}
 	if w.room(n) == 0 {
-		return fmt.Errorf("has no room for a task of %d CPUs%s on node %s of the allocation", w.need.CPUsPerTask, w.andGPUs(), name)
+		return fmt.Errorf("has no room for a task of %d %s%s on node %s of the allocation", w.need.CPUsPerTask, w.cpuWord(), w.andGPUs(), name)
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func ofType(kind string) string {
 // room returns how many tasks of the part have room on a node.
 func (w *want) room(n *node) uint64 {
 	free := w.see(n)
-	tasks := Count(free.cpus) / w.need.CPUsPerTask
+	tasks := w.cpusOf(&free) / w.need.CPUsPerTask
 	if w.r.GetOvercommit() && Count(free.cpus) > 0 {
 		tasks = MaxTasks
 	}
@@ -137,7 +137,7 @@ func (w *want) room(n *node) uint64 {
 	} else if w.need.GPUsTotal > 0 && gpus == 0 {
 		tasks = 0
 	}
-	if n := w.need.CPUsPerGPU; n > 0 && w.need.GPUsPerTask == 0 && !w.r.GetOvercommit() && max(1, fixed)*n > Count(free.cpus) {
+	if n := w.need.CPUsPerGPU; n > 0 && w.need.GPUsPerTask == 0 && !w.r.GetOvercommit() && max(1, fixed)*n > w.cpusOf(&free) {
 		tasks = 0
 	}
 	if per := saturate(w.r.GetMemoryPerCpuMb(), w.need.CPUsPerTask); per > 0 && n.share.most() > 0 {
@@ -227,11 +227,12 @@ func (w *want) take(n *node, tasks, gpus uint64) (*apiv1.NodeGroup, error) {
 	g.CpuMask = n.share.CPUMask
 	if w.exact {
 		need := max(saturate(tasks, w.need.CPUsPerTask), w.need.CPUsPerGPU*Count(g.GpuMask))
-		if has := Count(free.cpus); need > has && w.r.GetOvercommit() {
+		if has := w.cpusOf(&free); need > has && w.r.GetOvercommit() {
 			need = has
 		} else if need > has {
-			return nil, fmt.Errorf("asks for %d CPUs on one node; %s on node %s", need, n.there(has), n.share.Name)
+			return nil, fmt.Errorf("asks for %d %s on one node; %s on node %s", need, w.cpuWord(), n.there(has), n.share.Name)
 		}
+		need = min(need*w.threadsOn(n), Count(free.cpus))
 		g.CpuMask = nearest(n.share.Spec, n.cpus, g.GpuMask, need)
 		if has := Count(g.CpuMask); has < need { // it overlaps: the rest are those of others
 			g.CpuMask = Union(g.CpuMask, nearest(n.share.Spec, Without(free.cpus, g.CpuMask), g.GpuMask, need-has))
@@ -271,7 +272,7 @@ func AsksMemory(r *apiv1.ResourceRequest) bool {
 	return r.GetMemoryPerNodeMb() > 0 || r.GetMemoryPerCpuMb() > 0 || r.GetMemoryPerGpuMb() > 0
 }
 
-// nearest picks CPUs: first those close to the GPUs, then the others, each with the lowest numbers first.
+// nearest picks CPUs: first those close to the GPUs, then the others, each core by core.
 func nearest(spec *apiv1.NodeSpec, free, gpus []uint64, n uint64) []uint64 {
 	var close []uint64
 	for i, g := range spec.GetGpus() {
@@ -279,6 +280,7 @@ func nearest(spec *apiv1.NodeSpec, free, gpus []uint64, n uint64) []uint64 {
 			close = Union(close, g.CpuMask)
 		}
 	}
-	picked := lowest(Common(free, close), n)
-	return Union(picked, lowest(Without(free, picked), n-Count(picked)))
+	cores := CoresOf(spec)
+	picked := cores.Pick(Common(free, close), int(n))
+	return Union(picked, cores.Pick(Without(free, picked), int(n-Count(picked))))
 }

@@ -210,6 +210,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Faults:              from.Faults,
 		Untested:            from.Untested,
 		Resumes:             from.Resumes,
+		ResumeTime:          from.ResumeTime,
 		CpusLentMask:        from.CpusLentMask,
 	}
 }

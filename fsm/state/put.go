@@ -178,7 +178,7 @@ func (s *State) PutStep(step *apiv1.Step) {
 
 // Ailing reports whether checks found something on a node, or drained it.
 func Ailing(n *apiv1.Node) bool {
-	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld
+	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil
 }
 
 // PutNode stores a node. Its revision must be set. It does not touch the node: see Touch.

@@ -178,3 +178,15 @@ func FuzzBindingsAreReadOrRefused(f *testing.F) {
 		_, _, _ = GPUs(GPURequest{GPUs: []int{0, 1}, Tasks: 3, Bind: bind})
 	})
 }
+
+func TestTheNumberingOfThreadsIsFound(t *testing.T) {
+	for cores, want := range map[string][2]int{"01230123": {2, 4}, "00112233": {2, 1}, "01012323": {2, 2}, "0123": {1, 0}, "0110": {2, 0}, "001123": {1, 0}} {
+		var machine Topology
+		for _, core := range cores {
+			machine = append(machine, Place{Core: int(core)})
+		}
+		if sockets, each, got := machine.Parts(); [2]int{got.Threads, got.Stride} != want || sockets*each*got.Threads != len(cores) {
+			t.Errorf("%s: %d sockets of %d cores, %+v", cores, sockets, each, got)
+		}
+	}
+}

@@ -29,6 +29,8 @@ type CPURequest struct {
 	CPUs notation.Mask
 	// Tasks of the step there, and CPUs of each; 0 means 1.
 	Tasks, PerTask int
+	// OneThreadPerCore: tasks get only the first thread of each core, unless Bind is none or lists CPUs.
+	OneThreadPerCore bool
 	// Bind is TaskOptions.cpu_bind, Distribution is TaskOptions.distribution: what is behind its colon says how tasks go over sockets.
 	Bind, Distribution string
 }
@@ -67,10 +69,15 @@ func CPUs(r CPURequest) (*CPUBinding, error) {
 	r.PerTask = max(r.PerTask, 1)
 	word, list, verbose := words(r.Bind)
 	b := &CPUBinding{Kind: maskCPU + ":", Verbose: verbose, Masks: make([]notation.Mask, r.Tasks), Problems: make([]string, r.Tasks)}
+	if r.OneThreadPerCore && word != mapCPU && word != maskCPU {
+		r.CPUs = r.Topology.firstThreads(r.CPUs)
+	}
 	switch word {
 	case "":
 		if kind := r.natural(); kind != "" {
 			b.Masks = r.hand(kind)
+		} else if r.OneThreadPerCore {
+			b.Masks = slices.Repeat([]notation.Mask{r.CPUs}, r.Tasks)
 		}
 	case none:
 		b.Kind = none

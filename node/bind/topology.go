@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/wiring"
 )
 
 // Place is where a CPU is: numbers of its socket and of its core, unique in the machine.
@@ -68,4 +69,32 @@ func (t Topology) units(mask notation.Mask, kind string) []unit {
 		units = append(units, unit{here.Socket, []int{cpu}})
 	}
 	return units
+}
+
+// firstThreads returns one CPU of each core that a mask has any of.
+func (t Topology) firstThreads(mask notation.Mask) notation.Mask {
+	var first []int
+	for _, core := range t.units(mask, cores) {
+		first = append(first, core.cpus[0])
+	}
+	return notation.MaskOf(first...)
+}
+
+// Parts counts the sockets and the cores of each, and tells how threads are numbered. A machine that is not built of equal parts is one
+// socket of cores with one thread.
+func (t Topology) Parts() (sockets, coresPerSocket int, threads wiring.Cores) {
+	packages, all := map[int]bool{}, map[Place]bool{}
+	for _, p := range t {
+		packages[p.Socket], all[p] = true, true
+	}
+	if len(t) == 0 || len(all)%len(packages) != 0 || len(t)%len(all) != 0 {
+		return 1, len(t), wiring.Cores{Threads: 1}
+	}
+	threads = wiring.Cores{Threads: len(t) / len(all), Stride: slices.Index(t[1:], t[0]) + 1}
+	for cpu := range t {
+		if t[cpu] != t[threads.First(cpu)] || len(all)%max(threads.Stride, 1) != 0 {
+			threads.Stride = 0
+		}
+	}
+	return len(packages), len(all) / len(packages), threads
 }

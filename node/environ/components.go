@@ -37,6 +37,9 @@ func (r Request) components(v *vars) {
 		number("SLURM_NTASKS", uint64(c.GetNumTasks()))
 		number("SLURM_NPROCS", uint64(c.GetNumTasks()))
 		number("SLURM_CPUS_PER_TASK", uint64(asks[i].GetCpusPerTask()))
+		if asks[i].GetOneThreadPerCore() {
+			number("SLURM_THREADS_PER_CORE", 1)
+		}
 		number("SLURM_NTASKS_PER_NODE", uint64(asks[i].GetNtasksPerNode()))
 		number("SLURM_GPUS_PER_TASK", uint64(asks[i].GetGpusPerTask()))
 		number("SLURM_MEM_PER_NODE", asks[i].GetMemoryPerNodeMb())

@@ -157,16 +157,17 @@ func memory(v *vars, res *apiv1.ResourceRequest) {
 func stepResources(order *nodev1.DesiredAttempt, step *apiv1.Step) *apiv1.ResourceRequest {
 	job, own := order.GetJob().GetSpec().GetResources(), step.GetSpec().GetResources()
 	return &apiv1.ResourceRequest{
-		NtasksPerNode:   first(own.GetNtasksPerNode(), job.GetNtasksPerNode()),
-		CpusPerTask:     first(own.GetCpusPerTask(), job.GetCpusPerTask()),
-		GpusPerNode:     first(own.GetGpusPerNode(), job.GetGpusPerNode()),
-		GpusTotal:       first(own.GetGpusTotal(), job.GetGpusTotal()),
-		GpusPerTask:     first(own.GetGpusPerTask(), job.GetGpusPerTask()),
-		GpuType:         first(own.GetGpuType(), job.GetGpuType()),
-		GpusOption:      first(own.GetGpusOption(), job.GetGpusOption()),
-		MemoryPerCpuMb:  own.GetMemoryPerCpuMb(),
-		MemoryPerGpuMb:  own.GetMemoryPerGpuMb(),
-		MemoryPerNodeMb: own.GetMemoryPerNodeMb(),
+		NtasksPerNode:    first(own.GetNtasksPerNode(), job.GetNtasksPerNode()),
+		CpusPerTask:      first(own.GetCpusPerTask(), job.GetCpusPerTask()),
+		GpusPerNode:      first(own.GetGpusPerNode(), job.GetGpusPerNode()),
+		GpusTotal:        first(own.GetGpusTotal(), job.GetGpusTotal()),
+		GpusPerTask:      first(own.GetGpusPerTask(), job.GetGpusPerTask()),
+		GpuType:          first(own.GetGpuType(), job.GetGpuType()),
+		GpusOption:       first(own.GetGpusOption(), job.GetGpusOption()),
+		OneThreadPerCore: first(own, job).GetOneThreadPerCore(),
+		MemoryPerCpuMb:   own.GetMemoryPerCpuMb(),
+		MemoryPerGpuMb:   own.GetMemoryPerGpuMb(),
+		MemoryPerNodeMb:  own.GetMemoryPerNodeMb(),
 	}
 }
 

@@ -305,7 +305,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		response.Unchanged = true
 	}
 	node := view.Node(h.request.Node)
-	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth()
+	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth() && node.GetResumeTime() == nil
 	response.Resumes = node.GetResumes()
 	response.TestWanted = node.GetUntested()
 	response.Questions = h.server.neighbours.questionsFor(view, h.request.Node)

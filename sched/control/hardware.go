@@ -85,14 +85,14 @@ func ailments(n *apiv1.Node, to *sched.Node) {
 func withheld(v *fsm.View) string {
 	var names []string
 	for n := range v.AilingNodes() {
-		if n.HealthDrainWithheld {
+		if n.HealthDrainWithheld || n.ResumeTime != nil {
 			names = append(names, n.Spec.Name)
 		}
 	}
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("checks would drain %d more nodes (%s), and have drained as many within the hour as they may (%d%% of the nodes): look whether the "+
+	return fmt.Sprintf("failures and checks would drain %d more nodes (%s), and have drained as many within the hour as they may (%d%% of the nodes): look whether the "+
 		"nodes or the checks are at fault; drain them with scontrol update nodename=… state=drain, or raise health_drain_percent",
 		len(names), notation.Fold(names), v.Settings().GetHealthDrainPercent())
 }

@@ -69,6 +69,9 @@ func (c *Control) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequest)
 // levelNetwork is the feature level from which on nodes say where they are in the network, and their profile.
 const levelNetwork = 4
 
+// levelCores is the one from which on they say which of their CPUs share a core.
+const levelCores = 7
+
 // enter lets one join of a name at a time in: the second must see what the first became.
 func (r *reign) enter(ctx context.Context, name string) (leave func(), err error) {
 	for {
@@ -109,10 +112,12 @@ func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*log
 	if n := v.NodeByName(join.GetSpec().GetName()); n != nil && follows != nil && *follows != n.Epoch && !sameInstance(n.Instance, join.Instance) {
 		return nil, &nodev1.JoinResponse{Again: true, Epoch: n.Epoch}, nil
 	}
-	spec := join.Spec
-	if v.Level() < levelNetwork && (spec.GetSwitches() != "" || len(spec.GetProfile()) > 0) { // A newer agent in a cluster that is being upgraded.
-		spec = proto.CloneOf(spec)
+	spec := proto.CloneOf(join.Spec) // It may be of a newer agent in a cluster that is being upgraded.
+	if v.Level() < levelNetwork {
 		spec.Switches, spec.Profile = "", nil
+	}
+	if v.Level() < levelCores {
+		spec.ThreadStride = 0
 	}
 	return &logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{
 		Spec: spec, Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows,

@@ -43,5 +43,5 @@ func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec) *apiv1.ErrorDetail 
 func plain(spec *apiv1.JobSpec) bool {
 	r := spec.Resources
 	return r.GetGpusTotal() == 0 && r.GetSegment() == 0 && !r.GetContiguous() && r.GetConstraint() == "" && len(r.GetComponents())+len(r.GetNodeList()) == 0 &&
-		spec.Reservation == "" && spec.Recovery.GetSpares() == 0 && spec.Recovery.GetSparePercent() == 0
+		!r.GetOneThreadPerCore() && spec.Reservation == "" && spec.Recovery.GetSpares() == 0 && spec.Recovery.GetSparePercent() == 0
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -173,7 +174,7 @@ func (m *mirror) node(v *fsm.View, number uint32) bool {
 	}
 	place := v.Place(s)
 	node := sched.Node{
-		ID: id, Name: s.Name, Epoch: n.Epoch, Reason: n.Reason, CPUs: s.Cpus, MemoryMB: s.MemoryMb,
+		ID: id, Name: s.Name, Epoch: n.Epoch, Reason: n.Reason, CPUs: s.Cpus, Cores: shape.CoresOf(s), MemoryMB: s.MemoryMb,
 		UsedCPUs: n.CpusAllocatedMask, UsedGPUs: n.GpusAllocatedMask, UsedMemoryMB: n.MemoryAllocatedMb, Owners: len(n.Owners),
 		UnusableCPUs: n.CpusUnusableMask, UnusableGPUs: n.GpusUnusableMask, UsedGres: shares(n.GresAllocated),
 		GPUs: h.gpus, Wiring: h.wiring, NearCPUs: h.near, Gres: h.gres, Suspect: n.Suspect, LentCPUs: n.CpusLentMask,
@@ -288,7 +289,7 @@ func request(r *apiv1.ResourceRequest) sched.Request {
 		GPUsTotal: r.GetGpusTotal(), GPUsPerTask: r.GetGpusPerTask(), GPUType: r.GetGpuType(), Whole: r.GetExclusive(),
 		Include: r.GetNodeList(), Exclude: r.GetExclude(), TasksPerGPU: r.GetNtasksPerGpu(), CPUsPerGPU: r.GetCpusPerGpu(),
 		Overcommit: r.GetOvercommit(), Constraint: r.GetConstraint(), Switches: r.GetSwitches(), Segment: r.GetSegment(),
-		Contiguous: r.GetContiguous(), MixedProfiles: r.GetMixedProfiles(),
+		OneThreadPerCore: r.GetOneThreadPerCore(), Contiguous: r.GetContiguous(), MixedProfiles: r.GetMixedProfiles(),
 	}
 	for _, c := range r.GetComponents() {
 		asked.Components = append(asked.Components, request(c))

@@ -87,7 +87,7 @@ func (c *Cluster) plan(o Options) (*state, error) {
 	take := func() string { a := addresses[0]; addresses = addresses[1:]; return a }
 	configuration := o.configuration()
 	s := &state{
-		Cluster: configuration.ClusterName, Bin: o.Bin, CPUs: o.CPUs, Memory: o.Memory, GPUs: o.GPUs, GPUType: o.GPUType, Topology: o.Topology,
+		Cluster: configuration.ClusterName, Bin: o.Bin, CPUs: o.CPUs, Threads: o.Threads, Memory: o.Memory, GPUs: o.GPUs, GPUType: o.GPUType, Topology: o.Topology,
 		AgentsPerProcess: o.AgentsPerProcess, Timing: o.Timing,
 	}
 	for i := range o.Controllers {
@@ -206,6 +206,9 @@ func (c *Cluster) command(s *state, p *process) (string, []string, error) {
 		"--cpus", strconv.Itoa(s.CPUs), "--memory", s.Memory, "--gpus", strconv.Itoa(s.GPUs), "--gpu-type", s.GPUType,
 		"--boot-id", bootID(p), "--supervisor", supervisor,
 	}
+	if s.Threads > 0 {
+		args = append(args, "--threads-per-core", strconv.Itoa(s.Threads))
+	}
 	if block, leaf := s.placeOf(p.Name); block != "" {
 		args = append(args, "--block", block, "--switches", topSwitch+"."+leaf, "--features", block+","+leaf)
 	}
@@ -230,6 +233,7 @@ type declaredNode struct {
 	Listen      string   `json:"listen"`
 	Controllers []string `json:"controllers"`
 	CPUs        int      `json:"cpus"`
+	Threads     int      `json:"threads_per_core,omitempty"`
 	Memory      string   `json:"memory"`
 	GPUs        int      `json:"gpus"`
 	GPUType     string   `json:"gpu_type"`
@@ -248,7 +252,7 @@ func (c *Cluster) writeNodes(s *state, p *process) (string, error) {
 	for _, n := range p.Nodes {
 		one := declaredNode{
 			Dir: filepath.Join(c.root(s), n.Name), Name: n.Name, Listen: n.Listen, Controllers: s.controllerAddresses(),
-			CPUs: s.CPUs, Memory: s.Memory, GPUs: s.GPUs, GPUType: s.GPUType, BootID: bootID(p),
+			CPUs: s.CPUs, Threads: s.Threads, Memory: s.Memory, GPUs: s.GPUs, GPUType: s.GPUType, BootID: bootID(p),
 		}
 		if block, leaf := s.placeOf(n.Name); block != "" {
 			one.Block, one.Switches, one.Features = block, topSwitch+"."+leaf, []string{block, leaf}

@@ -28,6 +28,8 @@ type Options struct {
 	AgentsPerProcess int
 	// CPUs of each node; default 64.
 	CPUs int
+	// Threads is how many of them share a core; 0 means 1.
+	Threads int
 	// Memory of each node, a number with K, M, G or T; default 512G.
 	Memory string
 	// GPUs of each node; -1 means the default 8.
@@ -101,6 +103,9 @@ func (o *Options) complete() error {
 		if *n.value < 1 || *n.value > n.limit {
 			return fmt.Errorf("%s is %d; it must be between 1 and %d", n.name, *n.value, n.limit)
 		}
+	}
+	if o.Threads < 0 || o.CPUs%max(o.Threads, 1) != 0 {
+		return fmt.Errorf("--threads-per-core is %d; it must divide the %d CPUs", o.Threads, o.CPUs)
 	}
 	if o.GPUs == -1 {
 		o.GPUs = defaultGPUs

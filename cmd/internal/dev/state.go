@@ -27,6 +27,7 @@ type state struct {
 	Timing           string     `json:"timing"`             // profile of the controllers' timeouts
 	MachineBoot      string     `json:"machine_boot"`       // the kernel's boot id when processes were last started
 	CPUs             int        `json:"cpus"`               // of each node
+	Threads          int        `json:"threads,omitempty"`  // of each core
 	Memory           string     `json:"memory"`             // of each node, for example "512G"
 	GPUs             int        `json:"gpus"`               // of each node
 	GPUType          string     `json:"gpu_type"`           // lower case

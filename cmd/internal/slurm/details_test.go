@@ -61,7 +61,7 @@ func TestAVariableOfAnotherClusterOrOfAnUnsupportedOptionIsRefused(t *testing.T)
 		{"SBATCH_CLUSTERS=other", 1, "'other' can't be reached now"},
 		{"SLURM_CLUSTERS=other", 1, "'other' can't be reached now"},
 		{"SLURM_CLUSTERS=base", 0, ""},
-		{"SLURM_HINT=nomultithread", 1, "variable SLURM_HINT: --hint is not supported yet"},
+		{"SBATCH_PREFER=a", 1, "variable SBATCH_PREFER: --prefer is not supported yet"},
 		{"SBATCH_PREFER=a100", 1, "variable SBATCH_PREFER: --prefer is not supported yet"},
 	} {
 		c := slurmtest.Recorded(t)

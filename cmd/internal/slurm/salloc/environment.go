@@ -16,7 +16,7 @@ var others = strings.Fields(`
 SLURMD_NODENAME SLURM_CPUS_ON_NODE SLURM_CPUS_PER_TASK SLURM_DISTRIBUTION SLURM_GPUS SLURM_GPUS_ON_NODE SLURM_GPUS_PER_NODE SLURM_GPUS_PER_TASK
 SLURM_GTIDS SLURM_LAUNCH_NODE_IPADDR SLURM_LOCALID SLURM_MEM_PER_CPU SLURM_MEM_PER_GPU SLURM_MEM_PER_NODE SLURM_NNODES SLURM_NODEID SLURM_NODELIST
 SLURM_NPROCS SLURM_NTASKS SLURM_NTASKS_PER_NODE SLURM_PRIO_PROCESS SLURM_PROCID SLURM_RESTART_COUNT SLURM_SRUN_COMM_HOST SLURM_SRUN_COMM_PORT
-SLURM_STEPID SLURM_TASKS_PER_NODE SLURM_TASK_PID SLURM_TOPOLOGY_ADDR SLURM_TOPOLOGY_ADDR_PATTERN SLURM_UMASK SLURM_LABELIO
+SLURM_STEPID SLURM_TASKS_PER_NODE SLURM_TASK_PID SLURM_TOPOLOGY_ADDR SLURM_TOPOLOGY_ADDR_PATTERN SLURM_UMASK SLURM_LABELIO SLURM_THREADS_PER_CORE
 MUSTER_ATTEMPT MUSTER_PLACEMENT MUSTER_INCARNATION MUSTER_FENCE MUSTER_RESTART_REASON MUSTER_STEP_COOKIE`)
 
 func foreign(name string) bool {
@@ -85,6 +85,9 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 	} {
 		given(name, r.options.Text(option))
 	}
+	if ask.GetOneThreadPerCore() {
+		set["SLURM_THREADS_PER_CORE"] = "1"
+	}
 	if ask.GetOvercommit() {
 		set["SLURM_OVERCOMMIT"] = "1"
 	}
@@ -113,6 +116,9 @@ func components(set map[string]string, now time.Time, job *apiv1.Job, shares []*
 	for i, row := range rows {
 		status, ask, suffix := row.Job.GetStatus(), row.Job.GetSpec().GetResources(), "_HET_GROUP_"+strconv.Itoa(i)
 		set["SLURM_JOB_ID"+suffix], set["SLURM_JOB_NODELIST"+suffix] = row.ID(), status.GetNodeList()
+		if ask.GetOneThreadPerCore() {
+			set["SLURM_THREADS_PER_CORE"+suffix] = "1"
+		}
 		for name, n := range map[string]uint32{
 			"SLURM_JOB_NUM_NODES": status.GetNumNodes(), "SLURM_NTASKS": status.GetNumTasks(), "SLURM_NPROCS": status.GetNumTasks(),
 			"SLURM_CPUS_PER_TASK": ask.GetCpusPerTask(), "SLURM_NTASKS_PER_NODE": ask.GetNtasksPerNode(), "SLURM_GPUS_PER_TASK": ask.GetGpusPerTask(),

@@ -292,7 +292,7 @@ var forms = map[string]form{
 	"--begin=2010-01-20T12:34:00":          opt("--begin=2010-01-20T12:34:00"),
 	"--nice":                               opt("--nice"),
 	"--open-mode=append":                   opt("--open-mode=append"),
-	"--hint=nomultithread":                 {head: "#SBATCH --hint=nomultithread", refused: "--hint is not supported yet"},
+	"--hint=nomultithread":                 {head: "#SBATCH --hint=nomultithread"},
 	"--export=NONE,A=b":                    opt("--export=NONE,A=b"),
 	"--container-image (pyxis not loaded)": opt("--container-image=x"),
 	"--gpu-bind=closest":                   opt("--gpu-bind=closest"),

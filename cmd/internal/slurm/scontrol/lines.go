@@ -297,7 +297,7 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool) []string {
 		fmt.Sprintf("   State=%s ThreadsPerCore=%d TmpDisk=0 Weight=1 Owner=N/A MCS_label=N/A", strings.Join(state.Words(), "+"), spec.GetThreadsPerCore()),
 		"   Partitions="+strings.Join(partitions, ",")+" ",
 		fmt.Sprintf("   BootTime=%s SlurmdStartTime=%s", value.Stamp(record.At(spec.GetBootTime()), "None"), value.Stamp(record.At(n.GetJoinTime()), "None")),
-		fmt.Sprintf("   LastBusyTime=%s ResumeAfterTime=None", value.Stamp(record.At(n.GetLastBusyTime()), "Unknown")),
+		fmt.Sprintf("   LastBusyTime=%s ResumeAfterTime=%s", value.Stamp(record.At(n.GetLastBusyTime()), "Unknown"), value.Stamp(record.At(n.GetResumeTime()), "None")),
 		fmt.Sprintf("   CfgTRES=cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), gpuTres(uint32(len(spec.GetGpus())))),
 		"   AllocTRES="+allocTres(n),
 		"   CurrentWatts=0 AveWatts=0",

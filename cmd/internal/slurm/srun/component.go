@@ -60,6 +60,7 @@ func (r *run) onComponent(line, env *option.Set) (elsewhere []string, err error)
 		}
 	}
 	for _, o := range []struct{ name, variable string }{
+		{"threads-per-core", "SLURM_THREADS_PER_CORE"},
 		{"nodes", "SLURM_JOB_NUM_NODES"}, {"ntasks", "SLURM_NTASKS"}, {"ntasks-per-node", "SLURM_NTASKS_PER_NODE"}, {"cpus-per-task", "SLURM_CPUS_PER_TASK"},
 		{"gpus-per-task", "SLURM_GPUS_PER_TASK"},
 	} {

@@ -264,7 +264,7 @@ func (r *run) addPart(line *option.Set, words []string) error {
 // ofParts are the options that each part of a step has for itself.
 var ofParts = func() map[string]bool {
 	names := map[string]bool{}
-	for _, name := range strings.Fields(`nodes ntasks ntasks-per-node ntasks-per-gpu cpus-per-task cpus-per-gpu nodelist nodefile exclude
+	for _, name := range strings.Fields(`nodes ntasks ntasks-per-node ntasks-per-gpu cpus-per-task cpus-per-gpu hint threads-per-core nodelist nodefile exclude
 		relative gpus gpus-per-node gpus-per-task gres mem mem-per-cpu mem-per-gpu mem-bind overcommit overlap exact exclusive distribution cpu-bind
 		gpu-bind het-group kill-on-bad-exit label propagate task-prolog task-epilog unbuffered verbose quiet`) {
 		names[name] = true

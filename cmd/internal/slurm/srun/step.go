@@ -162,7 +162,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	control := &control{run: r, cluster: cluster, step: step, whole: whole, giveUp: cancel}
-	f, err := r.openFiles(step, step.GetAttempt() > 1)
+	f, err := r.awaitFiles(step, func(s syscall.Signal) { control.handle(ctx, s) })
 	if err != nil {
 		control.end(ctx)
 		return launch.Outcome{}, err

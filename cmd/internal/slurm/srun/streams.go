@@ -1,11 +1,15 @@
 package srun
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -70,10 +74,8 @@ func (r *run) readStdin() error {
 	case in.file != "":
 		st.stdin, st.stdinFile = true, in.file
 		if !strings.Contains(in.file, "%") { // nothing to wait for
-			if f, err := os.Open(in.file); err != nil {
-				return refused("Could not open stdin file: %v", err)
-			} else if err := f.Close(); err != nil {
-				return refused("Could not close stdin file: %v", err)
+			if err := unix.Access(in.file, unix.R_OK); err != nil { // to open and close a named pipe would end its writer
+				return refused("Could not open stdin file: open %s: %v", in.file, err)
 			}
 		}
 	case in.rank != nil:
@@ -227,6 +229,33 @@ func (f *files) close() error {
 	}
 	f.open = nil
 	return first
+}
+
+// awaitFiles is openFiles until a signal ends srun: a named pipe opens only when somebody has its other end. Other signals go to pass.
+func (r *run) awaitFiles(step *apiv1.Step, pass func(syscall.Signal)) (*files, error) {
+	var f *files
+	opened := make(chan error, 1)
+	go func() {
+		var err error
+		f, err = r.openFiles(step, step.GetAttempt() > 1)
+		opened <- err
+	}()
+	heard := r.heard
+	if r.streams.stdinFile+r.streams.stdoutFile+r.streams.stderrFile == "" {
+		heard = nil
+	}
+	for {
+		select {
+		case err := <-opened:
+			return f, err
+		case s := <-heard:
+			number, _ := s.(syscall.Signal)
+			if ends(s) {
+				return nil, &leftError{code: 128 + int(number), cause: context.Canceled}
+			}
+			pass(number)
+		}
+	}
 }
 
 // openFiles opens the files that --input, --output and --error name. appendTo keeps what is there: an earlier attempt wrote it.

@@ -75,7 +75,7 @@ func (r *run) together(ctx context.Context, cluster session.Cluster) (code int) 
 // onShares returns what a part of the step asks for that has all of the component which was asked for so.
 func onShares(asked *apiv1.ResourceRequest, component uint32, shares []*apiv1.NodeShare) *apiv1.ResourceRequest {
 	ask := &apiv1.ResourceRequest{
-		NtasksPerNode: asked.GetNtasksPerNode(), CpusPerTask: asked.GetCpusPerTask(), Overcommit: asked.GetOvercommit(),
+		NtasksPerNode: asked.GetNtasksPerNode(), CpusPerTask: asked.GetCpusPerTask(), Overcommit: asked.GetOvercommit(), OneThreadPerCore: asked.GetOneThreadPerCore(),
 		GpusPerTask: asked.GetGpusPerTask(), GpusPerNode: asked.GetGpusPerNode(), GpusTotal: asked.GetGpusTotal(), GpusOption: asked.GetGpusOption(),
 		GpuType: asked.GetGpuType(), NtasksPerGpu: asked.GetNtasksPerGpu(), CpusPerGpu: asked.GetCpusPerGpu(), Gres: asked.GetGres(),
 	}

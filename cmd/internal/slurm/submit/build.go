@@ -81,7 +81,7 @@ type Caller struct {
 // relatives) those of the highest layer win.
 func Merge(line, env, script *option.Set) *option.Set {
 	for _, pair := range [][2]*option.Set{{env, script}, {line, env}, {line, script}} {
-		for _, group := range [][]string{memoryNames} {
+		for _, group := range [][]string{memoryNames, threadNames} {
 			if count(pair[0], group) > 0 {
 				for _, name := range group {
 					pair[1].Drop(name)

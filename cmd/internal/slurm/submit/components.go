@@ -12,7 +12,7 @@ var ofComponents = func() map[string]bool {
 	names := map[string]bool{}
 	for _, name := range strings.Fields(`nodes ntasks ntasks-per-node ntasks-per-gpu cpus-per-task cpus-per-gpu nodelist nodefile exclude gpus
 		gpus-per-node gpus-per-task gres mem mem-per-cpu mem-per-gpu overcommit oversubscribe exclusive constraint contiguous segment switches licenses
-		mixed-profiles quiet verbose job-name output error input`) { // the last ones are about the job: Slurm takes those of the first component, too
+		hint threads-per-core mixed-profiles quiet verbose job-name output error input`) { // the last ones are about the job: Slurm takes those of the first component, too
 		names[name] = true
 	}
 	return names

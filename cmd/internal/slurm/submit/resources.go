@@ -47,7 +47,7 @@ func Resources(o *option.Set, c Caller) (*apiv1.ResourceRequest, error) {
 	}
 	r.Oversubscribe, r.Overcommit = o.Has("oversubscribe"), o.Has("overcommit")
 	r.Exact, r.Overlap = o.Has("exact"), o.Has("overlap")
-	for _, read := range []func(*option.Set, Caller, *apiv1.ResourceRequest) error{readHosts, readMemory, readGPUs, readAsked} {
+	for _, read := range []func(*option.Set, Caller, *apiv1.ResourceRequest) error{readHosts, readMemory, readGPUs, readThreads, readAsked} {
 		if err := read(o, c, r); err != nil {
 			return nil, err
 		}

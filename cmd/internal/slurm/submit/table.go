@@ -9,7 +9,7 @@ import (
 const (
 	laterFeatures  = "ask for features with --constraint"
 	laterTopology  = "nodes that are close are preferred anyway; ask for them with --switches, --segment or --contiguous"
-	laterBinding   = "tasks get the CPUs of their allocation and are not bound within it"
+	laterBinding   = "CPUs are chosen core by core, close to the GPUs; ask for cores with --hint=nomultithread, and bind with --cpu-bind and --gpu-bind"
 	laterBurst     = "Muster has no burst buffers"
 	laterContainer = "containers come with a later release"
 	laterMail      = "Muster sends no mail; ask with squeue or sacct, or use --wait"
@@ -64,7 +64,7 @@ func common(env string) []option.Option {
 		{Long: "gpus-per-task", Arity: required, Meta: "[TYPE:]N", Help: "GPUs of each task, seen by it alone", Env: env + "GPUS_PER_TASK"},
 		{Long: "gres", Arity: required, Meta: "NAME[:TYPE][:N],...", Help: "generic resources on each node, of GPUs also several types; none for none", Env: env + "GRES"},
 		{Long: "gres-flags", Arity: required, Refused: laterBinding, Env: env + "GRES_FLAGS"},
-		{Long: "hint", Arity: required, Refused: laterBinding, Env: either(env, "HINT")},
+		{Long: "hint", Arity: required, Meta: "[no]multithread|compute_bound", Help: "nomultithread, compute_bound: each CPU that is asked for is a core, of which one thread is used", Env: either(env, "HINT")},
 		{Long: "hold", Short: 'H', Arity: none, Help: "submit held; scontrol release lets it go"},
 		{Long: "job-name", Short: 'J', Arity: required, Meta: "NAME", Help: "name of the job", Env: env + "JOB_NAME"},
 		{Long: "licenses", Short: 'L', Arity: required, Meta: "NAME[:N],...", Help: "licenses that the job holds while it has nodes"},
@@ -109,7 +109,7 @@ func common(env string) []option.Option {
 		{Long: "switches", Arity: required, Meta: "N[@TIME]", Help: "nodes at no more than N switches, unless the job has waited that long for them", Env: env + "REQ_SWITCH"},
 		{Long: "tasks-per-node", Arity: required, Same: "ntasks-per-node", Meta: "N"},
 		{Long: "thread-spec", Arity: required, Refused: laterBinding, Env: env + "THREAD_SPEC"},
-		{Long: "threads-per-core", Arity: required, Refused: laterBinding, Env: env + "THREADS_PER_CORE"},
+		{Long: "threads-per-core", Arity: required, Meta: "1", Help: "as --hint=nomultithread", Env: env + "THREADS_PER_CORE"},
 		{Long: "time", Short: 't', Arity: required, Meta: "TIME", Help: "time limit (minutes, H:M:S, D-H:M:S)", Env: env + "TIMELIMIT"},
 		{Long: "time-min", Arity: required, Refused: "a time limit is not shortened by the planner", Env: env + "TIME_MIN"},
 		{Long: "tmp", Arity: required, Refused: "Muster does not count local disk"},

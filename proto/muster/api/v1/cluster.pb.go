@@ -637,7 +637,9 @@ type NodeSpec struct {
 	// Where it is in the network, from the top switch to its own: "spine1.leaf3"; empty if only the configuration knows.
 	Switches string `protobuf:"bytes,19,opt,name=switches,proto3" json:"switches,omitempty"`
 	// What should be equal within a gang, each "name=value": driver, firmware, image. Sorted.
-	Profile       []string `protobuf:"bytes,20,rep,name=profile,proto3" json:"profile,omitempty"`
+	Profile []string `protobuf:"bytes,20,rep,name=profile,proto3" json:"profile,omitempty"`
+	// Difference between the numbers of the CPUs that are threads of one core; 0 if it is not known, or there is one thread (feature level 7).
+	ThreadStride  uint32 `protobuf:"varint,21,opt,name=thread_stride,json=threadStride,proto3" json:"thread_stride,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -810,6 +812,13 @@ func (x *NodeSpec) GetProfile() []string {
 		return x.Profile
 	}
 	return nil
+}
+
+func (x *NodeSpec) GetThreadStride() uint32 {
+	if x != nil {
+		return x.ThreadStride
+	}
+	return 0
 }
 
 // NodeFault is a failure that was charged to a node.
@@ -997,7 +1006,10 @@ type Node struct {
 	// Allocated CPUs that a suspended attempt has lent to another.
 	CpusLentMask []uint64 `protobuf:"varint,31,rep,packed,name=cpus_lent_mask,json=cpusLentMask,proto3" json:"cpus_lent_mask,omitempty"`
 	// How often an operator's drain has ended (feature level 6).
-	Resumes       uint32 `protobuf:"varint,32,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	Resumes uint32 `protobuf:"varint,32,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	// When its drain ends by itself: launches or hardware failed there too often, in an hour in which no more nodes may be drained for
+	// good (feature level 7).
+	ResumeTime    *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=resume_time,json=resumeTime,proto3" json:"resume_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1254,6 +1266,13 @@ func (x *Node) GetResumes() uint32 {
 		return x.Resumes
 	}
 	return 0
+}
+
+func (x *Node) GetResumeTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ResumeTime
+	}
+	return nil
 }
 
 // Partition is a named set of nodes with limits.
@@ -3659,7 +3678,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\aexpires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1b\n" +
 	"\tends_work\x18\n" +
 	" \x01(\bR\bendsWork\x12\x16\n" +
-	"\x06waived\x18\v \x01(\bR\x06waived\"\xa9\x05\n" +
+	"\x06waived\x18\v \x01(\bR\x06waived\"\xce\x05\n" +
 	"\bNodeSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\ragent_address\x18\x02 \x01(\tR\fagentAddress\x12!\n" +
@@ -3681,15 +3700,15 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04gres\x18\x11 \x03(\v2\x13.muster.api.v1.GresR\x04gres\x12\x14\n" +
 	"\x05block\x18\x12 \x01(\tR\x05block\x12\x1a\n" +
 	"\bswitches\x18\x13 \x01(\tR\bswitches\x12\x18\n" +
-	"\aprofile\x18\x14 \x03(\tR\aprofile\"n\n" +
+	"\aprofile\x18\x14 \x03(\tR\aprofile\x12#\n" +
+	"\rthread_stride\x18\x15 \x01(\rR\fthreadStride\"n\n" +
 	"\tNodeFault\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\xc8\n" +
-	"\n" +
+	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\x85\v\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -3726,7 +3745,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06faults\x18\x1d \x03(\v2\x18.muster.api.v1.NodeFaultR\x06faults\x12\x1a\n" +
 	"\buntested\x18\x1e \x01(\bR\buntested\x12$\n" +
 	"\x0ecpus_lent_mask\x18\x1f \x03(\x04R\fcpusLentMask\x12\x18\n" +
-	"\aresumes\x18  \x01(\rR\aresumes\"\xee\x04\n" +
+	"\aresumes\x18  \x01(\rR\aresumes\x12;\n" +
+	"\vresume_time\x18! \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"resumeTime\"\xee\x04\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -4044,56 +4065,57 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	6,  // 14: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
 	39, // 15: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
 	8,  // 16: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	3,  // 17: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	17, // 18: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	40, // 19: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	13, // 20: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	3,  // 21: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	15, // 22: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	16, // 23: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	14, // 24: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	2,  // 25: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 26: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	11, // 27: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	12, // 28: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	41, // 29: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	10, // 30: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	11, // 31: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	42, // 32: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	20, // 33: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	43, // 34: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	38, // 35: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	41, // 36: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	18, // 37: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	19, // 38: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	42, // 39: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	27, // 40: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	36, // 41: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	37, // 42: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	18, // 43: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	38, // 44: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	38, // 45: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	19, // 46: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	19, // 47: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	21, // 48: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	23, // 49: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	25, // 50: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	28, // 51: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	30, // 52: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	32, // 53: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	34, // 54: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	22, // 55: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	24, // 56: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	26, // 57: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	29, // 58: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	31, // 59: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	33, // 60: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	35, // 61: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	55, // [55:62] is the sub-list for method output_type
-	48, // [48:55] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	37, // 17: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	3,  // 18: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	17, // 19: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	40, // 20: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	13, // 21: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	3,  // 22: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	15, // 23: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	16, // 24: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	14, // 25: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	2,  // 26: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 27: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	11, // 28: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	12, // 29: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	41, // 30: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	10, // 31: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	11, // 32: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	42, // 33: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	20, // 34: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	43, // 35: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	38, // 36: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	41, // 37: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	18, // 38: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	19, // 39: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	42, // 40: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	27, // 41: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	36, // 42: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	37, // 43: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	18, // 44: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	38, // 45: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	38, // 46: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	19, // 47: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	19, // 48: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	21, // 49: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	23, // 50: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	25, // 51: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	28, // 52: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	30, // 53: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	32, // 54: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	34, // 55: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	22, // 56: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	24, // 57: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	26, // 58: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	29, // 59: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	31, // 60: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	33, // 61: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	35, // 62: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	56, // [56:63] is the sub-list for method output_type
+	49, // [49:56] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_muster_api_v1_cluster_proto_init() }

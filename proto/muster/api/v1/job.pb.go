@@ -1319,9 +1319,12 @@ type ResourceRequest struct {
 	// this message but licences is empty, and the components have no components.
 	Components []*ResourceRequest `protobuf:"bytes,33,rep,name=components,proto3" json:"components,omitempty"`
 	// The nodes must follow one another in the order of names.
-	Contiguous    bool `protobuf:"varint,34,opt,name=contiguous,proto3" json:"contiguous,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Contiguous bool `protobuf:"varint,34,opt,name=contiguous,proto3" json:"contiguous,omitempty"`
+	// Each CPU that is asked for is a core: all its threads are allocated and counted, and tasks are bound to one of them. Memory per CPU is
+	// for each core (--hint=nomultithread; feature level 7).
+	OneThreadPerCore bool `protobuf:"varint,35,opt,name=one_thread_per_core,json=oneThreadPerCore,proto3" json:"one_thread_per_core,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ResourceRequest) Reset() {
@@ -1588,6 +1591,13 @@ func (x *ResourceRequest) GetComponents() []*ResourceRequest {
 func (x *ResourceRequest) GetContiguous() bool {
 	if x != nil {
 		return x.Contiguous
+	}
+	return false
+}
+
+func (x *ResourceRequest) GetOneThreadPerCore() bool {
+	if x != nil {
+		return x.OneThreadPerCore
 	}
 	return false
 }
@@ -6940,7 +6950,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06signal\x18\x04 \x01(\rR\x06signal\x12.\n" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
-	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xc4\t\n" +
+	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xf3\t\n" +
 	"\x0fResourceRequest\x12\x1b\n" +
 	"\tnodes_min\x18\x01 \x01(\rR\bnodesMin\x12\x1b\n" +
 	"\tnodes_max\x18\x02 \x01(\rR\bnodesMax\x12\x16\n" +
@@ -6989,7 +6999,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"components\x12\x1e\n" +
 	"\n" +
 	"contiguous\x18\" \x01(\bR\n" +
-	"contiguousB\v\n" +
+	"contiguous\x12-\n" +
+	"\x13one_thread_per_core\x18# \x01(\bR\x10oneThreadPerCoreB\v\n" +
 	"\t_relative\":\n" +
 	"\x0eLicenseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
