@@ -1,0 +1,152 @@
+package launch
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// finished tells whether every node has told the exits of its tasks.
+func (a *attachment) finished() bool {
+	for _, reader := range a.nodes {
+		if !reader.done {
+			return false
+		}
+	}
+	return len(a.nodes) > 0 || ended(a.step)
+}
+
+// settle ends the wait for agents that stay silent after the controllers knew the step's end; the step's record has
+// what is known of their tasks. While any agent says something nobody counts as silent: of a thousand, one waits for its turn.
+func (a *attachment) settle() {
+	heard := uint64(0)
+	for _, reader := range a.nodes {
+		reader.contact.mu.Lock()
+		heard += reader.contact.pieces
+		reader.contact.mu.Unlock()
+	}
+	if heard != a.heard {
+		a.heard = heard
+		return
+	}
+	patience := drainAfterEnd
+	select {
+	case <-a.options.Leaving:
+		patience = drainLeaving
+	default:
+	}
+	for _, reader := range a.nodes {
+		if reader.done || !reader.isSilent(patience) {
+			continue
+		}
+		reader.cancel()
+		reader.done = true
+		reader.exits = within(a.step.GetExits(), reader.ranks)
+		a.printer.report(reader.share.GetNode(), reader.exits)
+		if a.step.GetStartTime() == nil && len(reader.exits) == 0 {
+			continue // its tasks were never executed: there is no output
+		}
+		a.cut = true
+		cause := fmt.Sprintf("its agent has sent nothing for %g s since the step ended", patience.Seconds())
+		reader.contact.mu.Lock()
+		if reader.contact.err != nil {
+			cause = fmt.Sprintf("its agent cannot be read: %v", reader.contact.err)
+		}
+		reader.contact.mu.Unlock()
+		a.printer.message("error: %s: output of its tasks may be missing: %s", reader.share.GetNode(), cause)
+	}
+}
+
+// isSilent counts one more look, and tells whether the agent has been silent for long enough.
+func (r *nodeReader) isSilent(patience time.Duration) bool {
+	r.contact.mu.Lock()
+	defer r.contact.mu.Unlock()
+	if r.contact.writing || r.contact.pieces != r.heard {
+		r.heard, r.silent = r.contact.pieces, 0
+		return false
+	}
+	r.silent++
+	return r.silent >= int(patience/drainLook)
+}
+
+// explain says why the step ended if it did not end by itself.
+func (a *attachment) explain(ctx context.Context) {
+	forced, said := false, ""
+	for _, reader := range a.nodes {
+		for _, exit := range reader.exits {
+			if unprepared(exit) {
+				said = exit.GetLaunchError()
+			}
+			forced = forced || exit.GetEndedBySupervisor()
+		}
+	}
+	if forced && !ended(a.step) {
+		ctx, cancel := context.WithTimeout(ctx, drainAfterEnd)
+		defer cancel()
+		if answer, err := a.cluster.Jobs().GetStep(ctx, a.question(drainAfterEnd)); err == nil {
+			a.step = answer.GetStep()
+		}
+	}
+	if sentence := a.step.GetEndSentence(); sentence != "" && sentence != said && !a.noticed[sentence] && a.step.GetState() != apiv1.StepState_STEP_STATE_COMPLETED {
+		a.printer.message("error: step %d.%d: %s", a.options.Job, a.options.Step, sentence)
+	}
+}
+
+// outcome sums up what is known.
+func (a *attachment) outcome() Outcome {
+	o := Outcome{Step: a.step, Cut: a.cut || a.inputCut.Load()}
+	known := false
+	for _, reader := range a.nodes {
+		reader.contact.mu.Lock()
+		o.Cut = o.Cut || reader.contact.missing
+		reader.contact.mu.Unlock()
+		o.Exits = append(o.Exits, reader.exits...)
+		known = known || len(reader.exits) > 0
+	}
+	if !known {
+		o.Exits = a.step.GetExits()
+	}
+	for _, exit := range o.Exits {
+		o.ExitCode = max(o.ExitCode, ExitCode(exit))
+	}
+	if o.ExitCode == 0 && ended(a.step) && a.step.GetState() != apiv1.StepState_STEP_STATE_COMPLETED {
+		o.ExitCode = 1
+	}
+	if o.Cut {
+		o.ExitCode = max(o.ExitCode, 1)
+	}
+	return o
+}
+
+// ExitCode is the exit code of a shell for such an end: 128 plus the signal's number for a signal, 2 for a program
+// that could not be executed, 1 for tasks that could not be prepared (a file that cannot be opened) or of which another process than the first was killed for memory.
+func ExitCode(exit *apiv1.TaskExit) int {
+	switch {
+	case unprepared(exit):
+		return 1
+	case exit.GetSignal() != 0:
+		return 128 + int(exit.GetSignal())
+	case exit.GetLaunchError() != "" && exit.GetCode() == 0:
+		return 2
+	case exit.GetOutOfMemory() && exit.GetCode() == 0:
+		return 1
+	}
+	return int(exit.GetCode())
+}
+
+// unprepared tells whether tasks failed before any could be executed. Their signal is not one that ended them: it is the number
+// with which the node marks that (Slurm's 0:53), and only LaunchError says why.
+func unprepared(exit *apiv1.TaskExit) bool {
+	return exit.GetLaunchError() != "" && exit.GetSignal() == unpreparedSignal
+}
+
+// ended tells whether a step's record shows its end.
+func ended(step *apiv1.Step) bool {
+	switch step.GetState() {
+	case apiv1.StepState_STEP_STATE_UNSPECIFIED, apiv1.StepState_STEP_STATE_PREPARING, apiv1.StepState_STEP_STATE_RUNNING:
+		return false
+	}
+	return true
+}

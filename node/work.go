@@ -1,0 +1,180 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// workLoop reconciles whenever something may have changed.
+func (a *Agent) workLoop(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.work:
+			a.reconcile(ctx)
+		}
+	}
+}
+
+// reconcile carries out actions until none is left.
+func (a *Agent) reconcile(ctx context.Context) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for range maxPasses {
+		if ctx.Err() != nil {
+			return
+		}
+		actions := Reconcile(a.control.desired, a.local())
+		if len(actions) == 0 {
+			a.attend(ctx)
+			a.planSweep()
+			return
+		}
+		for _, action := range actions {
+			a.carryOut(ctx, action)
+		}
+	}
+	a.log.Error("reconciling does not come to an end; it goes on at the next change")
+}
+
+// local describes the node for Reconcile. Attempts and steps that are settled and of which no order speaks are left out.
+func (a *Agent) local() Local {
+	spoken, named := make(map[uint32]bool, len(a.control.desired)), map[uint32]bool{}
+	for _, order := range a.control.desired {
+		spoken[order.GetJob().GetId()] = true
+		for _, want := range order.GetSteps() {
+			named[want.GetStep().GetId()] = true
+		}
+	}
+	l := Local{Node: a.control.number, Leased: a.leased(), Told: a.control.holds != nil}
+	l.Lapsed = !l.Leased && a.lease.end != 0
+	for key, at := range a.attempts {
+		if !spoken[key.job] && (at.record.GetReaped() || at.record.GetStartBootNs() != 0) {
+			continue
+		}
+		la := LocalAttempt{
+			Job: key.job, Fence: at.record.GetFence(), Started: at.record.GetStartBootNs() != 0,
+			Reaping: at.reaping, Reaped: at.record.GetReaped(), Repeat: a.mayRepeat(at.report, at.settled),
+		}
+		for id, s := range at.steps {
+			if s.phase.over() && s.reported && !named[id] {
+				continue // a long script has thousands of them
+			}
+			la.Steps = append(la.Steps, LocalStep{
+				ID: id, Phase: s.phase, Ending: s.end != nil, Reported: s.reported, Repeat: a.mayRepeat(s.report, s.settled),
+				SignalsDelivered: s.signalled, LimitS: s.limitS, Suspend: s.halt.wanted, Suspended: s.halt.done,
+			})
+		}
+		l.Attempts = append(l.Attempts, la)
+	}
+	return l
+}
+
+// mayRepeat reports whether a report may be sent once more: it does not wait in the journal, and long enough has passed
+// that an answer which still asks for it was given after its acknowledgement.
+func (a *Agent) mayRepeat(report uint64, settled time.Duration) bool {
+	return !a.journal.IsWaiting(report) && a.boot()-settled >= repeatAfter
+}
+
+// carryOut begins one action. a.mu is held.
+func (a *Agent) carryOut(ctx context.Context, action Action) {
+	key := keyOf(action.Job, action.Fence)
+	at := a.attempts[key]
+	switch action.Kind {
+	case ActionAdmit:
+		a.admit(key, action.Order)
+	case ActionBegin:
+		at.record.StartBootNs, at.admitted = int64(a.boot()), nil
+		a.save(at)
+		a.touch()
+	case ActionPrepare:
+		a.beginPrepare(ctx, at, action)
+	case ActionStart:
+		s := at.steps[action.Step]
+		s.phase = PhaseStarting
+		s.start = startOf(action)
+		a.noteSuspendedBefore(s, action.Order)
+		a.poke(s.kick)
+	case ActionEnd:
+		s := at.steps[action.Step]
+		s.end = &ending{grace: time.Duration(action.GraceS) * time.Second, sentence: action.Sentence}
+		if action.StepOrder == nil {
+			at.ended = true
+			a.progress.Forget(attemptFile(at.record))
+		}
+		a.armForce(s, s.end.grace+a.forceAfter)
+		s.cancelPrepare()
+		a.poke(s.kick)
+		a.touch()
+	case ActionSignal:
+		s := at.steps[action.Step]
+		s.signalled = action.Signal.GetOrdinal()
+		s.signals = append(s.signals, action.Signal)
+		a.poke(s.kick)
+	case ActionLimit:
+		a.changeLimit(at.steps[action.Step], action.Order.GetTimeLimitS())
+	case ActionSuspend, ActionResume:
+		s := at.steps[action.Step]
+		s.halt.wanted, s.halt.done, s.halt.untold = action.Kind == ActionSuspend, false, true
+		a.poke(s.kick)
+	case ActionReap:
+		at.reaping, at.ended = true, true
+		a.progress.Forget(attemptFile(at.record))
+		stop := at.stopVetting
+		a.wg.Go(func() {
+			if stop != nil {
+				stop()
+			}
+			a.reap(ctx, at, action.Order)
+		})
+	case ActionReportReaped:
+		at.settled = a.boot()
+		a.wg.Go(func() { a.reportReaped(ctx, at) })
+	case ActionReportEnded:
+		s := at.steps[action.Step]
+		s.settled = a.boot()
+		a.wg.Go(func() { a.reportEnd(ctx, s) })
+	case ActionReportMissing:
+		a.missing(ctx, at, action)
+	}
+}
+
+// admit remembers an attempt that is new here.
+func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
+	at := &attempt{
+		record: &nodev1.AttemptRecord{
+			JobId: key.job, Fence: order.GetFence(), BootId: a.instance.GetBootId(), Owner: order.GetJob().GetOwner(),
+		},
+		steps: make(map[uint32]*step), admitted: order,
+	}
+	a.attempts[key] = at
+	a.save(at)
+	a.touch()
+}
+
+// save writes the attempt's record. If the disk is full the attempt goes on: its steps say so when they are prepared,
+// and without the record the node only forgets sooner that it has ended. a.mu is held.
+func (a *Agent) save(at *attempt) {
+	if err := a.writeAttempt(at.record); err != nil {
+		a.log.Error("an attempt's record could not be written", "job", at.record.GetJobId(), "err", err)
+	}
+}
+
+// append puts a report into the journal and tries again while the disk is full; false if ctx ended before.
+func (a *Agent) append(ctx context.Context, report *logv1.TaskReport) (uint64, bool) {
+	for wait := appendRetryMin; ; wait = min(2*wait, appendRetryMax) {
+		id, err := a.journal.Append(report)
+		if err == nil {
+			return id, true
+		}
+		a.log.Error("a report could not be written to the journal; it is kept and tried again, free some space on the disk",
+			"job", report.GetJobId(), "dir", a.cfg.Dir, "retry_in", wait, "err", err)
+		if !sleep(ctx, wait) {
+			return 0, false
+		}
+	}
+}
