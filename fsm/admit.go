@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -16,6 +17,9 @@ import (
 
 // levelAccounts is the feature level from which there are accounts.
 const levelAccounts = 4
+
+// levelEachPartition is the one from which on limits are checked for each partition of a job, for what it gets, and when it is moved.
+const levelEachPartition = 7
 
 // AccountsChanged returns when accounts, users or qualities of service were changed last; nil if never.
 func AccountsChanged(v *View) *apiv1.Revision { return accounts.Changed(v) }
@@ -93,22 +97,77 @@ func admitted(v *View, p *apiv1.Partition, spec *apiv1.JobSpec, owner *apiv1.Pri
 	}
 }
 
-// checkSubmission says which limit a job exceeds by being submitted. It gives a job that names no time limit one that is allowed.
+// checkSubmission says which limit a job exceeds by being submitted.
 func (m *Machine) checkSubmission(job *apiv1.Job) *apiv1.ErrorDetail {
 	if m.s.Level() < levelAccounts {
 		return nil
 	}
-	who := m.s.Sums().SubjectOf(job)
-	if why := quota.Refuse(&m.s.View, who, job.Spec.Resources, job.Spec.TimeLimitS, tally.Elements(job)); why != "" {
-		return refuse("LIMIT_EXCEEDED", "limits", "%s", why)
+	if refusal := m.lodge(job); refusal != nil {
+		return refusal
 	}
-	if most, _ := quota.JobTime(&m.s.View, who); most != 0 && job.Spec.TimeLimitS == 0 {
-		job.Status.TimeLimitS = min(job.Status.TimeLimitS, most)
+	who := m.s.Sums().SubjectOf(job)
+	if m.s.Level() >= levelEachPartition && len(job.Spec.Partitions) > 1 {
+		who.PartitionQos = "" // It may run in another.
 	}
 	if most := quota.JobNodes(&m.s.View, who); most != 0 && shape.Of(job.Spec.Resources).NodesMax > uint64(most) {
 		job.Spec.Resources.NodesMax = most // It asks for a range, and may have the lower part. The specification belongs to nobody else yet.
 	}
 	return nil
+}
+
+// lodge has a job that is not stored yet wait in the first of its partitions whose limits take it, with a time limit that is allowed there if it names none.
+// counted are the sums that have it already.
+func (m *Machine) lodge(job *apiv1.Job, counted ...tally.Key) (refusal *apiv1.ErrorDetail) {
+	v, names := &m.s.View, []string{job.Status.Partition}
+	if m.s.Level() >= levelEachPartition && len(job.Spec.Partitions) > 1 {
+		names = slices.DeleteFunc(slices.Clone(job.Spec.Partitions), func(name string) bool {
+			return admitted(v, v.Partition(name), job.Spec, nil) != nil || checkPartition(v, job.Spec, v.Partition(name)) != nil
+		})
+	}
+	for _, name := range names {
+		who := v.Sums().SubjectIn(job, name)
+		if why := quota.Refuse(v, who, job.Spec.Resources, job.Spec.TimeLimitS, tally.Elements(job), counted...); why != "" {
+			refusal = cmp.Or(refusal, refuse("LIMIT_EXCEEDED", "limits", "%s", why))
+			continue
+		}
+		job.Status.Partition = name
+		if most, _ := quota.JobTime(v, who); most != 0 && job.Spec.TimeLimitS == 0 {
+			job.Status.TimeLimitS = min(job.Status.TimeLimitS, most)
+		}
+		return nil
+	}
+	return refusal
+}
+
+// relodge completes a change of where or for whom a job waits, or says why the limits there would not take it as a new one.
+func (m *Machine) relodge(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.JobStatus)) (func(*apiv1.JobSpec, *apiv1.JobStatus), *apiv1.ErrorDetail) {
+	if m.s.Level() < levelEachPartition {
+		return change, nil
+	}
+	next := state.CopyJob(job)
+	next.Spec, next.Status = state.CopyJobSpec(job.Spec), state.CopyJobStatus(job.Status)
+	change(next.Spec, next.Status)
+	refusal := m.lodge(next, slices.Collect(m.s.Sums().Keys(m.s.Sums().SubjectOf(job)))...)
+	return func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
+		change(spec, s)
+		s.Partition, s.TimeLimitS = next.Status.Partition, next.Status.TimeLimitS
+	}, refusal
+}
+
+// Barred says why a job may not start in one of the several partitions that it names: its lists, or the time that its quality of service allows. It is nil if it may.
+func Barred(v *View, job *apiv1.Job, partition string) *apiv1.ErrorDetail {
+	p := v.Partition(partition)
+	if p == nil || len(job.Spec.Partitions) < 2 {
+		return nil
+	}
+	if q := quota.QosOf(v, p.Qos); q != nil && quota.Enforced(v) {
+		for _, l := range []*apiv1.Limits{q.Limits, q.UserLimits, q.AccountLimits} {
+			if most := l.GetJobTimeS(); most != 0 && job.Status.TimeLimitS > most {
+				return refuse("LIMIT_EXCEEDED", "limits", "asks for %s; qos %s of partition %s allows %s", duration(job.Status.TimeLimitS), q.Name, p.Name, duration(most))
+			}
+		}
+	}
+	return admitted(v, p, job.Spec, nil)
 }
 
 // checkQuotas says which limit a placement would exceed.
@@ -123,11 +182,16 @@ func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail
 		}
 	}
 	need, own := tally.UseOf(next), m.s.Held(job.Id)
-	who := m.s.Sums().SubjectOf(job)
-	if who.PartitionQos = m.s.Sums().Partitions()[p.Partition]; who.PartitionQos == who.Qos {
-		who.PartitionQos = ""
+	// One that only replaces nodes goes on as it was let in.
+	last := m.lastAttempt(job)
+	anew := m.s.Level() >= levelEachPartition && (last == nil || !isLive(last) && last.KeepUntil == nil)
+	if refusal := Barred(&m.s.View, job, p.Partition); anew && refusal != nil {
+		return refusal
 	}
-	for _, q := range quota.Of(&m.s.View, who) {
+	for _, q := range quota.Of(&m.s.View, m.s.Sums().SubjectIn(job, p.Partition)) {
+		if why := q.Beyond(need, 0); anew && why != "" {
+			return refuse("QUOTA_REACHED", jobSubject(job.Id), "%s", why)
+		}
 		if why := q.Excess(m.s.Sums().Of(q.Key).Less(own), own, need); why != "" {
 			return refuse("QUOTA_REACHED", jobSubject(job.Id), "%s", why)
 		}
@@ -172,13 +236,16 @@ func (m *Machine) setWho(job *apiv1.Job, change func(*apiv1.JobSpec)) *apiv1.Err
 	next := state.CopyJob(job)
 	next.Spec = moved
 	who := m.s.Sums().SubjectOf(next)
-	if who != m.s.Sums().SubjectOf(job) {
+	if m.s.Level() < levelEachPartition && who != m.s.Sums().SubjectOf(job) {
 		if why := quota.Refuse(&m.s.View, who, moved.Resources, moved.TimeLimitS, 0); why != "" {
 			return refuse("LIMIT_EXCEEDED", "limits", "%s", why)
 		}
 	}
-	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.Account, spec.Qos = moved.Account, moved.Qos })
-	return nil
+	move, refusal := m.relodge(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.Account, spec.Qos = moved.Account, moved.Qos })
+	if refusal == nil {
+		m.changeSpec(job, move)
+	}
+	return refusal
 }
 
 // maxLicenses bounds the licences that a cluster counts.

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -298,16 +299,22 @@ func (m *Machine) setPartition(job *apiv1.Job, name string) *apiv1.ErrorDetail {
 	}
 	moved := state.CopyJobSpec(job.Spec)
 	moved.Partitions = []string{name}
+	if m.s.Level() >= levelEachPartition {
+		moved.Partitions = strings.Split(name, ",")
+	}
 	// The owner's right to set a priority was checked when it was set.
 	if refusal, _ := ValidateSpec(&m.s.View, moved, &apiv1.Principal{Kind: memberKind}); refusal != nil {
 		return refusal
 	}
-	m.stopKeeping(m.lastAttempt(job))
-	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
-		spec.Partitions, s.Partition = moved.Partitions, name
-		s.TimeLimitS = timeLimit(spec.TimeLimitS, m.s.Partition(name))
+	move, refusal := m.relodge(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
+		spec.Partitions, s.Partition, s.TimeLimitS = moved.Partitions, moved.Partitions[0], m.firstStatus(moved).TimeLimitS
 		s.Reason, s.Sentence = standing(s), ""
 	})
+	if refusal != nil {
+		return refusal
+	}
+	m.stopKeeping(m.lastAttempt(job))
+	m.changeSpec(job, move)
 	return nil
 }
 

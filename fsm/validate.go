@@ -74,8 +74,9 @@ func ValidateSpec(v *View, spec *apiv1.JobSpec, owner *apiv1.Principal) (*apiv1.
 		}
 	}
 	var first *apiv1.ErrorDetail
-	possible := false
+	possible, open, general := false, false, len(warnings)
 	for _, p := range candidates {
+		before := len(warnings)
 		why := admitted(v, p, spec, owner)
 		if why == nil {
 			why = checkPartition(v, spec, p)
@@ -93,6 +94,10 @@ func ValidateSpec(v *View, spec *apiv1.JobSpec, owner *apiv1.Principal) (*apiv1.
 		if p.Down {
 			warnings = append(warnings, fmt.Sprintf("partition %s is down: the job waits until it is up", p.Name))
 		}
+		open = open || why == nil && len(warnings) == before
+	}
+	if open && v.Level() >= levelEachPartition { // It need not wait for the others.
+		warnings = warnings[:general]
 	}
 	if !possible {
 		return first, nil

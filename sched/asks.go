@@ -194,6 +194,9 @@ func (a *asks) union() bitset {
 // among returns the shape for the nodes of one set only.
 func (s *classShape) among(set bitset) *classShape {
 	one := *s
+	if s.only != nil {
+		set = both(set, s.only)
+	}
 	one.only, one.asks, one.demand = set, nil, nil
 	return &one
 }
@@ -305,7 +308,7 @@ func (v *View) enoughAsked(s *classShape, usable bool) bool {
 	}
 	return slices.ContainsFunc(s.asks.sets, func(set bitset) bool {
 		set = both(set, from)
-		return !slices.ContainsFunc(s.include, func(slot int) bool { return !set.has(slot) }) && v.enough(s, x.byKind(set, usable))
+		return !slices.ContainsFunc(s.include, func(slot int) bool { return !set.has(slot) }) && v.enough(s, x.byKind(set, usable), usable)
 	})
 }
 

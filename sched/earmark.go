@@ -21,6 +21,8 @@ const (
 type waiter struct {
 	job  JobID
 	room Time
+	// further: another element of its array is before it.
+	further bool
 }
 
 // tenure is what a job has of a quota at a time, until its end.
@@ -145,14 +147,14 @@ func (p *pass) roomIn(d drawn, use *Use, at Time) bool {
 	return e == nil
 }
 
-// opening returns when all quotas of a class have room for the present job, not before a time. It is Never if that takes the end of jobs without a
+// opening returns when all of some quotas have room for the present job, not before a time. It is Never if that takes the end of jobs without a
 // time limit, and false if no end would help.
-func (p *pass) opening(c *class, use *Use, at Time) (Time, bool) {
-	draws := p.v.drawsOf(c)
+func (p *pass) opening(draws []drawn, use *Use, at Time) (Time, bool) {
 	for _, d := range draws {
 		need, taken := *use, d.taken(p.ask.own)
 		need.Units = d.units
-		if d.lacks(&Use{GPUSeconds: taken.GPUSeconds, CPUSeconds: taken.CPUSeconds}, &need) != nil || d.Code == ArrayLimit && d.lacks(&taken, &need) != nil {
+		if d.beyond(&need).Code != None || d.lacks(&Use{GPUSeconds: taken.GPUSeconds, CPUSeconds: taken.CPUSeconds}, &need) != nil ||
+			d.Code == ArrayLimit && d.lacks(&taken, &need) != nil {
 			return Never, false // Elements of an array pass only each other.
 		}
 	}
@@ -194,11 +196,12 @@ func (p *pass) nodesComeLast(c *class, j *job, s *classShape) bool {
 	if r == nil || r.firm || len(r.nodes) == 0 || r.partition != s.part.Name {
 		return false
 	}
-	if r.start <= p.now+soon && p.exceeds(c, r.use).Code == None {
+	draws := p.v.drawsIn(c, r.partition)
+	if r.start <= p.now+soon && p.exceeds(draws, r.use).Code == None {
 		return false // Other nodes were chosen for it, which count for more.
 	}
-	at, ever := p.opening(c, &r.use, r.start)
-	if !ever || at > max(r.start, p.now+soon) || slices.ContainsFunc(c.drawn, func(d drawn) bool { return !p.roomIn(d, &r.use, at) }) {
+	at, ever := p.opening(draws, &r.use, r.start)
+	if !ever || at > max(r.start, p.now+soon) || slices.ContainsFunc(draws, func(d drawn) bool { return !p.roomIn(d, &r.use, at) }) {
 		return false
 	}
 	s.lookAt = 0
@@ -227,11 +230,12 @@ func (p *pass) prospect(c *class, j *job, s *classShape) (best *promise) {
 
 // earmarkPromised keeps for the present job what it will need when it begins as promised; nil is no promise.
 func (p *pass) earmarkPromised(c *class, r *promise) {
-	if r == nil || r.firm || len(r.nodes) == 0 || len(p.v.drawsOf(c)) == 0 {
+	if r == nil || r.firm || len(r.nodes) == 0 || len(c.draws) == 0 {
 		return
 	}
-	if at, ever := p.opening(c, &r.use, r.start); ever {
-		for _, d := range c.drawn {
+	draws := p.v.drawsIn(c, r.partition)
+	if at, ever := p.opening(draws, &r.use, r.start); ever {
+		for _, d := range draws {
 			p.earmark(d, &r.use, at)
 		}
 	}
@@ -244,12 +248,12 @@ func (p *pass) earmarkLacking(c *class) {
 	if len(q.waiters) >= waitersKept || !slices.ContainsFunc(c.shapes, func(s classShape) bool { return s.never.Code == None && !s.nowhere }) {
 		return
 	}
-	at, ever := p.opening(c, use, p.now)
+	at, ever := p.opening(p.lack.draws, use, p.now)
 	if !ever {
 		return
 	}
-	q.waiters = append(q.waiters, waiter{p.ask.place.id, at})
-	for _, d := range c.drawn {
+	q.waiters = append(q.waiters, waiter{p.ask.place.id, at, c.element > c.placed})
+	for _, d := range p.lack.draws {
 		if at != Never || !p.roomIn(d, use, at) {
 			p.earmark(d, use, at)
 		}

@@ -28,7 +28,7 @@ func newBudgeted(t *testing.T, nodes int, gpus uint64) *budgeted {
 
 var ofLab = Draw{Quota: "account lab"}
 
-func licences(units uint64) Draw { return Draw{"licence x", units} }
+func licences(units uint64) Draw { return Draw{Quota: "licence x", Units: units} }
 
 func (b *budgeted) submit(j Job, draws ...Draw) {
 	j.Draws = draws

@@ -39,7 +39,7 @@ func sameKeep(a, b *Keep) bool {
 
 // placeOf is where a job that keeps nodes stands among those that wait.
 func (j *job) placeOf() position {
-	return position{^(uint64(min(j.class.tier, highestTier))<<33 | j.rank()), j.ID}
+	return position{^(uint64(min(j.class.tier, highestTier))<<33 | j.rank()), j.ID, 0}
 }
 
 // keepers returns the jobs that keep nodes, in the order of all jobs.

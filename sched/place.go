@@ -3,7 +3,7 @@ package sched
 // place commits a decision to the pass.
 func (p *pass) place(j *job, s *classShape, picks, spares []pick, end Time) {
 	caps := s.ranked(picks)
-	d := Placement{Job: j.ID, Attempt: j.Attempt, Partition: s.part.Name, Element: j.class.element}
+	d := Placement{Job: j.ID, Attempt: j.Attempt, Partition: s.part.Name, Element: j.class.placed}
 	if p.ask.in != nil {
 		d.Window = p.ask.in.Name
 	}

@@ -44,6 +44,8 @@ type Reservation struct {
 	Start Time
 	// Nodes must not be changed.
 	Nodes []NodeID
+	// Further tells that it is for another element of the same array as the one before it.
+	Further bool
 }
 
 // pass is one run of the planner.
@@ -135,7 +137,7 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 	if !limits.OnlyKeepers {
 		p.run(queue)
 	}
-	p.resume(position{^uint64(0), ^JobID(0)})
+	p.resume(position{^uint64(0), ^JobID(0), 0})
 	p.settle()
 	p.dec.NextWake = v.NextWake()
 	v.dirty, v.reuse = false, len(p.dec.Placements) == 0
@@ -149,7 +151,8 @@ func (v *View) order() []*class {
 		if c.ranked = c.members > 0; !c.ranked {
 			continue
 		}
-		c.cursor, c.next, c.element, c.blocked = 0, 0, 0, false
+		c.cursor, c.blocked = 0, false
+		c.turnTo(0)
 		if !v.reuse {
 			c.verdict = verdict{first: Reason{Code: Priority}, rest: Reason{Code: Priority}}
 		}
@@ -210,20 +213,25 @@ func (p *pass) run(queue []*class) {
 				continue
 			}
 			// Its first did not fit in a pass before; one behind may have its turn for a promise.
-			c.next, c.blocked = sort.Search(len(c.queue), func(i int) bool { return c.queue[i].placeOf().compare(p.sweep.from) >= 0 }), true
+			c.turnTo(sort.Search(len(c.queue), func(i int) bool { return c.queue[i].placeOf().compare(p.sweep.from) >= 0 }))
+			c.blocked = true
 			p.enqueue(&again, c)
 			continue
 		}
 		switch p.consider(c) {
 		case outcomePlaced:
+			c.placed++
 			if c.element++; c.element >= c.queue[c.next].Elements {
-				c.next, c.element = c.next+1, 0
+				c.turnTo(c.next + 1)
 			}
 			if !c.blocked {
 				c.cursor = c.next
 			}
 		case outcomeBlocked:
-			c.next, c.element, c.blocked = c.next+1, 0, true
+			c.turnTo(c.next + 1)
+			c.blocked = true
+		case outcomeFurther:
+			c.blocked = true
 		case outcomeDone:
 			continue
 		}
@@ -249,6 +257,8 @@ const (
 	outcomePlaced
 	// outcomeBlocked: the next job may get a promise too, or have one.
 	outcomeBlocked
+	// outcomeFurther: so may a further element of the same array, whose turn it is now.
+	outcomeFurther
 )
 
 // consider tries the next job of a class in its partitions. If it does not fit then nothing behind it in its class does, unless it was promised
@@ -259,6 +269,7 @@ func (p *pass) consider(c *class) outcome {
 		j = c.queue[c.next]
 	}
 	p.ask = asker{place: c.position(), limitS: c.limitS}
+	p.ask.place.element = c.element
 	p.ask.own = p.promiseOf(p.ask.place)
 	p.ask.firm = p.ask.own != nil && p.ask.own.firm
 	shapes := p.v.shapesOf(c, j)
@@ -284,7 +295,7 @@ func (p *pass) consider(c *class) outcome {
 					p.ask.passing = j
 				}
 				placed := false
-				if placed, why = p.try(c, j, s, p.fit(s, end), end); placed {
+				if placed, why = p.try(c, j, s, p.fitAtHome(s, end), end); placed {
 					return outcomePlaced
 				}
 				p.ask.passing = nil
@@ -339,7 +350,7 @@ func (p *pass) follow(c *class, j *job, shapes []classShape) outcome {
 func (p *pass) await(c *class, over Reason) outcome {
 	if !c.blocked {
 		c.verdict = verdict{known: true, quota: true, first: over, rest: over}
-	} else if c.next == c.cursor+1 {
+	} else if c.next <= c.cursor+1 {
 		c.verdict.quota, c.verdict.rest = true, over
 	}
 	if r := p.ask.own; r != nil {
@@ -353,7 +364,7 @@ func (p *pass) await(c *class, over Reason) outcome {
 // toFirm ends the turn of a class whose job waits for a quota, unless way is being made for one behind that: its part is kept.
 func (p *pass) toFirm(c *class) outcome {
 	next := len(c.queue)
-	for _, h := range c.drawn[0].held {
+	for _, h := range p.lack.draws[0].held {
 		if h.by.class != c {
 			continue
 		}
@@ -382,7 +393,7 @@ func (p *pass) try(c *class, j *job, s *classShape, picks []pick, end Time) (pla
 	}
 	if len(c.drawn) > 0 {
 		use := p.useOf(s, own, spares, j.TimeLimitS)
-		if over = p.draw(c, &use); over.Code != None {
+		if over = p.draw(p.v.drawsIn(c, s.part.Name), &use); over.Code != None {
 			if fewer := p.affordable(c, s, own, spares); fewer != nil {
 				if placed, _ := p.try(c, j, fewer, p.fit(fewer, end), end); placed {
 					return true, Reason{}
@@ -414,7 +425,7 @@ func (p *pass) block(c *class, j *job, shapes []classShape) outcome {
 		if r == nil {
 			return outcomeDone
 		}
-		return outcomeBlocked
+		return p.further(c, j, r)
 	}
 	for i := range shapes {
 		s := &shapes[i]
@@ -427,7 +438,22 @@ func (p *pass) block(c *class, j *job, shapes []classShape) outcome {
 	if !c.verdict.quota || !c.blocked {
 		c.verdict.first = Reason{Code: Resources, Sentence: p.missing(shapes)}
 	}
-	return outcomeBlocked
+	return p.further(c, j, r)
+}
+
+// further says whose turn it is after a job that got a promise or none. Elements of an array are promised nodes as so many jobs would be, as far as they
+// may run at a time.
+func (p *pass) further(c *class, j *job, r *promise) outcome {
+	if r == nil || r.start == Never || c.element+1+uint32(r.more) >= j.Elements {
+		return outcomeBlocked
+	}
+	c.element += 1 + uint32(r.more)
+	for _, d := range p.v.drawsIn(c, r.partition) {
+		if d.Code == ArrayLimit && d.Used.Jobs+d.given.Jobs+uint64(c.element-c.placed) >= d.Most.Jobs {
+			return outcomeBlocked
+		}
+	}
+	return outcomeFurther
 }
 
 // blockWindowed does so for a job that runs in reservations only: those who don't are not behind it.
@@ -444,13 +470,13 @@ func (p *pass) blockWindowed(c *class, j *job, shapes []classShape) outcome {
 	if p.earmarkPromised(c, r); r == nil {
 		return outcomeDone
 	}
-	return outcomeBlocked
+	return p.further(c, j, r)
 }
 
 // promiseOrPreempt promises nodes to a job, and has others make way for it if that is allowed and brings it nodes earlier.
 func (p *pass) promiseOrPreempt(c *class, j *job, shapes []classShape, first bool) *promise {
 	r := p.promise(j, shapes, first)
-	if r != nil && r.firm || p.limits.Policy != Promises || !p.looksForWay(c, j, r) {
+	if r != nil && r.firm || p.limits.Policy != Promises || c.element > c.placed || !p.looksForWay(c, j, r) { // Way is made for an array at its first element.
 		return r
 	}
 	p.ask.own = nil

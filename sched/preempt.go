@@ -202,7 +202,7 @@ func (p *pass) preempt(j *job, shapes []classShape) *promise {
 				break
 			}
 			r := p.promiseWith(j, s, at, picks)
-			if p.exceeds(j.class, r.use).Code != None {
+			if p.exceeds(p.v.drawsIn(j.class, r.partition), r.use).Code != None {
 				break
 			}
 			p.book(r)
@@ -239,6 +239,7 @@ func (p *pass) keepRest(r *promise) {
 		return
 	}
 	rest := *r
+	rest.place.element++
 	rest.nodes, rest.needs, rest.idx, rest.ids, rest.more, rest.seen = slices.Clone(r.nodes), slices.Clone(r.needs), nil, nil, r.more-1, true
 	for _, g := range p.dec.Placements[len(p.dec.Placements)-1].Groups {
 		for _, id := range g.Nodes {

@@ -127,6 +127,12 @@ func (p *pass) load() {
 			continue
 		}
 		r.class, r.place, r.was = j.class, j.placeOf(), i
+		if n := len(waiting); n > 0 && waiting[n-1].job == r.job { // Elements move up when others have started.
+			if r.place.element = waiting[n-1].place.element + 1 + uint32(waiting[n-1].more); r.place.element >= j.Elements {
+				v.better = true
+				continue
+			}
+		}
 		waiting = append(waiting, r)
 	}
 	slices.SortFunc(waiting, func(a, b *promise) int { return a.place.compare(b.place) })
@@ -273,7 +279,9 @@ func (p *pass) settle() {
 		}
 		r.seen = r.seen && !ended
 		if len(r.nodes) > 0 {
-			p.dec.Reservations = append(p.dec.Reservations, r.public())
+			told, n := r.public(), len(p.dec.Reservations)
+			told.Further = n > 0 && p.dec.Reservations[n-1].Job == r.job
+			p.dec.Reservations = append(p.dec.Reservations, told)
 		}
 	}
 	v.settled = !p.stale
@@ -498,7 +506,7 @@ func (p *pass) reserve(j *job, s *classShape) *promise {
 	}
 	start, picks := p.earliestOf(s, eligible)
 	if own := p.ask.own; own != nil && picks != nil && len(j.Draws) > 0 { // It would lose a promise that comes before its quotas have room.
-		if at, _ := p.opening(j.class, &own.use, start); at > start {
+		if at, _ := p.opening(p.v.drawsIn(j.class, s.part.Name), &own.use, start); at > start {
 			start, picks = at, p.picksAt(s, eligible, at)
 		}
 	}

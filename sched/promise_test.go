@@ -226,3 +226,76 @@ func TestPromisesAgreeWithASlowSearch(t *testing.T) {
 		t.Fatal("the random worlds do not reach what they are for")
 	}
 }
+
+// Over a whole history with early ends, the elements of arrays start just when as many single jobs would.
+func TestElementsArePlannedAsSoManyJobs(t *testing.T) {
+	history := func(seed int, arrays bool) (starts [][2]Time) {
+		r := seeded(seed)
+		w := plain(r)
+		kinds := w.jobs
+		w.jobs = map[JobID]Job{}
+		v, left := w.view(r), map[JobID]Job{}
+		for _, id := range slices.Sorted(maps.Keys(kinds)) {
+			j, n := kinds[id], 1+r.Uint32N(4)
+			if j.ID *= 10; arrays {
+				j.Elements, n = n, 1
+			}
+			for range n {
+				v.SetJob(j)
+				left[j.ID] = j
+				j.ID++
+			}
+		}
+		ends := map[JobID]Time{}
+		for now := Time(1_000_000); ; {
+			d := v.Plan(now, DefaultLimits())
+			for _, p := range d.Placements {
+				j := left[p.Job]
+				starts = append(starts, [2]Time{Time(j.ID / 10), now})
+				p.Job = JobID(10_000 + len(starts))
+				w.jobs[p.Job], ends[p.Job] = j, now+Time(j.TimeLimitS)*Time(500+500*r.IntN(2))
+				if err := w.apply(p, now); err != nil {
+					t.Fatalf("seed %d: %v", seed, err)
+				}
+				if v.SetClaim(w.claims[p.Job]); j.Elements > 1 {
+					j.Elements--
+					left[j.ID] = j
+					v.SetJob(j)
+				} else {
+					v.RemoveJob(j.ID)
+				}
+			}
+			if len(d.Placements) == 0 {
+				if now = slices.Min(slices.AppendSeq([]Time{d.NextWake}, maps.Values(ends))); now == Never {
+					return starts
+				}
+				for id, end := range ends {
+					if end == now {
+						finishOne(w, id)
+						v.RemoveClaim(id)
+						delete(ends, id)
+					}
+				}
+			}
+			for _, n := range w.nodes {
+				v.SetNode(n)
+			}
+		}
+	}
+	for seed := range 1000 {
+		if single, elements := history(seed, false), history(seed, true); !slices.Equal(single, elements) {
+			t.Fatalf("seed %d: jobs start as %v, elements as %v", seed, single, elements)
+		}
+	}
+}
+
+func TestNoMoreElementsArePromisedNodesThanMayRun(t *testing.T) {
+	v, most, array := cluster(4, 8), none(), gang(2, 1, 8, 60)
+	most.Jobs, array.Elements, array.Draws = 3, 1_000_000, []Draw{{Quota: "array"}}
+	v.SetQuota(Quota{Name: "array", Code: ArrayLimit, Most: most})
+	v.SetJob(gang(1, 3, 8, 60))
+	v.SetJob(array)
+	if d := v.Plan(0, DefaultLimits()); len(d.Placements) != 2 || len(d.Reservations) != 2 || d.Reservations[0].Further || !d.Reservations[1].Further {
+		t.Errorf("%+v, promised %+v", d.Placements, d.Reservations)
+	}
+}

@@ -41,8 +41,8 @@ type class struct {
 	members int
 	// next is the job whose turn it is in a pass: behind the cursor if that one is blocked.
 	cursor, next int
-	// element counts those placed of the job at the cursor.
-	element uint32
+	// element counts the elements of the next job that had their turn, placed those of them that start.
+	element, placed uint32
 	// ranked: it is in View.ranked.
 	ranked, blocked    bool
 	windowed, preempts bool
@@ -73,6 +73,9 @@ type class struct {
 	told Reason
 	head *job
 }
+
+// turnTo gives the turn to the first element of a job in the queue.
+func (c *class) turnTo(next int) { c.next, c.element, c.placed = next, 0, 0 }
 
 // noteFront follows on every change of the queue.
 func (c *class) noteFront() {
@@ -145,10 +148,10 @@ func classKey(j *Job) string {
 	b = appendRequest(b, &j.Request)
 	for _, d := range j.Draws {
 		b = append(b, '&')
-		b = strconv.AppendUint(strconv.AppendQuote(b, d.Quota), d.Units, 36)
+		b = strconv.AppendUint(strconv.AppendQuote(strconv.AppendQuote(b, d.Quota), d.Partition), d.Units, 36)
 	}
 	b = strconv.AppendBool(strconv.AppendBool(b, j.Windowed), j.PreemptS > 0)
-	b = strconv.AppendQuote(b, j.Kind)
+	b = strconv.AppendQuote(strconv.AppendQuote(b, j.Kind), j.Barred)
 	for _, list := range [][]string{j.Windows, j.Preempts} {
 		b = append(b, '|')
 		for _, s := range list {

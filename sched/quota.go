@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -27,6 +28,8 @@ type quota struct {
 type lack struct {
 	of  *quota
 	use Use
+	// draws are all quotas of the job there.
+	draws []drawn
 }
 
 // held is what a firm promise keeps of a quota, for each of its elements.
@@ -52,7 +55,7 @@ func (v *View) hold(r *promise, keep bool) {
 	if !r.firm {
 		return
 	}
-	for _, d := range v.drawsOf(r.class) {
+	for _, d := range v.drawsIn(r.class, r.partition) {
 		if d.held = slices.DeleteFunc(d.held, func(h held) bool { return h.by == r }); keep {
 			use := r.use
 			use.Units = d.units
@@ -86,19 +89,22 @@ func (v *View) RemoveQuota(name string) {
 // drawn is a quota that a class draws on.
 type drawn struct {
 	*quota
-	units uint64
+	units     uint64
+	partition string
 }
 
-// drawsOf returns the quotas of a class.
-func (v *View) drawsOf(c *class) []drawn {
-	if c.quotaNames == v.quotaNames {
-		return c.drawn
-	}
-	c.quotaNames, c.drawn = v.quotaNames, c.drawn[:0]
-	for _, d := range c.draws {
-		if q := v.quotas[d.Quota]; q != nil {
-			c.drawn = append(c.drawn, drawn{q, d.Units})
+// drawsIn returns the quotas of a class in one of its partitions.
+func (v *View) drawsIn(c *class, partition string) []drawn {
+	if c.quotaNames != v.quotaNames {
+		c.quotaNames, c.drawn = v.quotaNames, c.drawn[:0]
+		for _, d := range c.draws {
+			if q := v.quotas[d.Quota]; q != nil {
+				c.drawn = append(c.drawn, drawn{q, d.Units, d.Partition})
+			}
 		}
+	}
+	if elsewhere := func(d drawn) bool { return d.partition != "" && d.partition != partition }; slices.ContainsFunc(c.drawn, elsewhere) {
+		return slices.DeleteFunc(slices.Clone(c.drawn), elsewhere)
 	}
 	return c.drawn
 }
@@ -170,9 +176,12 @@ func (q *quota) lacks(taken, need *Use) *measure {
 	return nil
 }
 
-// over returns the reason of the present job if a quota has no room for it now, and notes the lack; None if it fits. Earmarks do not stop one for whom way
+// over returns the reason of the present job if a quota has no room for it now; None if it fits. Earmarks do not stop one for whom way
 // is being made.
 func (p *pass) over(q *quota, need *Use) Reason {
+	if why := q.beyond(need); why.Code != None {
+		return why
+	}
 	taken := q.taken(p.ask.own)
 	s := shortage{of: q, in: q.lacks(&taken, need)}
 	if s.in == nil && !p.ask.firm {
@@ -184,13 +193,34 @@ func (p *pass) over(q *quota, need *Use) Reason {
 	if s.in == nil {
 		return Reason{}
 	}
-	p.lack, s.asked, s.used = lack{q, *need}, s.in.of(need), s.in.of(&taken)
+	s.asked, s.used = s.in.of(need), s.in.of(&taken)
 	sentence, known := p.shortages[s]
 	if !known {
 		sentence = s.String()
 		p.shortages[s] = sentence
 	}
 	return Reason{q.Code, sentence}
+}
+
+// beyond says of what a job would have more than one may; None if of nothing.
+func (q *Quota) beyond(need *Use) Reason {
+	if !q.BoundsEach {
+		return Reason{}
+	}
+	for i, most := range q.Each.numbers() {
+		if m := &measures[i]; m.of(need) > most {
+			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job, and this one would have %d", q.Name, m.say(most), m.of(need))}
+		}
+	}
+	return Reason{}
+}
+
+// beyondAny does so for several quotas.
+func beyondAny(quotas []Quota, need Use) (why Reason) {
+	for i := range quotas {
+		why = cmp.Or(why, quotas[i].beyond(&need))
+	}
+	return why
 }
 
 // shortage is what many jobs are told alike.
@@ -320,7 +350,7 @@ func (p *pass) within(c *class, s *classShape) Reason {
 	if len(c.draws) == 0 {
 		return Reason{}
 	}
-	return p.exceeds(c, leastUse(s, c.limitS))
+	return p.exceeds(p.v.drawsIn(c, s.part.Name), leastUse(s, c.limitS))
 }
 
 // affordable returns a shape with as many of some nodes as the quotas of a class have room for, where they have none for all; nil if it can't do with so few.
@@ -329,7 +359,7 @@ func (p *pass) affordable(c *class, s *classShape, own, spares []pick) *classSha
 		return nil // It has as few as will do.
 	}
 	n := sort.Search(min(len(own), int(s.nodesMax))-int(s.nodesMin), func(i int) bool {
-		return p.exceeds(c, p.useOf(s, own[:int(s.nodesMin)+i], spares, c.limitS)).Code != None
+		return p.exceeds(p.v.drawsIn(c, s.part.Name), p.useOf(s, own[:int(s.nodesMin)+i], spares, c.limitS)).Code != None
 	})
 	if n == 0 {
 		return nil
@@ -339,11 +369,12 @@ func (p *pass) affordable(c *class, s *classShape, own, spares []pick) *classSha
 	return &fewer
 }
 
-// exceeds says which quota of a class has no room for a use; None if all have.
-func (p *pass) exceeds(c *class, use Use) Reason {
-	for _, d := range p.v.drawsOf(c) {
+// exceeds says which of some quotas has no room for a use, and notes the lack; None if all have.
+func (p *pass) exceeds(draws []drawn, use Use) Reason {
+	for _, d := range draws {
 		use.Units = d.units
 		if why := p.over(d.quota, &use); why.Code != None {
+			p.lack = lack{d.quota, use, draws}
 			return why
 		}
 	}
@@ -351,11 +382,11 @@ func (p *pass) exceeds(c *class, use Use) Reason {
 }
 
 // draw counts a placement against its quotas, or says which of them has no room for it: then nothing is counted.
-func (p *pass) draw(c *class, use *Use) Reason {
-	if why := p.exceeds(c, *use); why.Code != None {
+func (p *pass) draw(draws []drawn, use *Use) Reason {
+	if why := p.exceeds(draws, *use); why.Code != None {
 		return why
 	}
-	for _, d := range p.v.drawsOf(c) {
+	for _, d := range draws {
 		use.Units = d.units
 		d.given.add(use)
 		t := tenure{p.ask.place.id, p.endAt(p.now), use.atATime(d.units)}

@@ -20,6 +20,10 @@ func (v *View) shapesOf(c *class, j *job) []classShape {
 			c.shapes = append(c.shapes, classShape{part: part, never: Reason{BadConstraints, fmt.Sprintf("there is no partition %s any more", name)}})
 			continue
 		}
+		if j.Barred != "" {
+			c.shapes = append(c.shapes, classShape{part: part, never: Reason{BadConstraints, j.Barred}})
+			continue
+		}
 		c.shapes = append(c.shapes, v.shapeFor(j, part))
 	}
 	return c.shapes
@@ -78,7 +82,7 @@ func (v *View) evenShape(j *job, part *partition) classShape {
 // named resolves the nodes that must or must not be part.
 func (v *View) named(j *job, s *classShape) Reason {
 	for _, name := range j.Request.Exclude {
-		if n := v.names[name]; n != nil && s.part.slots.has(n.slot) {
+		if n := v.names[name]; n != nil && s.part.slots.has(n.slot) && !slices.Contains(s.exclude, n.slot) {
 			s.exclude = append(s.exclude, n.slot)
 		}
 	}
@@ -118,27 +122,30 @@ func (v *View) possible(s *classShape) Reason {
 	x := v.idx
 	all, up := slices.Clone(s.part.all), slices.Clone(s.part.upN)
 	for _, slot := range s.exclude {
-		k := x.nodes[slot].kind
-		all[k]--
+		all[x.nodes[slot].kind]--
 		if x.up.has(slot) {
-			up[k]--
+			up[x.nodes[slot].usable]--
 		}
 	}
-	if v.enough(s, up) {
+	if v.enough(s, up, true) {
 		return Reason{}
 	}
-	if v.enough(s, all) {
+	if v.enough(s, all, false) {
 		return Reason{NodeNotAvail, v.unavailable(s, up)}
 	}
 	return Reason{BadConstraints, v.impossible(s, all)}
 }
 
-// enough tells whether so many empty nodes of each kind hold the shape. Nodes that must be part are among them.
-func (v *View) enough(s *classShape, byKind []int) bool {
+// enough tells whether so many empty nodes of each kind hold the shape. Nodes that must be part are among them; usable tells that they are
+// counted by what can be used of them.
+func (v *View) enough(s *classShape, byKind []int, usable bool) bool {
 	var picks []pick
 	left := slices.Clone(byKind)
 	for _, slot := range s.include {
 		k := v.idx.nodes[slot].kind
+		if usable {
+			k = v.idx.nodes[slot].usable
+		}
 		left[k]--
 		picks = append(picks, pick{slot: slot, units: v.idx.capacity(k, s)})
 	}
@@ -250,6 +257,8 @@ func (v *View) impossible(s *classShape, all []int) string {
 		return fmt.Sprintf("needs %s; no node in partition %s has all of that", need(s), part)
 	case fits < int(s.nodesMin):
 		return fmt.Sprintf("needs %s; partition %s has %d", need(s), part, fits)
+	case s.nodesMax == s.part.MaxNodes && fits > int(s.nodesMax):
+		return fmt.Sprintf("needs %s; so few do not hold it, and partition %s allows no more for a job", need(s), part)
 	}
 	return fmt.Sprintf("needs %s; partition %s is not large enough", need(s), part)
 }

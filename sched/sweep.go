@@ -6,13 +6,15 @@ import "cmp"
 type position struct {
 	rank uint64 // tier, whether it goes ahead, and priority, highest first
 	id   JobID
+	// element tells the waiting elements of an array apart, from 0; only promises and who asks for them have it.
+	element uint32
 }
 
 func (a position) compare(b position) int {
 	if a.rank != b.rank {
 		return cmp.Compare(a.rank, b.rank)
 	}
-	return cmp.Compare(a.id, b.id)
+	return cmp.Compare(uint64(a.id)<<32|uint64(a.element), uint64(b.id)<<32|uint64(b.element))
 }
 
 // highestTier is the highest that a position tells from others.
@@ -20,7 +22,7 @@ const highestTier = 1<<31 - 1
 
 // position is that of the job at the cursor.
 func (c *class) position() position {
-	return position{^(uint64(min(c.tier, highestTier))<<33 | c.headRank), c.headID}
+	return position{^(uint64(min(c.tier, highestTier))<<33 | c.headRank), c.headID, 0}
 }
 
 // begin counts what is to be done until every job has had its turn since the last change.
@@ -82,6 +84,9 @@ func (p *pass) turn(c *class) turn {
 	s := &p.sweep
 	if len(p.dec.Placements) >= p.limits.Placements {
 		return turnEnds // What was placed is progress: the next pass begins at the front.
+	}
+	if c.element > c.placed {
+		return turnConsiders // No pass can go on within an array. The number of promises bounds this.
 	}
 	if s.stage == stageFront && (p.dec.Considered >= s.tests || p.work >= s.work) {
 		s.stage, s.gap, s.gapWork = stageGap, p.dec.Considered, p.work

@@ -357,6 +357,9 @@ func allowed(j Job, part *Partition, nodes []layout) string {
 	if r.Tasks == 0 && r.NodesMin == 0 && r.GPUsTotal == 0 && k > max(1, int(r.NodesMax), len(r.Include)) {
 		return "more nodes than asked"
 	}
+	if r.GPUsTotal > 0 && k > int(r.GPUsTotal) {
+		return "more nodes than GPUs"
+	}
 	if r.Tasks > 0 && tasks != int(r.Tasks) {
 		return "number of tasks"
 	}

@@ -148,7 +148,9 @@ type Job struct {
 	Attempt uint32
 	// Partitions in order of preference.
 	Partitions []string
-	Priority   uint32
+	// Barred, if not empty, says why it may use none of them.
+	Barred   string
+	Priority uint32
 	// TimeLimitS in seconds, or Unlimited.
 	TimeLimitS uint32
 	Request    Request
@@ -238,6 +240,9 @@ type Quota struct {
 	Code Code
 	// Most is the bound, Used what claims have now.
 	Most, Used Use
+	// Each is the bound for one job, if BoundsEach.
+	Each       Use
+	BoundsEach bool
 }
 
 // Draw is what a job takes of a quota.
@@ -246,6 +251,8 @@ type Draw struct {
 	Quota string
 	// Units of a licence.
 	Units uint64
+	// Partition, if not empty, is the only one in which the job counts against it.
+	Partition string
 }
 
 // Span is a time from Start up to End.

@@ -35,6 +35,10 @@ type Memory struct {
 func (v *View) Memory() *Memory {
 	m := &Memory{round: v.round, better: v.better, settled: v.settled}
 	for _, r := range v.promises {
+		if slices.ContainsFunc(r.nodes, func(n *node) bool { return v.nodes[n.ID] != n }) { // The next pass drops it, even if the node is back.
+			m.better = true
+			continue
+		}
 		c := *r
 		c.class, c.nodes, c.idx, c.slots, c.noGPU, c.noCPU = &class{key: r.class.key}, nil, nil, nil, nil, nil
 		m.promises, m.nodes = append(m.promises, c), append(m.nodes, r.all())
@@ -79,13 +83,13 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 		}
 	}
 	for _, r := range d.Reservations {
-		if r.Job == id {
+		if r.Job == id && !r.Further {
 			f.Start, f.Partition, f.Nodes = r.Start, r.Partition, r.Nodes
 			f.CPUs = v.cpusOn(id, r.Partition, r.Nodes)
 		}
 	}
 	for _, q := range v.quotas {
-		if i := slices.IndexFunc(q.waiters, func(w waiter) bool { return w.job == id }); i >= 0 {
+		if i := slices.IndexFunc(q.waiters, func(w waiter) bool { return w.job == id && !w.further }); i >= 0 {
 			f.Room = q.waiters[i].room
 		}
 	}
@@ -370,9 +374,9 @@ func (v *View) Before(id JobID) int {
 	return n
 }
 
-// Impossible says why a job, which need not be in the view, could start in none of its partitions and reservations even if all nodes were up and idle; empty
-// if it could. What passes with time does not count: the wish for few switches, and profiles that differ.
-func (v *View) Impossible(j Job) (sentence string) {
+// Impossible says why a job, which need not be in the view, could start in none of its partitions and reservations even if all nodes were up and idle, and its quotas
+// (by partition) unused; None if it could. What passes with time does not count: the wish for few switches, and profiles that differ.
+func (v *View) Impossible(j Job, quotas map[string][]Quota) (why Reason) {
 	if v.stale {
 		v.rebuild()
 	}
@@ -386,14 +390,19 @@ func (v *View) Impossible(j Job) (sentence string) {
 			if v.partitions[name] == nil {
 				continue
 			}
-			why := v.shapeFor(&job{Job: j}, v.narrowed(v.partitions[name], in)).never
-			if why.Code != BadConstraints {
-				return ""
+			s := v.shapeFor(&job{Job: j}, v.narrowed(v.partitions[name], in))
+			if s.never.Code == None {
+				s.never = beyondAny(quotas[name], leastUse(&s, 0))
+			} else if s.never.Code != BadConstraints {
+				return Reason{}
 			}
-			sentence = cmp.Or(sentence, why.Sentence)
+			if s.never.Code == None {
+				return Reason{}
+			}
+			why = cmp.Or(why, s.never)
 		}
 	}
-	return sentence
+	return why
 }
 
 // patient is a request that takes any switches and profiles.

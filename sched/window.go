@@ -261,6 +261,43 @@ func (p *pass) close(end Time) bitset {
 	return out
 }
 
+// home returns the slots that the present job should have if they suffice; nil if all are as good. A job that may go beyond its reservation uses that first, and
+// one in none borrows only what it must.
+func (p *pass) home(end Time) (slots bitset) {
+	if in := p.ask.in; in != nil {
+		if in.Flex && in.meets(p.now, end) {
+			return in.slots
+		}
+		return nil
+	}
+	for _, w := range p.x.windows {
+		if w.Lend && w.meets(p.now, end) {
+			if slots == nil {
+				slots = p.x.takes
+			}
+			slots = bitset(Mask(slots).without(Mask(w.slots)))
+		}
+	}
+	return slots
+}
+
+// fitAtHome is fit with those slots preferred.
+func (p *pass) fitAtHome(s *classShape, end Time) []pick {
+	picks := p.fit(s, end)
+	if picks == nil || p.x.windows == nil {
+		return picks
+	}
+	narrow := *s
+	if narrow.only = p.home(end); narrow.only == nil {
+		return picks
+	}
+	picks = slices.Clone(picks)
+	if better := p.search(&narrow, end); len(better) >= len(picks) {
+		return better
+	}
+	return picks
+}
+
 // spareFrom closes the last nodes of a reservation that are idle or lent: they are for its jobs that lose one.
 func (p *pass) spareFrom(in *window, out bitset) {
 	stays := func(h hold) bool { return p.v.claims[h.job].Window == in.Name }

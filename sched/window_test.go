@@ -123,3 +123,19 @@ func TestASpareIsPromisedToNobody(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 }
+
+func TestJobsStayAtHomeIfTheyCan(t *testing.T) {
+	for _, lend := range []bool{false, true} {
+		v, j := cluster(4, 8), windowed(1, 2, 60, "own")
+		w := Window{Name: "own", Spans: []Span{{0, hour}}, Nodes: []NodeID{3, 4}, Flex: true}
+		if lend {
+			j, w.Nodes, w.Lend = gang(1, 2, 8, 60), []NodeID{1, 2}, true
+		}
+		j.Elements = 2
+		v.SetWindows([]Window{w})
+		v.SetJob(j)
+		if got := v.Plan(1, DefaultLimits()).Placements; len(got) != 2 || !slices.Equal(flat(got[0].Groups), []NodeID{3, 4}) {
+			t.Errorf("lend %t: %+v", lend, got)
+		}
+	}
+}

@@ -227,9 +227,15 @@ func (c *catalogue) checkAccount(a *apiv1.Account) *apiv1.ErrorDetail {
 	return nil
 }
 
+// levelInUse is the feature level from which on a refusal says who names what was to be deleted. Answers are part of the state.
+const levelInUse = 7
+
 func (c *catalogue) checkQosList(subject string, list []string, first string) *apiv1.ErrorDetail {
 	for _, name := range append(slices.Clip(list), first) {
-		if name != "" && c.qos[name] == nil {
+		if name != "" && c.qos[name] == nil && !quota.MeansNone(c.v, name) {
+			if c.v.Level() >= levelInUse && quota.QosOf(c.v, name) != nil {
+				return bad(subject, "quality of service %s is named by %s; take it away there first", name, subject)
+			}
 			return bad(subject, "there is no quality of service %s", name)
 		}
 	}

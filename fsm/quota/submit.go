@@ -2,6 +2,7 @@ package quota
 
 import (
 	"fmt"
+	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
@@ -50,26 +51,43 @@ func JobTime(v *state.View, who tally.Subject) (seconds uint32, whose string) {
 	return seconds, whose
 }
 
+// Each returns the most nodes, CPUs and GPUs of one job, NoLimit where there is no bound; false if there is none at all.
+func (q *Quota) Each() (tally.Use, bool) {
+	l := q.Limits
+	if l == nil || l.JobNodes == nil && l.JobCpus == nil && l.JobGpus == nil {
+		return tally.Use{}, false
+	}
+	one := Quota{Limits: &apiv1.Limits{Nodes: l.JobNodes, Cpus: l.JobCpus, Gpus: l.JobGpus}, Units: NoLimit}
+	return one.Most(), true
+}
+
+// Beyond says of what a job asks for more than one may have; empty if of nothing. timeS is its time limit, 0 if it names none.
+func (q *Quota) Beyond(asks tally.Use, timeS uint32) string {
+	l := q.Limits
+	for _, one := range []struct {
+		most *uint32
+		asks uint64
+		word string
+	}{
+		{l.JobNodes, asks.Nodes, "nodes"}, {l.JobCpus, asks.CPUs, "CPUs"}, {l.JobGpus, asks.GPUs, "GPUs"}, {l.JobTimeS, uint64(timeS), "seconds"},
+	} {
+		if one.most != nil && one.asks > uint64(*one.most) {
+			return fmt.Sprintf("%s allows %d %s for a job; this one asks for %d", q.Name, *one.most, one.word, one.asks)
+		}
+	}
+	return ""
+}
+
 // Refuse says why a job may not be submitted; empty if it may. elements is how many jobs it stands for, timeS the time limit that it asks for,
-// 0 if none.
-func Refuse(v *state.View, who tally.Subject, r *apiv1.ResourceRequest, timeS uint32, elements uint64) string {
+// 0 if none. counted are the sums that have it already, where it is moved.
+func Refuse(v *state.View, who tally.Subject, r *apiv1.ResourceRequest, timeS uint32, elements uint64, counted ...tally.Key) string {
 	least := Least(r)
 	for _, q := range Of(v, who) {
-		l := q.Limits
-		for _, one := range []struct {
-			most *uint32
-			asks uint64
-			word string
-		}{
-			{l.JobNodes, least.Nodes, "nodes"}, {l.JobCpus, least.CPUs, "CPUs"}, {l.JobGpus, least.GPUs, "GPUs"},
-			{l.JobTimeS, uint64(timeS), "seconds"},
-		} {
-			if one.most != nil && one.asks > uint64(*one.most) {
-				return fmt.Sprintf("%s allows %d %s for a job; this one asks for %d", q.Name, *one.most, one.word, one.asks)
-			}
+		if why := q.Beyond(least, timeS); why != "" {
+			return why
 		}
-		if has := v.Sums().Of(q.Key).Submitted; l.Submitted != nil && has+elements > uint64(*l.Submitted) {
-			return fmt.Sprintf("%s may have %d jobs that wait or run, and has %d; %d more are submitted", q.Name, *l.Submitted, has, elements)
+		if has, most := v.Sums().Of(q.Key).Submitted, q.Limits.Submitted; most != nil && has+elements > uint64(*most) && !slices.Contains(counted, q.Key) {
+			return fmt.Sprintf("%s may have %d jobs that wait or run, and has %d; %d more are submitted", q.Name, *most, has, elements)
 		}
 		if q.Deny {
 			if why := q.Excess(tally.Use{}, tally.Use{}, least); why != "" {

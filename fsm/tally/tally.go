@@ -124,8 +124,11 @@ type Subject struct {
 }
 
 // SubjectOf returns who a job is for.
-func (s *Sums) SubjectOf(j *apiv1.Job) Subject {
-	sub := Subject{Account: j.Spec.Account, User: j.Owner.User, Qos: j.Spec.Qos, PartitionQos: s.partitions[j.Status.Partition]}
+func (s *Sums) SubjectOf(j *apiv1.Job) Subject { return s.SubjectIn(j, j.Status.Partition) }
+
+// SubjectIn returns who it would be for in a partition.
+func (s *Sums) SubjectIn(j *apiv1.Job, partition string) Subject {
+	sub := Subject{Account: j.Spec.Account, User: j.Owner.User, Qos: j.Spec.Qos, PartitionQos: s.partitions[partition]}
 	if sub.PartitionQos == sub.Qos {
 		sub.PartitionQos = ""
 	}

@@ -522,4 +522,6 @@ func (c *cluster) place(job uint32, nodes ...uint32) *apiv1.Fence {
 	return c.members[0].View().Attempt(job, 1).Fence
 }
 
-func (*fakeControl) CheckFit(*fsm.View, *apiv1.JobSpec) *apiv1.ErrorDetail { return nil }
+func (*fakeControl) CheckFit(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) *apiv1.ErrorDetail {
+	return nil
+}

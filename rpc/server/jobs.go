@@ -100,6 +100,9 @@ func (s jobService) UpdateJob(ctx context.Context, request *apiv1.UpdateJobReque
 	if request.Change == nil {
 		return nil, malformed("change", "the request does not say what to change")
 	}
+	if _, throttle := request.Change.(*apiv1.UpdateJobRequest_ArrayThrottle); throttle && len(request.Elements) > 0 {
+		return nil, malformed("elements", "the throttle is that of a whole array: name the array without an index")
+	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err

@@ -350,4 +350,6 @@ func TestMembersAnnounceThemselves(t *testing.T) {
 	}
 }
 
-func (idleControl) CheckFit(*fsm.View, *apiv1.JobSpec) *apiv1.ErrorDetail { return nil }
+func (idleControl) CheckFit(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) *apiv1.ErrorDetail {
+	return nil
+}

@@ -114,7 +114,7 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 		named += fmt.Sprintf(" and %d more", more)
 	}
 	if r.Maintenance {
-		return []string{fmt.Sprintf("%d jobs may still run on its nodes when it begins; they are told in time to save, and queued again then: %s", len(there), named)}
+		return []string{fmt.Sprintf("%d jobs may still run on its nodes when it begins; they are told in time to save, and then queued again, or ended if they may not be: %s", len(there), named)}
 	}
 	return []string{fmt.Sprintf("%d jobs may still run on its nodes when it begins, and go on: %s", len(there), named)}
 }

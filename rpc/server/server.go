@@ -53,7 +53,7 @@ type Control interface {
 	ReportLiveness(context.Context, []*peerv1.Beat) (*peerv1.ReportLivenessResponse, error)
 	JoinNode(context.Context, *peerv1.JoinNodeRequest) (*nodev1.JoinResponse, error)
 	// CheckFit is answered on followers too.
-	CheckFit(*fsm.View, *apiv1.JobSpec) *apiv1.ErrorDetail
+	CheckFit(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) *apiv1.ErrorDetail
 	Status() *apiv1.SchedulerStatus
 	Silent() []*apiv1.SilentNode
 	AskPlan(context.Context, *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error)

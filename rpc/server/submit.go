@@ -178,7 +178,7 @@ func (s *Server) checkSpec(ctx context.Context, view *fsm.View, spec *apiv1.JobS
 	if refusal := fsm.CheckReach(view, spec); refusal != nil {
 		return refusal
 	}
-	return s.control.CheckFit(view, spec)
+	return s.control.CheckFit(view, spec, rpc.PrincipalOf(ctx))
 }
 
 func blobOf(content []byte) *logv1.BlobContent {

@@ -82,7 +82,7 @@ func (r *reign) starts(q *apiv1.ListStartsRequest) *apiv1.ListStartsResponse {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.Job, b.Job))
 	})
 	for _, p := range promises {
-		if len(q.JobIds) > 0 && !slices.Contains(q.JobIds, uint32(p.Job)) {
+		if p.Further || len(q.JobIds) > 0 && !slices.Contains(q.JobIds, uint32(p.Job)) {
 			continue
 		}
 		if job := v.Job(uint32(p.Job)); job != nil && job.Status.State == apiv1.JobState_JOB_STATE_PENDING {

@@ -162,7 +162,9 @@ func (a *around) plan() map[sched.JobID]sched.Time {
 		starts[p.Job] = a.now
 	}
 	for _, r := range d.Reservations {
-		starts[r.Job] = r.Start
+		if !r.Further {
+			starts[r.Job] = r.Start
+		}
 	}
 	return starts
 }

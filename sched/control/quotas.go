@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -38,18 +39,32 @@ type drawnOn struct {
 	jobs int
 }
 
-// quotasOf yields what a job counts against, with the units where that is a licence.
-func quotasOf(v *fsm.View, j *apiv1.Job) iter.Seq2[quota.Quota, uint64] {
-	return func(yield func(quota.Quota, uint64) bool) {
-		if quota.Enforced(v) {
-			for _, q := range quota.Of(v, v.Sums().SubjectOf(j)) {
-				if !yield(q, 0) {
+// openTo leaves a job those of its several partitions that it may use. One was enough for it to be taken.
+func openTo(v *fsm.View, j *apiv1.Job, job *sched.Job) {
+	open := slices.DeleteFunc(slices.Clone(job.Partitions), func(name string) bool { return fsm.Barred(v, j, name) != nil })
+	if len(open) > 0 {
+		job.Partitions = open
+	} else {
+		job.Barred = fsm.Barred(v, j, job.Partitions[0]).Sentence
+	}
+}
+
+// quotasOf yields what a job counts against in some partitions, each of which may have a quality of service of its own.
+func quotasOf(v *fsm.View, j *apiv1.Job, partitions []string) iter.Seq2[quota.Quota, sched.Draw] {
+	return func(yield func(quota.Quota, sched.Draw) bool) {
+		for _, name := range partitions {
+			for _, q := range quota.Of(v, v.Sums().SubjectIn(j, name)) {
+				draw := sched.Draw{Quota: q.Name}
+				if len(partitions) > 1 {
+					draw.Partition = name
+				}
+				if !yield(q, draw) {
 					return
 				}
 			}
 		}
 		for _, l := range j.Spec.Resources.GetLicenses() {
-			if q, found := quota.Licence(v, l.Name); found && !yield(q, uint64(l.Count)) {
+			if q, found := quota.Licence(v, l.Name); found && !yield(q, sched.Draw{Quota: q.Name, Units: uint64(l.Count)}) {
 				return
 			}
 		}
@@ -59,8 +74,8 @@ func quotasOf(v *fsm.View, j *apiv1.Job) iter.Seq2[quota.Quota, uint64] {
 // draw finds out what a waiting job draws on.
 func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	var draws []sched.Draw
-	for q, units := range quotasOf(v, j) {
-		draws = append(draws, sched.Draw{Quota: q.Name, Units: units})
+	for q, draw := range quotasOf(v, j, job.Partitions) {
+		draws = append(draws, draw)
 		if m.quotas.known == nil {
 			m.quotas = quotas{map[string]*drawnOn{}, map[sched.JobID][]sched.Draw{}}
 		}
@@ -82,8 +97,8 @@ func drawn(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt, c *sched.Claim) {
 	if !tally.Holds(j) {
 		return
 	}
-	for q, units := range quotasOf(v, j) {
-		c.Draws = append(c.Draws, sched.Draw{Quota: q.Name, Units: units})
+	for _, draw := range quotasOf(v, j, []string{j.Status.Partition}) {
+		c.Draws = append(c.Draws, draw)
 	}
 	if c.Draws != nil {
 		c.Use = useOf(tally.UseOf(a))
@@ -106,9 +121,15 @@ func (m *mirror) undraw(id sched.JobID) {
 
 // fill tells the planner how much of each quota is in use.
 func (m *mirror) fill(v *fsm.View) {
-	for name, q := range m.quotas.known {
-		m.view.SetQuota(sched.Quota{Name: name, Code: codeOf[q.Reason()], Most: useOf(q.Most()), Used: useOf(q.Used(v.Sums().Of(q.Key)))})
+	for _, q := range m.quotas.known {
+		m.view.SetQuota(quotaOf(v, &q.Quota))
 	}
+}
+
+func quotaOf(v *fsm.View, q *quota.Quota) sched.Quota {
+	each, bounded := q.Each()
+	return sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Most: useOf(q.Most()), Used: useOf(q.Used(v.Sums().Of(q.Key))),
+		Each: useOf(each), BoundsEach: bounded}
 }
 
 func useOf(u tally.Use) sched.Use {

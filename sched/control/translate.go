@@ -255,6 +255,7 @@ func waitingJob(v *fsm.View, j *apiv1.Job) sched.Job {
 	} else if len(job.Partitions) > 1 { // As in Slurm, higher tiers are tried first.
 		tier := func(name string) uint32 { return max(1, v.Partition(name).GetPriorityTier()) }
 		job.Partitions = slices.SortedStableFunc(slices.Values(job.Partitions), func(a, b string) int { return cmp.Compare(tier(b), tier(a)) })
+		openTo(v, j, &job)
 	}
 	until := func(asked *sched.Request, r *apiv1.ResourceRequest) {
 		if asked.Switches > 0 {

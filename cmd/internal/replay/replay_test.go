@@ -118,3 +118,10 @@ func TestTheExamplesOfClustersAreRead(t *testing.T) {
 		}
 	}
 }
+
+func TestALineKeepsAllItsComponents(t *testing.T) {
+	jobs, err := submission("0 sbatch -N2 : -N3 gone.sh # run=60", t.TempDir(), nil)
+	if err != nil || len(jobs[0].Spec.Resources.Components) != 2 {
+		t.Errorf("%v, %v", jobs, err)
+	}
+}

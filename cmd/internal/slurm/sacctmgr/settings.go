@@ -75,7 +75,7 @@ func (t *target) setText(a assignment) (bool, error) {
 
 // lists replaces a list, adds to it, or takes from it.
 func lists(old []string, a assignment) []string {
-	names := slices.DeleteFunc(split(a.value), func(s string) bool { return s == "normal" }) // the name of having none
+	names := split(a.value)
 	switch a.sign {
 	case '+':
 		for _, n := range names {

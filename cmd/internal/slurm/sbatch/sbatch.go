@@ -43,9 +43,9 @@ func Spec(s *session.Session) (*apiv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(words) > 0 {
-		if _, err := find(s, words[0]); err != nil {
-			words = nil // The standard input stands for it.
+	if _, operands, err := submit.Cut(table, words); err == nil && len(operands) > 0 {
+		if _, err := find(s, operands[0]); err != nil {
+			words = words[:len(words)-len(operands)] // The standard input stands for it.
 		}
 	}
 	job, err := prepare(s, table, line, words)

@@ -243,6 +243,11 @@ func (c *call) updateJob(ctx context.Context, list []assignment) error {
 var asking = map[string]func(*apiv1.ResourceRequest, string) error{
 	"numnodes": func(r *apiv1.ResourceRequest, text string) error {
 		low, high, err := value.NodeCount(text)
+		if r.Ntasks == r.NodesMin*r.NtasksPerNode { // They follow from the nodes.
+			if r.Ntasks = 0; low == high {
+				r.Ntasks = low * r.NtasksPerNode
+			}
+		}
 		r.NodesMin, r.NodesMax = low, high
 		return err
 	},

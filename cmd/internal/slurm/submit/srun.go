@@ -33,7 +33,7 @@ func Srun() *option.Table {
 		{Long: "het-group", Arity: required, Meta: "LIST", Help: "components of a heterogeneous job to run on (0); with several, the program is a part of the step on each", Env: "SLURM_HET_GROUP"},
 		{Long: "immediate", Short: 'I', Arity: optional, Meta: "SECONDS", Value: "1", Help: "give up if resources are not free within that time (1)", Env: "SLURM_IMMEDIATE"},
 		{Long: "input", Short: 'i', Arity: required, Meta: "all|none|RANK|FILE", Help: "who gets stdin", Env: "SLURM_STDINMODE"},
-		{Long: "interactive", Arity: none, Refused: "it belongs to salloc, which comes with a later release"},
+		{Long: "interactive", Arity: none, Refused: "for a shell on a node of the allocation use --overlap --pty"},
 		{Long: "jobid", Arity: required, Meta: "ID", Help: "run within this job"},
 		{Long: "kill-on-bad-exit", Short: 'K', Arity: optional, Meta: "0|1", Value: "1", Help: "end the step when a task ends with an error", Env: "SLURM_KILL_BAD_EXIT"},
 		{Long: "label", Short: 'l', Arity: none, Help: "put the rank in front of every line", Env: "SLURM_LABELIO"},
