@@ -39,7 +39,7 @@ func (v *View) Obstacles(now Time, id JobID, promises []Reservation) []Obstacle 
 		}
 		if s := v.shapeFor(j, part); s.never.Code == None || s.never.Code == NodeNotAvail {
 			o := obstacles{v: v, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, promises), groups: map[string]*Obstacle{}}
-			if in := v.berthsOf(j.class); len(in) > 0 && j.Windowed { // One that is only drawn to a reservation may have all other nodes, too.
+			if in := v.berthsOf(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
 				o.in = in[0]
 			}
 			components := s.parts
