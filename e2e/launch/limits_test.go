@@ -85,3 +85,18 @@ func TestNoWayLeadsAroundALimit(t *testing.T) {
 		})
 	}
 }
+
+func TestCancellingByPlaceSparesJobsThatAreElsewhere(t *testing.T) {
+	c := limited(t)
+	id := c.Must(c.Dir, "sbatch", "--parsable", "-t5", "-p", "one,brief", "--wrap=sleep 600")
+	c.WaitState(30*time.Second, id, "RUNNING")
+	c.Must(c.Dir, "scontrol", "update", "nodename=n2", "state=drain", "reason=test")
+	c.Must(c.Dir, "scontrol", "requeue", id)
+	c.Eventually(time.Minute, "it has moved", func() bool { return c.Must(c.Dir, "squeue", "-h", "-o", "%t %N") == "R n3" })
+	for i, filter := range []*apiv1.JobFilter{{Nodes: []string{"n2"}}, {Partitions: []string{"one"}}, {Nodes: []string{"n3"}}} {
+		answer, err := c.Client().Jobs().CancelJobs(t.Context(), &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: filter})
+		if err != nil || (len(answer.JobIds) > 0) != (i == 2) {
+			t.Errorf("%v: %v, %v", filter, answer, err)
+		}
+	}
+}

@@ -80,6 +80,7 @@ func (s *Server) selected(ctx context.Context, filter *apiv1.JobFilter) (*chosen
 	if err != nil {
 		return nil, err
 	}
+	match.present = true
 	principal := rpc.PrincipalOf(ctx)
 	everybodys := len(filter.JobIds)+len(filter.Elements) > 0 || fsm.IsOperator(view, principal)
 	jobs := &chosen{}

@@ -116,6 +116,8 @@ func decodeToken(token string) (uint32, error) {
 
 // matcher is a filter made ready for many jobs: lists are sets, node names are numbers.
 type matcher struct {
+	// present: only the nodes that a job has now count. Who clears a node does not mean jobs that have moved away from it.
+	present    bool
 	view       *fsm.View
 	filter     *apiv1.JobFilter
 	ids        []uint32 // sorted
@@ -228,7 +230,8 @@ func (m *matcher) job(job *apiv1.Job) bool {
 		return false
 	}
 	if m.partitions != nil && !m.partitions[status.Partition] &&
-		!slices.ContainsFunc(job.Spec.GetPartitions(), func(p string) bool { return m.partitions[p] }) {
+		(status.State != apiv1.JobState_JOB_STATE_PENDING && status.Attempt > 0 ||
+			!slices.ContainsFunc(job.Spec.GetPartitions(), func(p string) bool { return m.partitions[p] })) {
 		return false
 	}
 	if since := m.filter.GetEndedSince(); since != nil && status.EndTime != nil && fsm.Ended(status.State) &&
@@ -243,6 +246,9 @@ func (m *matcher) job(job *apiv1.Job) bool {
 
 func (m *matcher) onNodes(job *apiv1.Job) bool {
 	for attempt := range m.view.Attempts(job.Id) {
+		if m.present && attempt.EndTime != nil {
+			continue
+		}
 		for _, group := range attempt.Placement.GetGroups() {
 			for _, number := range group.Nodes {
 				if m.nodes[number] {

@@ -56,7 +56,7 @@ func States(status *apiv1.JobStatus) []string {
 // Job writes one job; shares are its parts on nodes if they are known.
 func Job(r *record.Row, shares []*apiv1.NodeShare) Object {
 	o := append(identity(r), timing(r)...)
-	o = append(o, asked(r)...)
+	o = append(o, asked(r, shares)...)
 	if !r.Pending() {
 		o = append(o, Pair{"job_resources", allocation(r, shares)})
 	}
@@ -70,12 +70,7 @@ func identity(r *record.Row) Object {
 		host = r.FirstHost()
 	}
 	active := !value.Ended(status.GetState())
-	task, tasks := Unset(), ""
-	if set := r.Elements(); r.Task() == set.String() && set.Count() == 1 {
-		task = Number(set.First())
-	} else {
-		tasks = r.Task()
-	}
+	task, tasks := Task(r)
 	return Object{
 		{"account", spec.GetAccount()},
 		{"admin_comment", ""},
@@ -104,8 +99,8 @@ func identity(r *record.Row) Object {
 		{"failed_node", ""},
 		{"group_id", r.Job.GetOwner().GetGid()},
 		{"group_name", r.Group()},
-		{"het_job_id", Number(0)},
-		{"het_job_id_set", ""},
+		{"het_job_id", Number(r.HetID())},
+		{"het_job_id_set", r.HetIDSet()},
 		{"het_job_offset", Number(0)},
 		{"job_id", r.Job.GetId()},
 		{"job_state", States(status)},
@@ -120,7 +115,7 @@ func identity(r *record.Row) Object {
 		{"reboot", false},
 		{"requeue", spec.GetRequeue()},
 		{"restart_cnt", status.GetRestarts()},
-		{"resv_name", ""},
+		{"resv_name", r.Reservation()},
 		{"state_description", status.GetSentence()},
 		{"state_reason", r.Reason()},
 		{"standard_error", r.Stderr()},
@@ -148,7 +143,7 @@ func timing(r *record.Row) Object {
 		{"eligible_time", Moment(record.At(status.GetEligibleTime()))},
 		{"end_time", Moment(r.End())},
 		{"last_sched_evaluation", Number(0)},
-		{"preempt_time", Number(0)},
+		{"preempt_time", Moment(r.Preempted())},
 		{"preemptable_time", Number(0)},
 		{"pre_sus_time", Number(ranS)},
 		{"resize_time", Number(0)},
@@ -160,7 +155,7 @@ func timing(r *record.Row) Object {
 	}
 }
 
-func asked(r *record.Row) Object {
+func asked(r *record.Row, shares []*apiv1.NodeShare) Object {
 	ask := r.Job.GetSpec().GetResources()
 	memory := Counted(ask.GetMemoryPerNodeMb())
 	if ask.GetMemoryAll() {
@@ -182,7 +177,7 @@ func asked(r *record.Row) Object {
 		{"cpu_frequency_minimum", Unset()},
 		{"cpu_frequency_maximum", Unset()},
 		{"cpu_frequency_governor", Unset()},
-		{"cpus_per_tres", ""},
+		{"cpus_per_tres", r.CPUsPerTres()},
 		{"cpus", Number(r.CPUs())},
 		{"node_count", Number(r.Nodes())},
 		{"tasks", Number(r.Tasks())},
@@ -193,12 +188,12 @@ func asked(r *record.Row) Object {
 		{"federation_origin", ""},
 		{"federation_siblings_active", ""},
 		{"federation_siblings_viable", ""},
-		{"gres_detail", List()},
+		{"gres_detail", gresDetail(r, shares)},
 		{"licenses", r.Licenses()},
 		{"max_cpus", Number(0)},
 		{"max_nodes", Number(ask.GetNodesMax())},
 		{"mcs_label", ""},
-		{"memory_per_tres", ""},
+		{"memory_per_tres", r.MemoryPerTres()},
 		{"memory_per_cpu", Counted(ask.GetMemoryPerCpuMb())},
 		{"memory_per_node", memory},
 		{"minimum_cpus_per_node", Number(r.MinCPUs())},
@@ -215,8 +210,8 @@ func asked(r *record.Row) Object {
 		{"tasks_per_core", Infinite()},
 		{"tasks_per_node", Number(ask.GetNtasksPerNode())},
 		{"tasks_per_socket", Infinite()},
-		{"tasks_per_tres", Unset()},
-		{"threads_per_core", Unset()},
+		{"tasks_per_tres", Counted(ask.GetNtasksPerGpu())},
+		{"threads_per_core", Counted(r.ThreadsPerCore())},
 		{"tres_bind", ""},
 		{"tres_freq", ""},
 		{"tres_per_job", r.TresPerJob()},
@@ -225,7 +220,7 @@ func asked(r *record.Row) Object {
 		{"tres_per_task", r.TresPerTask()},
 		{"tres_req_str", r.ReqTres()},
 		{"tres_alloc_str", r.AllocTres()},
-		{"maximum_switch_wait_time", 0},
+		{"maximum_switch_wait_time", r.SwitchWait()},
 	}
 }
 
@@ -256,6 +251,25 @@ func allocation(r *record.Row, shares []*apiv1.NodeShare) Object {
 			{"whole", r.Job.GetSpec().GetResources().GetExclusive()}, {"allocation", nodes},
 		}},
 		{"cpus", r.CPUs()},
-		{"threads_per_core", Unset()},
+		{"threads_per_core", Counted(r.ThreadsPerCore())},
 	}
+}
+
+// Task is the index of the row's one element, or else the list of its elements.
+func Task(r *record.Row) (index Object, list string) {
+	if set := r.Elements(); r.Task() == set.String() && set.Count() == 1 {
+		return Number(set.First()), ""
+	}
+	return Unset(), r.Task()
+}
+
+// gresDetail is the GPUs that the job has, node by node.
+func gresDetail(r *record.Row, shares []*apiv1.NodeShare) []string {
+	list := List()
+	if !r.Pending() && r.Job.GetStatus().GetNumGpus() > 0 {
+		for _, share := range shares {
+			list = append(list, Gres(share))
+		}
+	}
+	return list
 }

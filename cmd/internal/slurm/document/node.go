@@ -69,9 +69,11 @@ func Partition(p *apiv1.Partition, members int, nodes []*apiv1.Node) Object {
 		{"cpus", Object{{"total", cpus}}},
 		{"defaults", Object{{"time", usual}, {"memory_per_cpu", p.GetDefaultMemoryPerCpuMb()}}},
 		{"maximums", Object{{"nodes", most}, {"time", limit}}},
-		{"minimums", Object{{"nodes", 0}}},
+		{"minimums", Object{{"nodes", p.GetMinNodes()}}},
+		{"accounts", Object{{"allowed", strings.Join(p.GetAllowAccounts(), ",")}, {"deny", strings.Join(p.GetDenyAccounts(), ",")}}},
+		{"qos", Object{{"allowed", strings.Join(p.GetAllowQos(), ",")}, {"deny", ""}, {"assigned", p.GetQos()}}},
 		{"partition", Object{{"state", List(state)}}},
-		{"priority", Object{{"job_factor", 1}, {"tier", record.PriorityTier(p)}}},
+		{"priority", Object{{"job_factor", p.GetPriorityFactor()}, {"tier", record.PriorityTier(p)}}},
 		{"exclusive", p.GetExclusive()},
 	}
 }

@@ -138,6 +138,8 @@ type Nodes struct {
 	Silent map[uint32]bool
 	// Reserved are the reservations in force, by the nodes that they have.
 	Reserved map[uint32]*apiv1.Reservation
+	// Read is how they were read, for further questions.
+	Read *apiv1.ReadOptions
 }
 
 // stale asks for what the answering controller has, however old.
@@ -184,7 +186,7 @@ func listNodes(ctx context.Context, cluster session.Cluster, names []string, rea
 		return nil, nil, err
 	}
 	out := &Nodes{Nodes: answer.GetNodes(), Partitions: answer.GetPartitions(), Now: StateTime(answer.GetInfo()), Completing: map[uint32]bool{},
-		Silent: map[uint32]bool{}}
+		Silent: map[uint32]bool{}, Read: read}
 	for _, silent := range answer.GetSilent() {
 		out.Silent[silent.GetNode()] = true
 	}

@@ -3,6 +3,7 @@ package fetch
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,12 +13,14 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Named is what a list of ids names: "17", "17_3", "17_[2-5,9]", "17_*".
+// Named is what a list of ids names: "17", "17_3", "17_[2-5,9]", "17_*", "17+1".
 type Named struct {
 	// IDs of jobs and whole arrays.
 	IDs []uint32
 	// Elements of arrays.
 	Elements []*apiv1.ArrayElements
+	// Components of heterogeneous jobs, by the id of the job.
+	Components map[uint32][]uint32
 	// Count is how many were named, also those that no job can have.
 	Count int
 }
@@ -52,6 +55,15 @@ func (n *Named) Add(word string) error {
 	n.Count++
 	switch {
 	case !known:
+		_, text, _ := strings.Cut(word, "+")
+		offset, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			return fmt.Errorf("Invalid job id: %s", word)
+		}
+		if n.Components == nil {
+			n.Components = map[uint32][]uint32{}
+		}
+		n.Components[id] = append(n.Components[id], uint32(offset))
 	case !isElement || list == "*":
 		n.IDs = append(n.IDs, id)
 	default:
@@ -76,7 +88,12 @@ func JobIDs(list string) (*Named, error) {
 	return n, nil
 }
 
-// Empty tells whether nothing was named that a job could be.
+// Listed are the ids to ask for where a component stands for its job; Has tells whether the job has that component.
+func (n *Named) Listed() []uint32 {
+	return slices.Concat(n.IDs, slices.Sorted(maps.Keys(n.Components)))
+}
+
+// Empty tells whether no whole job and no element was named.
 func (n *Named) Empty() bool { return len(n.IDs) == 0 && len(n.Elements) == 0 }
 
 // Has tells whether a job, or anything of its record, was named.
@@ -85,12 +102,21 @@ func (n *Named) Has(job *apiv1.Job) bool {
 	if slices.Contains(n.IDs, job.GetId()) || array != 0 && slices.Contains(n.IDs, array) {
 		return true
 	}
+	parts := uint32(len(job.GetSpec().GetResources().GetComponents()))
+	if slices.ContainsFunc(n.Components[job.GetId()], func(offset uint32) bool { return offset < parts }) {
+		return true
+	}
 	own, err := indexes.Read(job.GetStatus().GetArrayIndexes())
 	return err == nil && slices.ContainsFunc(n.Elements, func(e *apiv1.ArrayElements) bool {
 		set, err := indexes.Read(e.GetIndexes())
 		some, _ := own.Split(set)
 		return err == nil && e.GetJobId() == array && !some.Empty()
 	})
+}
+
+// HasComponent tells whether a component of a job that is listed is meant: all are, unless only some were named.
+func (n *Named) HasComponent(id, offset uint32) bool {
+	return n.Components[id] == nil || slices.Contains(n.IDs, id) || slices.Contains(n.Components[id], offset)
 }
 
 // Some returns which elements of a job's record were named; empty if all of it was.

@@ -20,7 +20,11 @@ func (r *Row) Components(shares []*apiv1.NodeShare) []*Row {
 	for i, ask := range asks {
 		own := *r
 		own.Job = proto.CloneOf(r.Job)
-		own.Job.Spec.Resources = ask
+		own.Job.Spec.Resources = proto.CloneOf(ask)
+		own.Offset = uint32(i)
+		if i == 0 { // Licences are the whole job's, and shown once.
+			own.Job.Spec.Resources.Licenses = r.Job.GetSpec().GetResources().GetLicenses()
+		}
 		own.Component = fmt.Sprintf("%d+%d", r.Job.GetId(), i)
 		status := own.Job.Status
 		status.NodeList, status.NumNodes, status.NumCpus, status.NumGpus, status.NumTasks, status.MemoryMb = "", 0, 0, 0, 0, 0
@@ -33,7 +37,7 @@ func (r *Row) Components(shares []*apiv1.NodeShare) []*Row {
 			status.NumNodes++
 			status.NumTasks += s.GetTasks()
 			status.MemoryMb += s.GetMemoryMb()
-			for list, sum := range map[string]*uint32{s.GetCpus(): &status.NumCpus, s.GetGpus(): &status.NumGpus} {
+			for sum, list := range map[*uint32]string{&status.NumCpus: s.GetCpus(), &status.NumGpus: s.GetGpus()} {
 				if devices, err := notation.ExpandIndexes(list); err == nil && list != "" {
 					*sum += uint32(len(devices))
 				}
@@ -43,4 +47,31 @@ func (r *Row) Components(shares []*apiv1.NodeShare) []*Row {
 		rows = append(rows, &own)
 	}
 	return rows
+}
+
+// HetID is the id of a heterogeneous job, which all its components have; 0 for other jobs.
+func (r *Row) HetID() uint32 {
+	if r.Component == "" && !r.composed() {
+		return 0
+	}
+	return r.Job.GetId()
+}
+
+// HetIDSet is the ids of all components, which are one; empty for other jobs.
+func (r *Row) HetIDSet() string {
+	if r.HetID() == 0 {
+		return ""
+	}
+	return r.ID()
+}
+
+// composed tells whether the row is about a heterogeneous job as a whole.
+func (r *Row) composed() bool { return len(r.Job.GetSpec().GetResources().GetComponents()) > 0 }
+
+// total adds up what the components ask for.
+func total[N uint32 | uint64](r *Row, of func(*Row) N) (sum N) {
+	for _, part := range r.Components(nil) {
+		sum += of(part)
+	}
+	return sum
 }

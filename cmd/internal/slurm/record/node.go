@@ -192,7 +192,7 @@ func joined(parts []string) string {
 func gresText(n *apiv1.Node, index string, wanted func(int) bool) string {
 	var order []string
 	by := map[string][]int{}
-	for _, g := range n.GetSpec().GetGpus() {
+	for _, g := range GPUsOf(n.GetSpec()) {
 		if _, seen := by[g.GetType()]; !seen {
 			order = append(order, g.GetType())
 			by[g.GetType()] = nil
@@ -285,4 +285,9 @@ func PreemptMode(p *apiv1.Partition, settings *apiv1.Settings) (mode string, gra
 		return "OFF", 0
 	}
 	return mode, cmp.Or(p.GetPreemptGraceS(), settings.GetPreemptGraceS(), 120)
+}
+
+// GPUsOf returns the GPUs of a node, without the entries of numbers that no device has any more.
+func GPUsOf(spec *apiv1.NodeSpec) []*apiv1.Gpu {
+	return slices.DeleteFunc(slices.Clone(spec.GetGpus()), func(g *apiv1.Gpu) bool { return g.GetType() == "none" })
 }

@@ -8,6 +8,7 @@
 package record
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -43,6 +44,8 @@ type Row struct {
 	Some string
 	// Component names the component of a heterogeneous job that the row is about: "288+1"; empty for other jobs.
 	Component string
+	// Offset is the number of that component, from 0.
+	Offset uint32
 	// View is what rows of one listing share.
 	View *View
 }
@@ -59,6 +62,10 @@ type View struct {
 	Raw bool
 	// Starts has when and where waiting jobs are expected to begin, by id.
 	Starts map[uint32]*apiv1.ExpectedStart
+	// Reservations has, by id, in which reservation jobs run whose request does not tell.
+	Reservations map[uint32]string
+	// Settings are the cluster's; nil stands for the defaults.
+	Settings *apiv1.Settings
 }
 
 // At converts a moment; the zero time stands for "not set".
@@ -157,6 +164,14 @@ func (r *Row) End() time.Time {
 	return start.Add(time.Duration(limit)*time.Second + r.Suspended())
 }
 
+// Preempted is when the job ended because it was preempted; zero if it did not.
+func (r *Row) Preempted() time.Time {
+	if r.Job.GetStatus().GetState() != apiv1.JobState_JOB_STATE_PREEMPTED {
+		return time.Time{}
+	}
+	return r.End()
+}
+
 // Suspended is for how long the current or last attempt was suspended.
 func (r *Row) Suspended() time.Duration {
 	if r.Pending() {
@@ -210,8 +225,11 @@ func (r *Row) Nodes() uint32 {
 	if n := r.Job.GetStatus().GetNumNodes(); n > 0 && !r.Pending() {
 		return n
 	}
+	if r.composed() {
+		return total(r, (*Row).Nodes)
+	}
 	ask := r.Job.GetSpec().GetResources()
-	n := max(ask.GetNodesMin(), 1)
+	n := cmp.Or(ask.GetNodesMin(), uint32(len(ask.GetNodeList())), 1)
 	if per := ask.GetNtasksPerNode(); per > 0 {
 		n = max(n, (ask.GetNtasks()+per-1)/per)
 	}
@@ -223,12 +241,19 @@ func (r *Row) Tasks() uint32 {
 	if n := r.Job.GetStatus().GetNumTasks(); n > 0 && !r.Pending() {
 		return n
 	}
+	if r.composed() {
+		return total(r, (*Row).Tasks)
+	}
 	ask := r.Job.GetSpec().GetResources()
 	switch {
 	case ask.GetNtasks() > 0:
 		return ask.GetNtasks()
 	case ask.GetNtasksPerNode() > 0:
 		return ask.GetNtasksPerNode() * r.Nodes()
+	case ask.GetNtasksPerGpu() > 0:
+		return ask.GetNtasksPerGpu() * r.namedGPUs()
+	case ask.GetGpusPerTask() > 0 && ask.GetGpusTotal() > 0:
+		return max(1, ask.GetGpusTotal()/ask.GetGpusPerTask())
 	}
 	return r.Nodes()
 }
@@ -241,7 +266,14 @@ func (r *Row) CPUs() uint32 {
 	if n := r.Job.GetStatus().GetNumCpus(); n > 0 && !r.Pending() {
 		return n
 	}
-	return max(r.Tasks()*r.CPUsPerTask(), r.Nodes())
+	if r.composed() {
+		return total(r, (*Row).CPUs)
+	}
+	return r.askedCPUs()
+}
+
+func (r *Row) askedCPUs() uint32 {
+	return max(r.Tasks()*r.CPUsPerTask(), r.GPUs()*r.Job.GetSpec().GetResources().GetCpusPerGpu(), r.Nodes())
 }
 
 // MinCPUs is what it asks for on each node at least.
@@ -315,7 +347,7 @@ func (r *Row) MinMemory() string {
 }
 
 // gpu writes a number of GPUs as a trackable resource.
-func gpu(kind string, n uint32) string {
+func gpu[N uint32 | uint64](kind string, n N) string {
 	if n == 0 {
 		return ""
 	}
@@ -373,18 +405,45 @@ func tres(cpus uint32, memoryMB uint64, nodes, gpus uint32, kind string) string 
 
 // GPUs is how many GPUs it asks for in all.
 func (r *Row) GPUs() uint32 {
+	if r.composed() {
+		return total(r, (*Row).GPUs)
+	}
 	ask := r.Job.GetSpec().GetResources()
-	return max(ask.GetGpusTotal(), ask.GetGpusPerNode()*r.Nodes(), ask.GetGpusPerTask()*r.Tasks())
+	n := max(r.namedGPUs(), ask.GetGpusPerTask()*r.Tasks())
+	if per := ask.GetNtasksPerGpu(); n == 0 && per > 0 {
+		return (ask.GetNtasks() + per - 1) / per
+	}
+	return n
+}
+
+// namedGPUs is how many GPUs it asks for whatever its tasks are.
+func (r *Row) namedGPUs() uint32 {
+	ask := r.Job.GetSpec().GetResources()
+	each := ask.GetGpusPerNode()
+	for _, g := range ask.GetGres() {
+		if g.GetName() == "gpu" {
+			each += g.GetCount()
+		}
+	}
+	return max(ask.GetGpusTotal(), each*r.Nodes())
+}
+
+// Memory is how many MiB it asks for in all.
+func (r *Row) Memory() uint64 {
+	if r.composed() {
+		return total(r, (*Row).Memory)
+	}
+	ask := r.Job.GetSpec().GetResources()
+	cpus := r.CPUs()
+	if ask.GetOneThreadPerCore() { // It has all threads of its cores, and memory for one of each.
+		cpus = r.askedCPUs()
+	}
+	return cmp.Or(ask.GetMemoryPerCpuMb()*uint64(cpus), ask.GetMemoryPerGpuMb()*uint64(r.GPUs()), ask.GetMemoryPerNodeMb()*uint64(r.Nodes()))
 }
 
 // ReqTres is what it asks for.
 func (r *Row) ReqTres() string {
-	ask := r.Job.GetSpec().GetResources()
-	mb := ask.GetMemoryPerNodeMb() * uint64(r.Nodes())
-	if ask.GetMemoryPerCpuMb() > 0 {
-		mb = ask.GetMemoryPerCpuMb() * uint64(r.CPUs())
-	}
-	return tres(r.CPUs(), mb, r.Nodes(), r.GPUs(), ask.GetGpuType())
+	return tres(r.CPUs(), r.Memory(), r.Nodes(), r.GPUs(), r.Job.GetSpec().GetResources().GetGpuType())
 }
 
 // AllocTres is what it has or had; empty before its first placement.

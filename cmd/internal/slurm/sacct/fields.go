@@ -157,6 +157,9 @@ func (l *line) suspended() time.Duration {
 }
 
 func (l *line) cpus() uint32 {
+	if own, _ := record.StepDevices(l.Step); own > 0 {
+		return uint32(own)
+	}
 	switch {
 	case l.Step != nil && l.Step.GetId() == record.BatchStep:
 		return max(1, l.Job.GetStatus().GetNumCpus()/max(1, l.Job.GetStatus().GetNumNodes()))
@@ -208,12 +211,20 @@ func (l *line) size(mb uint64) string {
 	return strings.TrimSuffix(strings.TrimRight(strconv.FormatFloat(amount, 'f', 2, 64), "0"), ".") + string(l.units)
 }
 
-func (l *line) reqMem() string {
-	ask := l.Job.GetSpec().GetResources()
-	if mb := ask.GetMemoryPerCpuMb(); mb > 0 {
-		return l.size(mb * uint64(l.CPUs()))
+func (l *line) reqMem() string { return l.size(l.Memory()) }
+
+func (l *line) reservation() string {
+	if l.attempt != nil {
+		return l.attempt.GetReservation()
 	}
-	return l.size(ask.GetMemoryPerNodeMb() * uint64(l.Nodes()))
+	return l.Reservation()
+}
+
+func (l *line) segment() string {
+	if n := l.Job.GetSpec().GetResources().GetSegment(); n > 0 {
+		return number(n)
+	}
+	return ""
 }
 
 func (l *line) planned() int64 {
@@ -247,6 +258,9 @@ var fields = []field{
 		return number(l.nodes())
 	}},
 	{"AllocTRES", 10, func(l *line) string {
+		if own, tres := record.StepDevices(l.Step); own > 0 {
+			return tres
+		}
 		if l.Step != nil {
 			return fmt.Sprintf("cpu=%d,node=%d", l.cpus(), l.nodes())
 		}
@@ -323,9 +337,9 @@ var fields = []field{
 	{"ReqMem", 10, jobOnly((*line).reqMem)},
 	{"ReqNodes", 8, jobOnly(func(l *line) string { return number(l.Nodes()) })},
 	{"ReqTRES", 10, jobOnly(func(l *line) string { return l.ReqTres() })},
-	{"Reservation", 20, jobOnly(spec((*apiv1.JobSpec).GetReservation))}, {"ReservationId", 15, empty},
+	{"Reservation", 20, jobOnly((*line).reservation)}, {"ReservationId", 15, empty},
 	{"Restarts", 8, jobOnly(func(l *line) string { return number(l.Job.GetStatus().GetRestarts()) })},
-	{"SegmentSize", 12, empty}, {"SLUID", 14, empty},
+	{"SegmentSize", 12, jobOnly((*line).segment)}, {"SLUID", 14, empty},
 	{"Start", 19, stamp((*line).start)},
 	{"State", 10, (*line).state},
 	{"StdErr", 20, jobOnly(func(l *line) string { return l.Stderr() })},

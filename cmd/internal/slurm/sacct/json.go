@@ -68,7 +68,7 @@ func jobObject(l *line, steps []object) object {
 	if seconds, ok := l.LimitSeconds(); ok {
 		limit = document.Number(seconds / 60)
 	}
-	state := value.StateOf(&apiv1.JobStatus{State: status.GetState()}).Word
+	state := value.StateOf(&apiv1.JobStatus{State: status.GetState(), Suspension: status.GetSuspension()}).Word
 	killer := ""
 	if status.GetState() == apiv1.JobState_JOB_STATE_CANCELLED {
 		killer = l.View.Names.UserName(status.GetCancelledBy())
@@ -76,6 +76,7 @@ func jobObject(l *line, steps []object) object {
 	if l.attempt != nil {
 		state = l.state()
 	}
+	task, tasks := document.Task(l.Row)
 	time := append(times(l), object{
 		{Key: "eligible", Value: document.Moment(record.At(status.GetEligibleTime()))},
 		{Key: "submission", Value: document.Moment(record.At(status.GetSubmitTime()))},
@@ -86,6 +87,11 @@ func jobObject(l *line, steps []object) object {
 		{Key: "account", Value: spec.GetAccount()},
 		{Key: "comment", Value: object{{Key: "administrator", Value: ""}, {Key: "job", Value: spec.GetComment()}, {Key: "system", Value: ""}}},
 		{Key: "allocation_nodes", Value: status.GetNumNodes()},
+		{Key: "array", Value: object{{Key: "job_id", Value: status.GetArrayJobId()}, {Key: "task_id", Value: task}, {Key: "task", Value: tasks}}},
+		{Key: "constraints", Value: l.Features()},
+		{Key: "het", Value: object{{Key: "job_id", Value: l.HetID()}, {Key: "job_offset", Value: document.Unset()}}},
+		{Key: "licenses", Value: l.Licenses()},
+		{Key: "reservation", Value: object{{Key: "id", Value: 0}, {Key: "name", Value: l.reservation()}}},
 		{Key: "cluster", Value: l.View.Cluster},
 		{Key: "derived_exit_code", Value: document.Exit(status.GetDerivedExitCode(), status.GetDerivedExitSignal(), !value.Ended(status.GetState()))},
 		{Key: "time", Value: time},

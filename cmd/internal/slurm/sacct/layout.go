@@ -1,6 +1,8 @@
 package sacct
 
 import (
+	"strings"
+
 	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 )
@@ -33,4 +35,10 @@ func columns() []format.Named[*line] {
 		list[i] = format.Named[*line](f)
 	}
 	return list
+}
+
+// showsReservation tells whether an item of --format may be that column, which no usual layout has.
+func showsReservation(item string) bool {
+	name, _, _ := strings.Cut(strings.ToLower(strings.TrimSpace(item)), "%")
+	return name == "all" || name != "" && strings.HasPrefix("reservation", name)
 }

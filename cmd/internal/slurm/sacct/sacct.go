@@ -39,12 +39,12 @@ func Table() *option.Table {
 		{Long: "allocations", Short: 'X', Arity: none, Help: "no steps"},
 		{Long: "allusers", Short: 'a', Arity: none, Help: "jobs of all users"},
 		{Long: "array", Arity: none, Help: "a line for each element of an array"},
-		{Long: "associations", Short: 'x', Arity: required, Refused: "there are no associations yet"},
+		{Long: "associations", Short: 'x', Arity: required, Refused: "associations have no ids; use --accounts and --user"},
 		{Long: "batch-script", Short: 'B', Arity: none, Refused: "use scontrol write batch_script"},
 		{Long: "brief", Short: 'b', Arity: none, Help: "id, state and exit code"},
 		{Long: "clusters", Short: 'M', Arity: required, Meta: "NAMES", Help: "must name this cluster, or all", Env: "SLURM_CLUSTERS"},
 		{Long: "completion", Short: 'c', Arity: none, Refused: "there is one record of jobs, which is complete"},
-		{Long: "constraints", Short: 'C', Arity: required, Refused: "nodes are chosen by resources, --nodelist and --exclude only"},
+		{Long: "constraints", Short: 'C', Arity: required, Meta: "FEATURES", Help: "jobs whose constraints name all of these"},
 		{Long: "delimiter", Arity: required, Meta: "TEXT", Help: "between columns of -p and -P"},
 		{Long: "duplicates", Short: 'D', Arity: none, Help: "also attempts after which a job was started again"},
 		{Long: "endtime", Short: 'E', Arity: required, Meta: "TIME", Help: "jobs until then"},
@@ -86,7 +86,8 @@ func Table() *option.Table {
 		{Long: "verbose", Short: 'v', Arity: none, Help: "say more", Harmless: "there is nothing more to say"},
 		{Long: "version", Short: 'V', Arity: none, Help: "the release of Slurm whose dialect is spoken"},
 		{Long: "wckeys", Short: 'W', Arity: required, Meta: "KEYS", Help: "jobs with these keys"},
-		{Long: "whole-hetjob", Arity: optional, Help: "all components of heterogeneous jobs", Harmless: "there are none yet", Meta: "yes|no"},
+		{Long: "whole-hetjob", Arity: optional, Help: "all components of heterogeneous jobs", Meta: "yes", Only: []string{"", "yes", "y"},
+			Refused: "a heterogeneous job is accounted as one, with all its components"},
 		{Long: "yaml", Arity: optional, Refused: "use --json"},
 	}}
 }
@@ -196,13 +197,8 @@ func (q *query) readJobs(*session.Session) error {
 			}
 			w.step = step
 		}
-		if w.jobs.Empty() {
-			continue
-		}
-		for _, id := range w.jobs.IDs {
-			if q.wanted[id] == nil {
-				q.filter.JobIds = append(q.filter.JobIds, id)
-			}
+		for _, id := range w.jobs.Listed() {
+			q.filter.JobIds = append(q.filter.JobIds, id)
 			q.wanted[id] = append(q.wanted[id], w)
 		}
 		for _, e := range w.jobs.Elements {
@@ -210,6 +206,12 @@ func (q *query) readJobs(*session.Session) error {
 			q.filter.Elements = append(q.filter.Elements, e)
 		}
 	}
+	slices.Sort(q.filter.JobIds)
+	q.filter.JobIds = slices.Compact(q.filter.JobIds)
+	q.checks = append(q.checks, func(r *record.Row) bool { // not for a component that it does not have
+		has := func(w *wanted) bool { return w.jobs.Has(r.Job) }
+		return slices.ContainsFunc(q.wanted[r.Job.GetId()], has) || slices.ContainsFunc(q.wanted[r.ArrayID()], has)
+	})
 	return nil
 }
 
@@ -231,7 +233,7 @@ func (q *query) which(job *apiv1.Job) (steps []uint32, some string) {
 		if !w.jobs.Has(job) {
 			continue
 		} else if w.whole {
-			named.IDs, named.Elements, steps = append(named.IDs, w.jobs.IDs...), append(named.Elements, w.jobs.Elements...), nil
+			named.IDs, named.Elements, steps = append(named.IDs, w.jobs.Listed()...), append(named.Elements, w.jobs.Elements...), nil
 		} else if named.Empty() {
 			steps = append(steps, w.step)
 		}
@@ -267,8 +269,16 @@ func (q *query) readWho(s *session.Session) error {
 		}
 		q.filter.Nodes = hosts
 	}
+	if list := o.Text("constraints"); list != "" {
+		if strings.ContainsAny(list, "&|*[]()") {
+			return fmt.Errorf("--constraints=%s: name features, divided by commas", list)
+		}
+		for name := range strings.SplitSeq(list, ",") {
+			q.checks = append(q.checks, func(r *record.Row) bool { return slices.Contains(r.FeatureNames(), name) })
+		}
+	}
+	q.checks = append(q.checks, func(r *record.Row) bool { return r.InPartition(q.filter.GetPartitions()) })
 	for name, of := range map[string]func(*record.Row) []string{
-		"qos":    func(r *record.Row) []string { return []string{r.Job.GetSpec().GetQos()} },
 		"wckeys": func(r *record.Row) []string { return []string{r.Job.GetSpec().GetWckey()} },
 		"reason": func(r *record.Row) []string { return []string{r.Reason()} },
 		"gid":    func(r *record.Row) []string { return []string{number(r.Job.GetOwner().GetGid()), r.Group()} },
@@ -430,6 +440,9 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 		}
 	}
 	slices.SortFunc(jobs, func(a, b *apiv1.Job) int { return int(int64(a.GetId()) - int64(b.GetId())) })
+	if err := q.complete(ctx, cluster, view, jobs); err != nil {
+		return nil, nil, err
+	}
 	var rows []*record.Row
 	for _, job := range jobs {
 		r := &record.Row{Job: job, View: view}
@@ -455,6 +468,21 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 		lines = append(lines, q.expand(r, details[i])...)
 	}
 	return lines, view, nil
+}
+
+// complete asks for what --qos and reservations need besides the jobs.
+func (q *query) complete(ctx context.Context, cluster session.Cluster, view *record.View, jobs []*apiv1.Job) error {
+	if list := q.options.Text("qos"); list != "" {
+		names, err := fetch.Qos(ctx, cluster, list, nil)
+		if err != nil {
+			return err
+		}
+		q.checks = append(q.checks, func(r *record.Row) bool { return slices.Contains(names, r.Job.GetSpec().GetQos()) })
+	}
+	if q.options.Has("json") || slices.ContainsFunc(strings.Split(q.options.Text("format"), ","), showsReservation) {
+		return fetch.Complete(ctx, cluster, view, jobs, nil)
+	}
+	return nil
 }
 
 // details asks for attempts and steps of jobs that have had any.

@@ -203,3 +203,19 @@ func TestEveryColumnHasAValueForEveryLine(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatTheSchedulerKnowsIsTold(t *testing.T) {
+	slurmtest.Expect(t, Run, "sacct -nP -o jobid", map[string]string{
+		"-j 30 -o segmentsize,reqmem":                  "1|2G",
+		"-j 31,32 -o reservation":                      "b pull",
+		"-j 6.batch -o alloccpus,alloctres":            "4|cpu=4,node=1,gres/gpu=2",
+		"-j 33+1,7+0 --whole-hetjob -o jobid,reqnodes": "33|3",
+		"--whole-hetjob=no":                            "…accounted as one",
+		"-j 3_1,3":                                     "3_[3-6%2] 3_1 3_2",
+		"-C fast,ib":                                   "30",
+		"-C fast,slow":                                 "",
+		"-r low":                                       "30 32",
+		"-q normal -j 30,31":                           "31",
+		"-j 3_1,30 --json":                             `…"array": { "job_id": 3…"licenses": "idl:1"`,
+	})
+}

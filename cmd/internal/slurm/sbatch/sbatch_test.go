@@ -114,7 +114,7 @@ func try(t *testing.T, c *slurmtest.Cluster, script string, environ []string, wo
 func shown(t *testing.T, c *slurmtest.Cluster, name string) string {
 	t.Helper()
 	job := c.JobList[len(c.JobList)-1]
-	r := &record.Row{Job: job, View: &record.View{}}
+	r := (&record.Row{Job: job, View: &record.View{}}).Components(nil)[0]
 	ask := job.GetSpec().GetResources()
 	local := func(path string) string {
 		return strings.ReplaceAll(strings.Replace(path, "/home/user/work/", "./", 1), r.ID(), "<JID>")

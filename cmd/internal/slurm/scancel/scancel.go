@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -21,6 +24,9 @@ import (
 
 // longestRange bounds "FIRST-LAST"; a row of docs/limits.md.
 const longestRange = 100_000
+
+// idsPerCall is how many ids one request may name.
+const idsPerCall = 100_000
 
 const operands = "[JOB_ID[.STEP_ID]...]"
 
@@ -73,6 +79,7 @@ type request struct {
 	states  *value.StateFilter
 	signal  uint32
 	filters bool
+	words   bool // there are operands: filters only choose among what they name
 }
 
 // Run is the command. It returns 0, also for ids that do not exist, or 1.
@@ -108,7 +115,7 @@ func Run(ctx context.Context, s *session.Session) int {
 }
 
 func parse(s *session.Session, o *option.Set, words []string) (*request, error) {
-	r := &request{options: o, filter: &apiv1.JobFilter{}}
+	r := &request{options: o, filter: &apiv1.JobFilter{}, words: len(words) > 0}
 	if err := r.readFilters(s); err != nil {
 		return nil, err
 	}
@@ -152,7 +159,7 @@ func (r *request) readFilters(s *session.Session) error {
 		r.states = &states
 	}
 	for name, to := range map[string]*[]string{"account": &r.filter.Accounts, "name": &r.filter.Names, "partition": &r.filter.Partitions} {
-		if v, ok := o.Get(name); ok && v.Text != "" {
+		if v, ok := o.Get(name); ok {
 			*to = strings.Split(v.Text, ",")
 		}
 	}
@@ -161,9 +168,16 @@ func (r *request) readFilters(s *session.Session) error {
 		if err != nil {
 			return fmt.Errorf("Invalid node name specified: %w", err)
 		}
+		if len(hosts) == 0 {
+			return errors.New("Invalid node name specified: the list is empty")
+		}
 		r.filter.Nodes = hosts
 	}
 	for _, name := range []string{"account", "name", "partition", "nodelist", "user", "me", "state", "qos", "wckey", "reservation"} {
+		// An empty name is what a variable that is not set leaves behind.
+		if v, ok := o.Get(name); ok && name != "me" && slices.Contains(strings.Split(v.Text, ","), "") {
+			return fmt.Errorf("--%s has an empty name; nothing was cancelled", name)
+		}
 		r.filters = r.filters || o.Has(name)
 	}
 	return nil
@@ -203,48 +217,90 @@ func (r *request) readID(word string) error {
 	if err != nil {
 		return fmt.Errorf("Invalid job id %s", word)
 	}
-	if !job.Empty() {
-		r.steps = append(r.steps, target{job, head, step})
+	if job.Empty() {
+		return fmt.Errorf("Invalid job id %s: a step is named as JOB.STEP, without a component", word)
 	}
+	r.steps = append(r.steps, target{job, head, step})
 	return nil
 }
 
 // send cancels the steps, then the jobs.
 func (r *request) send(ctx context.Context, s *session.Session, cluster session.Cluster) int {
 	code := 0
-	for _, step := range r.steps {
-		if r.options.Has("interactive") && !r.ask(s, fmt.Sprintf("Cancel step_id=%s.%s", step.name, record.StepName(step.step))) {
-			continue
-		}
-		id := step.step
-		code = max(code, r.call(ctx, s, cluster, &apiv1.JobFilter{JobIds: step.job.IDs, Elements: step.job.Elements}, &id))
+	failed := func(err error) {
+		s.Errorf("%s", s.Sentence(err))
+		code = 1
 	}
-	if r.nobody() && !r.filters {
+	for _, step := range r.steps {
+		filter, err := r.jobOf(ctx, cluster, step)
+		if err != nil {
+			failed(err)
+		} else if filter != nil && (!r.options.Has("interactive") || r.ask(s, fmt.Sprintf("Cancel step_id=%s.%s", step.name, record.StepName(step.step)))) {
+			code = max(code, r.call(ctx, s, cluster, filter, &step.step))
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(r.named.Components)) {
+		if err := r.addWhole(ctx, cluster, id); err != nil {
+			failed(err)
+		}
+	}
+	if r.nobody() && r.words {
 		return code
 	}
-	filter := r.filter
-	if r.chooses() {
-		jobs, err := r.choose(ctx, s, cluster)
-		if err != nil {
-			s.Errorf("%s", s.Sentence(err))
-			return 1
-		}
-		if len(jobs) == 0 {
-			return code
-		}
-		filter = (&fetch.Named{IDs: filter.GetJobIds(), Elements: filter.GetElements()}).Choose(jobs)
-	} else if r.nobody() {
-		filter.Active = true
+	if !r.chooses() {
+		r.filter.Active = r.nobody()
+		return max(code, r.call(ctx, s, cluster, r.filter, nil))
 	}
-	return max(code, r.call(ctx, s, cluster, filter, nil))
+	jobs, err := r.choose(ctx, s, cluster)
+	if err != nil {
+		failed(err)
+	}
+	named := &fetch.Named{IDs: r.filter.GetJobIds(), Elements: r.filter.GetElements()}
+	for some := range slices.Chunk(jobs, idsPerCall) {
+		code = max(code, r.call(ctx, s, cluster, named.Choose(some), nil))
+	}
+	return code
+}
+
+// jobOf names the job of a step; nil if the filters leave it out.
+func (r *request) jobOf(ctx context.Context, cluster session.Cluster, step target) (*apiv1.JobFilter, error) {
+	own := &apiv1.JobFilter{JobIds: step.job.IDs, Elements: step.job.Elements}
+	if !r.filters {
+		return own, nil
+	}
+	filter := proto.CloneOf(r.filter)
+	filter.JobIds, filter.Elements = own.JobIds, own.Elements
+	jobs, err := r.passing(ctx, cluster, filter)
+	switch {
+	case len(own.Elements) > 0 && len(jobs) > 0:
+		return step.job.Choose(jobs), nil
+	case slices.ContainsFunc(jobs, func(j *apiv1.Job) bool { return slices.Contains(own.JobIds, j.GetId()) }):
+		return own, nil
+	}
+	return nil, err
+}
+
+// addWhole names a heterogeneous job of which all components were named, as squeue lists them. Fewer can't be ended.
+func (r *request) addWhole(ctx context.Context, cluster session.Cluster, id uint32) error {
+	listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{JobIds: []uint32{id}, Active: true}, Brief: true})
+	if err != nil || len(listing.Jobs) == 0 || !r.named.Has(listing.Jobs[0]) || slices.Contains(r.filter.JobIds, id) {
+		return err
+	}
+	for i := range listing.Jobs[0].GetSpec().GetResources().GetComponents() {
+		if !slices.Contains(r.named.Components[id], uint32(i)) {
+			return fmt.Errorf("the components of job %d end together: name the job, or all of them", id)
+		}
+	}
+	r.filter.JobIds = append(r.filter.JobIds, id)
+	return nil
 }
 
 // nobody tells whether no job was named by its id.
 func (r *request) nobody() bool { return len(r.filter.GetJobIds())+len(r.filter.GetElements()) == 0 }
 
-// chooses tells whether jobs must be listed before: to ask, or for filters that the API does not have.
+// chooses tells whether jobs must be listed before: to ask, or for filters that the API does not have, or takes more widely.
 func (r *request) chooses() bool {
-	for _, name := range []string{"interactive", "qos", "wckey", "reservation", "state"} {
+	for _, name := range []string{"interactive", "qos", "wckey", "reservation", "state", "partition", "nodelist"} {
 		if r.options.Has(name) {
 			return true
 		}
@@ -252,33 +308,61 @@ func (r *request) chooses() bool {
 	return false
 }
 
+// choose returns the jobs that are meant. Filters alone mean the caller's own unless that is an operator, as in the API.
 func (r *request) choose(ctx context.Context, s *session.Session, cluster session.Cluster) ([]*apiv1.Job, error) {
-	r.filter.Active = true
-	listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: r.filter, Brief: true})
+	if r.nobody() && len(r.filter.Uids) == 0 {
+		if all, err := operator(ctx, s, cluster); err != nil {
+			return nil, err
+		} else if !all {
+			r.filter.Uids = []uint32{s.UID}
+		}
+	}
+	jobs, err := r.passing(ctx, cluster, r.filter)
+	return slices.DeleteFunc(jobs, func(job *apiv1.Job) bool {
+		return r.options.Has("interactive") &&
+			!r.ask(s, fmt.Sprintf("Cancel job_id=%d name=%s partition=%s", job.GetId(), job.GetSpec().GetName(), job.GetStatus().GetPartition()))
+	}), err
+}
+
+// operator tells whether the cluster would let the caller end jobs of others.
+func operator(ctx context.Context, s *session.Session, cluster session.Cluster) (bool, error) {
+	if s.UID == 0 {
+		return true, nil
+	}
+	settings, err := fetch.Settings(ctx, cluster, nil)
+	if err != nil {
+		return false, err
+	}
+	answer, err := cluster.Accounts().ListAccounts(ctx, &apiv1.ListAccountsRequest{})
+	return slices.Contains(settings.GetOperatorUids(), s.UID) || slices.ContainsFunc(answer.GetUsers(), func(u *apiv1.User) bool {
+		return u.GetAdminLevel() == apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR && u.GetName() == s.UserName(s.UID)
+	}), err
+}
+
+// passing lists the jobs of a filter that have not ended and pass the other options too.
+func (r *request) passing(ctx context.Context, cluster session.Cluster, filter *apiv1.JobFilter) ([]*apiv1.Job, error) {
+	o, view := r.options, &record.View{}
+	filter.Active = true
+	listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: filter, Brief: true})
+	if err == nil && o.Has("reservation") {
+		err = fetch.Complete(ctx, cluster, view, listing.Jobs, nil)
+	}
 	if err != nil {
 		return nil, err
 	}
-	var jobs []*apiv1.Job
-	for _, job := range listing.Jobs {
-		spec := job.GetSpec()
-		if qos, ok := r.options.Get("qos"); ok && !slices.Contains(strings.Split(qos.Text, ","), spec.GetQos()) {
-			continue
-		}
-		if name, ok := r.options.Get("reservation"); ok && name.Text != spec.GetReservation() {
-			continue
-		}
-		if key, ok := r.options.Get("wckey"); ok && key.Text != spec.GetWckey() {
-			continue
-		}
-		if r.states != nil && !r.states.Match(job.GetStatus()) {
-			continue
-		}
-		if r.options.Has("interactive") && !r.ask(s, fmt.Sprintf("Cancel job_id=%d name=%s partition=%s", job.GetId(), spec.GetName(), job.GetStatus().GetPartition())) {
-			continue
-		}
-		jobs = append(jobs, job)
+	qos, err := fetch.Qos(ctx, cluster, o.Text("qos"), nil)
+	if err != nil {
+		return nil, err
 	}
-	return jobs, nil
+	return slices.DeleteFunc(listing.Jobs, func(job *apiv1.Job) bool {
+		row := &record.Row{Job: job, View: view}
+		return !row.InPartition(filter.GetPartitions()) || !row.OnNodes(filter.GetNodes()) ||
+			len(filter.GetNodes()) > 0 && row.Pending() || // it is leaving them, to begin again elsewhere
+			o.Has("qos") && !slices.Contains(qos, job.GetSpec().GetQos()) ||
+			o.Has("reservation") && !row.InReservation(strings.Split(o.Text("reservation"), ",")) ||
+			o.Has("wckey") && o.Text("wckey") != job.GetSpec().GetWckey() ||
+			r.states != nil && !r.states.Match(job.GetStatus())
+	}), nil
 }
 
 // ask asks a question on the terminal; anything but "y" is no.

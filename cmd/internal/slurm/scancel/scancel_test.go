@@ -50,7 +50,7 @@ func TestWhatIsAskedFor(t *testing.T) {
 		{words: "-b 6", ids: []uint32{6}},
 		{words: "6.0", ids: []uint32{6}, step: step(0)},
 		{words: "6.batch", ids: []uint32{6}, step: step(4294967291)},
-		{words: "-t PENDING --qos= -n big", ids: []uint32{7}},
+		{words: "-t PENDING --qos=normal -n big", ids: []uint32{7}},
 		{words: "--clusters=all 7", ids: []uint32{7}},
 	} {
 		c := slurmtest.Recorded(t)
@@ -72,7 +72,7 @@ func TestFiltersReachTheApiAndEndedJobsDoNot(t *testing.T) {
 	if got := c.Run(t, Run, "scancel", "-u", "root", "-p", "main", "-n", "big", "-A", "a", "-w", "n1"); got.Code != 0 {
 		t.Fatalf("%+v", got)
 	}
-	f := c.Cancelled[0].GetFilter()
+	f := c.Listed[0].GetFilter()
 	if !f.GetActive() || f.GetUids()[0] != 0 || f.GetPartitions()[0] != "main" || f.GetNames()[0] != "big" || f.GetAccounts()[0] != "a" || f.GetNodes()[0] != "n1" {
 		t.Errorf("filter %v", f)
 	}
@@ -115,6 +115,40 @@ func TestElementsOfArraysAreCancelled(t *testing.T) {
 		}
 		if got.Code != 0 || len(c.Cancelled) != 1 || !proto.Equal(c.Cancelled[0].GetFilter(), expected) {
 			t.Errorf("%s: %+v, sent %v, want %v", words, got, c.Cancelled, expected)
+		}
+	}
+}
+
+func TestNoOtherJobsEndThanThoseMeant(t *testing.T) {
+	for _, test := range []struct {
+		words       string
+		uid         uint32
+		ended       []uint32
+		code, calls int
+	}{
+		{words: "--me 6.0", calls: 1}, {words: "-n other 6.0"}, {words: "--me ,"}, {words: "--me 7+0"},
+		{words: "--name=", code: 1}, {words: "--me --partition=", code: 1}, {words: "--reservation=", code: 1}, {words: "--qos=high,", code: 1},
+		{words: "--me 33+1", code: 1}, {words: "33+1.0", code: 1},
+		{words: "33+0 33+1", ended: []uint32{33}, calls: 1},
+		{words: "-w n3", ended: []uint32{31}, calls: 1},
+		{words: "-p low", ended: []uint32{30, 32}, calls: 1},
+		{words: "-p low", uid: 1000, ended: []uint32{32}, calls: 1},
+		{words: "-p low", uid: 1001, ended: []uint32{30, 32}, calls: 1},
+		{words: "-R a", ended: []uint32{30}, calls: 1},
+		{words: "-R pull", ended: []uint32{32}, calls: 1},
+	} {
+		c := slurmtest.Varied(t)
+		s, _, stderr := c.Session(t, append([]string{"scancel"}, strings.Fields(test.words)...)...)
+		s.UID = test.uid
+		code := Run(t.Context(), s)
+		var ended []uint32
+		for _, job := range c.JobList {
+			if job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_CANCELLED {
+				ended = append(ended, job.GetId())
+			}
+		}
+		if code != test.code || len(c.Cancelled) != test.calls || !reflect.DeepEqual(ended, test.ended) {
+			t.Errorf("%+v: code %d, %d calls, ended %v: %s", test, code, len(c.Cancelled), ended, stderr)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package scontrol
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,7 +28,7 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 	spec, status := r.Job.GetSpec(), r.Job.GetStatus()
 	ask := spec.GetResources()
 	lines := []string{
-		fmt.Sprintf("JobId=%d %sJobName=%s", r.Job.GetId(), arrayFields(r), spec.GetName()),
+		fmt.Sprintf("JobId=%d %sJobName=%s", r.Job.GetId(), arrayFields(r)+hetFields(r), spec.GetName()),
 		fmt.Sprintf("   UserId=%s(%d) GroupId=%s(%d) MCS_label=N/A", r.User(), r.Job.GetOwner().GetUid(), r.Group(), r.Job.GetOwner().GetGid()),
 		fmt.Sprintf("   Priority=%d Nice=%d Account=%s QOS=%s", r.Priority(), spec.GetNice(), value.Null(spec.GetAccount()), value.Null(spec.GetQos())),
 	}
@@ -43,6 +44,9 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 		lines = append(lines, "   DerivedExitCode="+value.ExitCode(status.GetDerivedExitCode(), status.GetDerivedExitSignal()))
 	}
 	lines = append(lines, timeLines(r)...)
+	if at := r.Preempted(); !at.IsZero() {
+		lines = append(lines, "   PreemptTime="+value.Stamp(at, "None"))
+	}
 	lines = append(lines, placeLines(r, shares, details)...)
 	memory := "MinMemoryNode=" + r.Size(ask.GetMemoryPerNodeMb())
 	if ask.GetMemoryPerCpuMb() > 0 {
@@ -51,6 +55,11 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 	lines = append(lines,
 		fmt.Sprintf("   MinCPUsNode=%d %s MinTmpDiskNode=0", r.MinCPUs(), memory),
 		"   Features="+value.Null(r.Features())+" DelayBoot=00:00:00",
+	)
+	if name := r.Reservation(); name != "" {
+		lines = append(lines, "   Reservation="+name)
+	}
+	lines = append(lines,
 		fmt.Sprintf("   OverSubscribe=%s Contiguous=%d Licenses=%s Network=(null)", r.OverSubscribe(), bit(ask.GetContiguous()), value.Null(r.Licenses())),
 		"   Command="+value.Null(r.Command()),
 		"   WorkDir="+spec.GetWorkDir(),
@@ -60,6 +69,7 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 	}
 	lines = append(lines, "   StdErr="+r.Stderr(), "   StdIn="+r.Stdin(), "   StdOut="+r.Stdout())
 	for _, t := range []struct{ name, text string }{
+		{"CpusPerTres", r.CPUsPerTres()}, {"MemPerTres", r.MemoryPerTres()},
 		{"TresPerJob", r.TresPerJob()}, {"TresPerNode", r.TresPerNode()}, {"TresPerTask", taskGPUs(r)},
 	} {
 		if t.text != "" {
@@ -67,13 +77,13 @@ func jobLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string {
 		}
 	}
 	if n := ask.GetSwitches(); n > 0 {
-		lines = append(lines, fmt.Sprintf("   Switches=%d@%s", n, value.Padded(int64(ask.GetSwitchesWaitS()))))
+		lines = append(lines, fmt.Sprintf("   Switches=%d@%s", n, value.Padded(int64(r.SwitchWait()))))
 	}
 	if n := ask.GetSegment(); n > 0 {
 		lines = append(lines, fmt.Sprintf("   SegmentSize=%d", n))
 	}
-	if ask.GetMemoryPerGpuMb() > 0 {
-		lines = append(lines, fmt.Sprintf("   MemPerTres=gpu:%d", ask.GetMemoryPerGpuMb()))
+	if n := ask.GetNtasksPerGpu(); n > 0 {
+		lines = append(lines, fmt.Sprintf("   NtasksPerTRES=%d", n))
 	}
 	return append(lines, "   ")
 }
@@ -89,6 +99,14 @@ func arrayFields(r *record.Row) string {
 		text += fmt.Sprintf("ArrayTaskThrottle=%d ", most)
 	}
 	return text
+}
+
+// hetFields are those that only components of heterogeneous jobs have.
+func hetFields(r *record.Row) string {
+	if r.HetID() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("HetJobId=%d HetJobOffset=%d ", r.HetID(), r.Offset)
 }
 
 // taskGPUs is what each task asks for, where it asks for GPUs.
@@ -128,7 +146,7 @@ func placeLines(r *record.Row, shares []*apiv1.NodeShare, details bool) []string
 		lines = append(lines, "   BatchHost="+host)
 	}
 	lines = append(lines,
-		fmt.Sprintf("   NumNodes=%s NumCPUs=%d NumTasks=%d CPUs/Task=%d ReqB:S:C:T=0:0:*:*", nodes, r.CPUs(), r.Tasks(), r.CPUsPerTask()),
+		fmt.Sprintf("   NumNodes=%s NumCPUs=%d NumTasks=%d CPUs/Task=%d ReqB:S:C:T=0:0:*:%s", nodes, r.CPUs(), r.Tasks(), r.CPUsPerTask(), r.Threads()),
 		"   ReqTRES="+r.ReqTres(),
 		"   AllocTRES="+value.Null(r.AllocTres()),
 		fmt.Sprintf("   Socks/Node=* NtasksPerN:B:S:C=%d:0:*:* CoreSpec=*", ask.GetNtasksPerNode()),
@@ -196,36 +214,6 @@ func otherGres(share *apiv1.NodeShare) string {
 	return strings.Join(parts, ",")
 }
 
-// stepDevices are the CPUs, GPUs and other devices that a step has of its own.
-func stepDevices(step *apiv1.Step) (cpus int, tres string) {
-	memory, gpus, others := uint64(0), 0, map[string]int{}
-	nodes := map[uint32]bool{}
-	for _, g := range step.GetPlacement().GetGroups() {
-		n := len(g.GetNodes())
-		cpus += n * notation.Mask(g.GetCpuMask()).Count()
-		gpus += n * notation.Mask(g.GetGpuMask()).Count()
-		memory += uint64(n) * g.GetMemoryMb()
-		for _, share := range g.GetGres() {
-			others[share.GetName()] += n * notation.Mask(share.GetMask()).Count()
-		}
-		for _, number := range g.GetNodes() {
-			nodes[number] = true
-		}
-	}
-	if cpus == 0 {
-		return 0, "(null)"
-	}
-	tres = fmt.Sprintf("cpu=%d", cpus)
-	if memory > 0 {
-		tres += ",mem=" + value.Size(memory)
-	}
-	tres += fmt.Sprintf(",node=%d%s", len(nodes), gpuTres(uint32(gpus)))
-	for _, name := range slices.Sorted(maps.Keys(others)) {
-		tres += fmt.Sprintf(",gres/%s=%d", name, others[name])
-	}
-	return cpus, tres
-}
-
 // stepLines writes a step as "show step" does.
 func stepLines(job *apiv1.Job, step *apiv1.Step) []string {
 	limit := "UNLIMITED"
@@ -237,7 +225,7 @@ func stepLines(job *apiv1.Job, step *apiv1.Step) []string {
 		state = "PENDING"
 	}
 	nodes, cpus := 1, 0
-	own, tres := stepDevices(step)
+	own, tres := record.StepDevices(step)
 	if hosts, err := notation.Expand(step.GetNodeList()); err == nil && len(hosts) > 0 {
 		nodes = len(hosts)
 	}
@@ -298,12 +286,15 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool) []string {
 		"   Partitions="+strings.Join(partitions, ",")+" ",
 		fmt.Sprintf("   BootTime=%s SlurmdStartTime=%s", value.Stamp(record.At(spec.GetBootTime()), "None"), value.Stamp(record.At(n.GetJoinTime()), "None")),
 		fmt.Sprintf("   LastBusyTime=%s ResumeAfterTime=%s", value.Stamp(record.At(n.GetLastBusyTime()), "Unknown"), value.Stamp(record.At(n.GetResumeTime()), "None")),
-		fmt.Sprintf("   CfgTRES=cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), gpuTres(uint32(len(spec.GetGpus())))),
+		fmt.Sprintf("   CfgTRES=cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), record.GPUTres(uint32(len(record.GPUsOf(spec))))),
 		"   AllocTRES="+allocTres(n),
 		"   CurrentWatts=0 AveWatts=0",
 	)
 	if n.GetReason() != "" {
 		lines = append(lines, fmt.Sprintf("   Reason=%s [%s@%s]", n.GetReason(), value.Null(n.GetReasonBy()), value.Stamp(record.At(n.GetReasonTime()), "Unknown")))
+	}
+	if r := list.Reserved[n.GetNumber()]; r != nil {
+		lines = append(lines, "   ReservationName="+r.GetName())
 	}
 	return append(lines, conditionLines(n)...)
 }
@@ -326,13 +317,6 @@ func conditionLines(n *apiv1.Node) []string {
 	return lines
 }
 
-func gpuTres(n uint32) string {
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprintf(",gres/gpu=%d", n)
-}
-
 func allocTres(n *apiv1.Node) string {
 	if n.GetCpusAllocated() == 0 {
 		return ""
@@ -341,7 +325,7 @@ func allocTres(n *apiv1.Node) string {
 	if mb := n.GetMemoryAllocatedMb(); mb > 0 {
 		text += ",mem=" + value.Size(mb)
 	}
-	return text + gpuTres(uint32(notation.Mask(n.GetGpusAllocatedMask()).Count()))
+	return text + record.GPUTres(uint32(notation.Mask(n.GetGpusAllocatedMask()).Count()))
 }
 
 // partitionLines writes a partition as "show partition" does.
@@ -349,7 +333,7 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 	mode, grace := record.PreemptMode(p, settings)
 	cpus, memory, gpus := uint32(0), uint64(0), 0
 	for _, n := range members {
-		cpus, memory, gpus = cpus+n.GetSpec().GetCpus(), memory+n.GetSpec().GetMemoryMb(), gpus+len(n.GetSpec().GetGpus())
+		cpus, memory, gpus = cpus+n.GetSpec().GetCpus(), memory+n.GetSpec().GetMemoryMb(), gpus+len(record.GPUsOf(n.GetSpec()))
 	}
 	yes := map[bool]string{true: "YES", false: "NO"}
 	limit := func(seconds uint32, none string) string {
@@ -372,19 +356,23 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 	if mb := p.GetDefaultMemoryPerCpuMb(); mb > 0 {
 		memoryDefault = fmt.Sprintf("DefMemPerCPU=%d", mb)
 	}
+	accounts := "AllowAccounts=" + cmp.Or(strings.Join(p.GetAllowAccounts(), ","), "ALL")
+	if denied := p.GetDenyAccounts(); len(denied) > 0 {
+		accounts += " DenyAccounts=" + strings.Join(denied, ",")
+	}
 	return []string{
 		"PartitionName=" + p.GetName(),
-		"   AllowGroups=ALL AllowAccounts=ALL AllowQos=ALL",
-		"   AllocNodes=ALL Default=" + yes[p.GetIsDefault()] + " QoS=N/A",
+		"   AllowGroups=ALL " + accounts + " AllowQos=" + cmp.Or(strings.Join(p.GetAllowQos(), ","), "ALL"),
+		"   AllocNodes=ALL Default=" + yes[p.GetIsDefault()] + " QoS=" + cmp.Or(p.GetQos(), "N/A"),
 		"   DefaultTime=" + limit(p.GetDefaultTimeS(), "NONE") + fmt.Sprintf(" DisableRootJobs=NO ExclusiveUser=NO GraceTime=%d Hidden=NO", grace),
-		"   MaxNodes=" + most + " MaxTime=" + limit(p.GetMaxTimeS(), "UNLIMITED") + " MinNodes=0 LLN=NO MaxCPUsPerNode=UNLIMITED",
+		"   MaxNodes=" + most + " MaxTime=" + limit(p.GetMaxTimeS(), "UNLIMITED") + fmt.Sprintf(" MinNodes=%d LLN=NO MaxCPUsPerNode=UNLIMITED", p.GetMinNodes()),
 		"   Nodes=" + record.NodeNames(members),
-		fmt.Sprintf("   PriorityJobFactor=1 PriorityTier=%d RootOnly=NO ReqResv=NO OverSubscribe=%s", record.PriorityTier(p), share),
+		fmt.Sprintf("   PriorityJobFactor=%d PriorityTier=%d RootOnly=NO ReqResv=NO OverSubscribe=%s", p.GetPriorityFactor(), record.PriorityTier(p), share),
 		"   OverTimeLimit=NONE PreemptMode=" + mode,
 		fmt.Sprintf("   State=%s TotalCPUs=%d TotalNodes=%d SelectTypeParameters=NONE", state, cpus, len(members)),
 		"   JobDefaults=(null)",
 		"   " + memoryDefault + " MaxMemPerNode=UNLIMITED",
-		fmt.Sprintf("   TRES=cpu=%d,mem=%dM,node=%d,billing=%d%s", cpus, memory, len(members), cpus, gpuTres(uint32(gpus))),
+		fmt.Sprintf("   TRES=cpu=%d,mem=%dM,node=%d,billing=%d%s", cpus, memory, len(members), cpus, record.GPUTres(uint32(gpus))),
 	}
 }
 
@@ -417,7 +405,8 @@ func nodeObject(n *apiv1.Node, list *fetch.Nodes) document.Object {
 		pair("reason_changed_at", document.Moment(record.At(n.GetReasonTime()))), pair("reason_set_by_user", n.GetReasonBy()),
 		pair("slurmd_start_time", document.Moment(record.At(n.GetJoinTime()))),
 		pair("state", list.State(n).Words()), pair("temporary_disk", 0), pair("weight", 1),
-		pair("tres", fmt.Sprintf("cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), gpuTres(uint32(len(spec.GetGpus()))))),
+		pair("tres", fmt.Sprintf("cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), record.GPUTres(uint32(len(record.GPUsOf(spec)))))),
+		pair("reservation", list.Reserved[n.GetNumber()].GetName()), pair("resume_after", document.Moment(record.At(n.GetResumeTime()))),
 		pair("tres_used", allocTres(n)), pair("version", spec.GetAgentVersion()),
 	}
 }

@@ -467,3 +467,15 @@ func TestAnElementHasAnIDOfItsOwn(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatTheSchedulerKnowsIsTold(t *testing.T) {
+	slurmtest.Expect(t, Run, "scontrol show", map[string]string{
+		"job 30":        "…ReqB:S:C:T=0:0:*:1…CpusPerTres=gres/gpu:4 MemPerTres=gres/gpu:1024…Switches=1@00:10:00…NtasksPerTRES=3",
+		"job 32":        "…Reservation=pull",
+		"job 33+1":      "…NumNodes=2…HetJobId=33 HetJobOffset=1",
+		"job -d":        "…CPU_IDs=8",
+		"node n4":       "…ReservationName=pull",
+		"partition low": "…AllowAccounts=lab DenyAccounts=guest AllowQos=cheap…QoS=cheap…MinNodes=2…PriorityJobFactor=5",
+		"config":        "…MaxArraySize = 50…priority/multifactor PriorityWeightAge = 7…topology/tree",
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect/v2"
@@ -25,7 +26,7 @@ var entities = []struct {
 	refuse      string
 }{
 	{name: "aliases", least: "al", refuse: "nodes are known by their names only"},
-	{name: "assoc_mgr", least: "ass", refuse: "there are no associations yet"},
+	{name: "assoc_mgr", least: "ass", refuse: "use sacctmgr show associations, and sshare"},
 	{name: "bbstat", least: "bbs", refuse: "Muster has no burst buffers"},
 	{name: "burstbuffer", least: "bu", refuse: "Muster has no burst buffers"},
 	{name: "config", least: "con", run: showConfig},
@@ -115,6 +116,14 @@ func showJobs(ctx context.Context, c *call, id string) error {
 	if err != nil {
 		return err
 	}
+	listed := make([]*apiv1.Job, len(rows))
+	for i, r := range rows {
+		listed[i] = r.Job
+	}
+	if err := fetch.Complete(ctx, cluster, view, listed, nil); err != nil {
+		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
+		return errSilent
+	}
 	if json {
 		jobs := []document.Object{}
 		for _, r := range rows {
@@ -129,9 +138,19 @@ func showJobs(ctx context.Context, c *call, id string) error {
 		fmt.Fprintln(c.s.Stdout, "No jobs in the system")
 		return nil
 	}
+	named, err := fetch.JobIDs(id)
+	if err != nil {
+		return err
+	}
 	var records [][]string
 	for _, r := range rows {
-		records = append(records, jobLines(r, shares[r.Job.GetId()], c.options.Has("details")))
+		all := shares[r.Job.GetId()]
+		for _, part := range r.Components(all) {
+			if named.HasComponent(r.Job.GetId(), part.Offset) {
+				own := slices.DeleteFunc(slices.Clone(all), func(s *apiv1.NodeShare) bool { return s.GetComponent() != part.Offset })
+				records = append(records, jobLines(part, own, c.options.Has("details")))
+			}
+		}
 	}
 	return c.print(records, "")
 }
@@ -149,17 +168,27 @@ func (c *call) jobs(ctx context.Context, cluster session.Cluster, word string, v
 		var rows []*record.Row
 		for _, job := range listing.Jobs {
 			rows = append(rows, &record.Row{Job: job, View: view})
+			if job.GetStatus().GetAttempt() == 0 || rows[len(rows)-1].HetID() == 0 && !c.options.Has("details") {
+				continue
+			}
+			if answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job.GetId()}); err == nil {
+				shares[job.GetId()] = answer.GetShares()
+			}
 		}
 		return rows, shares, nil
 	}
 	named, err := fetch.JobIDs(word)
-	if err != nil || named.Empty() {
+	if err != nil || named.Count == 0 {
 		fmt.Fprintln(c.s.Stderr, "slurm_load_jobs error: Invalid job id specified")
 		return nil, nil, errSilent
 	}
 	var rows []*record.Row
-	for _, id := range named.IDs {
+	for _, id := range named.Listed() {
 		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+		if err == nil && !named.Has(answer.GetJob()) { // it has no such component
+			fmt.Fprintln(c.s.Stderr, "slurm_load_jobs error: Invalid job id specified")
+			return nil, nil, errSilent
+		}
 		if err == nil && answer.GetJob().GetStatus().GetArrayJobId() == 0 {
 			view.Now = fetch.StateTime(answer.GetInfo())
 			rows = append(rows, &record.Row{Job: answer.GetJob(), View: view})
@@ -201,7 +230,7 @@ func (c *call) array(ctx context.Context, cluster session.Cluster, named *fetch.
 	var rows []*record.Row
 	for _, job := range listing.Jobs {
 		rows = append(rows, &record.Row{Job: job, View: view, Some: named.Some(job)})
-		if job.GetStatus().GetAttempt() == 0 || !c.options.Has("details") && !c.options.Has("json") {
+		if job.GetStatus().GetAttempt() == 0 || rows[len(rows)-1].HetID() == 0 && !c.options.Has("details") && !c.options.Has("json") {
 			continue
 		}
 		if answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job.GetId()}); err == nil {

@@ -81,14 +81,20 @@ func defaultTime(g *group) string {
 }
 
 func jobSize(g *group) string {
-	switch n := g.partition.GetMaxNodes(); n {
+	least := max(1, g.partition.GetMinNodes())
+	switch most := g.partition.GetMaxNodes(); most {
 	case 0:
-		return "1-infinite"
-	case 1:
-		return "1"
+		return fmt.Sprintf("%d-infinite", least)
+	case least:
+		return fmt.Sprint(least)
 	default:
-		return fmt.Sprintf("1-%d", n)
+		return fmt.Sprintf("%d-%d", least, most)
 	}
+}
+
+func preemptMode(g *group) string {
+	mode, _ := record.PreemptMode(g.partition, g.settings)
+	return mode
 }
 
 func oversubscribe(g *group) string {
@@ -176,12 +182,12 @@ var letters = map[byte]field{
 	'G': {Header: "GRES", Value: first(func(n *apiv1.Node) string { return value.Null(record.Gres(n)) })},
 	'h': {Header: "OVERSUBSCRIBE", Value: oversubscribe},
 	'H': {Header: "TIMESTAMP", Value: first(reasonTime)},
-	'i': {Header: "RESERVATION", Value: constant("")},
-	'I': {Header: "PRIO_JOB_FACTOR", Value: constant("1")},
+	'i': {Header: "RESERVATION", Value: func(g *group) string { return g.reservation }},
+	'I': {Header: "PRIO_JOB_FACTOR", Value: func(g *group) string { return fmt.Sprint(g.partition.GetPriorityFactor()) }},
 	'l': {Header: "TIMELIMIT", Value: maxTime},
 	'L': {Header: "DEFAULTTIME", Value: defaultTime},
 	'm': {Header: "MEMORY", Value: memory},
-	'M': {Header: "PREEMPT_MODE", Value: constant("OFF")},
+	'M': {Header: "PREEMPT_MODE", Value: preemptMode},
 	'n': {Header: "HOSTNAMES", Value: first(hostName)},
 	'N': {Header: "NODELIST", Value: func(g *group) string { return record.NodeNames(g.nodes) }},
 	'o': {Header: "NODE_ADDR", Value: first(address)},
@@ -209,7 +215,7 @@ var letters = map[byte]field{
 var roles = map[byte]role{
 	'a': ofPart, 'B': ofPart, 'g': ofPart, 'h': ofPart, 'I': ofPart, 'l': ofPart, 'L': ofPart, 'M': ofPart, 'p': ofPart, 'P': ofPart,
 	'r': ofPart, 'R': ofPart, 's': ofPart, 'S': ofPart,
-	'b': tells, 'E': tells, 'f': tells, 'G': tells, 'H': tells, 'n': tells, 'o': tells, 't': tells, 'T': tells, 'u': tells, 'U': tells, 'v': tells,
+	'b': tells, 'E': tells, 'f': tells, 'G': tells, 'H': tells, 'i': tells, 'n': tells, 'o': tells, 't': tells, 'T': tells, 'u': tells, 'U': tells, 'v': tells,
 	'c': measures, 'd': measures, 'e': measures, 'm': measures, 'O': measures, 'w': measures, 'X': measures, 'Y': measures, 'z': measures, 'Z': measures,
 }
 

@@ -8,19 +8,22 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // group is a row: nodes of a partition that are shown together.
 type group struct {
-	cluster   string
-	partition *apiv1.Partition
-	index     int // position of the partition in the configuration
-	nodes     []*apiv1.Node
-	state     record.NodeState // of the first node
-	members   int              // nodes of the whole partition
-	names     func(uid uint32) string
+	cluster     string
+	partition   *apiv1.Partition
+	index       int // position of the partition in the configuration
+	nodes       []*apiv1.Node
+	state       record.NodeState // of the first node
+	reservation string           // in force on the first node
+	members     []*apiv1.Node    // of the whole partition
+	settings    *apiv1.Settings
+	names       func(uid uint32) string
 }
 
 // role is what a column does to the grouping.
@@ -57,7 +60,7 @@ type grouping struct {
 }
 
 // gather makes the rows from what passes keep.
-func (how grouping) gather(list *fetch.Nodes, cluster string, names func(uint32) string, partitions []string,
+func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster string, names func(uint32) string, partitions []string,
 	keep func(*apiv1.Node, record.NodeState) bool) []*group {
 	var groups []*group
 	found := map[string]*group{}
@@ -84,7 +87,8 @@ func (how grouping) gather(list *fetch.Nodes, cluster string, names func(uint32)
 			if !keep(n, state) {
 				continue
 			}
-			g := &group{cluster: cluster, partition: p, index: i, nodes: []*apiv1.Node{n}, state: state, members: len(members), names: names}
+			g := &group{cluster: cluster, partition: p, index: i, nodes: []*apiv1.Node{n}, state: state, members: members, names: names,
+				settings: settings, reservation: list.Reserved[n.GetNumber()].GetName()}
 			key := ""
 			for _, of := range how.keys {
 				key += of(g) + "\x00"
@@ -95,7 +99,7 @@ func (how grouping) gather(list *fetch.Nodes, cluster string, names func(uint32)
 			add(g, key)
 		}
 		if len(members) == 0 && keep(nil, record.NodeState{}) && how.parts {
-			groups = append(groups, &group{cluster: cluster, partition: p, index: i, names: names})
+			groups = append(groups, &group{cluster: cluster, partition: p, index: i, names: names, settings: settings})
 		}
 	}
 	return groups
@@ -123,6 +127,10 @@ func order(groups []*group, text string) {
 			}
 		case 't', 'T':
 			by = func(a, b *group) int { return a.state.Weight() - b.state.Weight() }
+		case 'l':
+			by = func(a, b *group) int { return longer(a.partition.GetMaxTimeS(), b.partition.GetMaxTimeS()) }
+		case 'L':
+			by = func(a, b *group) int { return longer(a.partition.GetDefaultTimeS(), b.partition.GetDefaultTimeS()) }
 		case 'N', 'n':
 			by = func(a, b *group) int { return notation.Compare(firstName(a), firstName(b)) }
 		default:
@@ -147,6 +155,11 @@ func order(groups []*group, text string) {
 		}
 		return 0
 	})
+}
+
+// longer compares limits of which 0 is none.
+func longer(a, b uint32) int {
+	return cmp.Compare(cmp.Or(a, value.Unlimited), cmp.Or(b, value.Unlimited))
 }
 
 func firstName(g *group) string {

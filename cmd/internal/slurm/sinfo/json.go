@@ -84,7 +84,7 @@ func row(g *group) object {
 		{Key: "comment", Value: ""},
 		{Key: "extra", Value: ""},
 		{Key: "reason", Value: why},
-		{Key: "reservation", Value: ""},
-		{Key: "partition", Value: document.Partition(g.partition, g.members, nil)},
+		{Key: "reservation", Value: g.reservation},
+		{Key: "partition", Value: document.Partition(g.partition, len(g.members), g.members)},
 	}
 }

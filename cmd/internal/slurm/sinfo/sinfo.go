@@ -335,9 +335,17 @@ func (q *query) list(ctx context.Context, s *session.Session) int {
 		q.useNames(v.Text)
 	}
 	if q.options.Has("json") {
-		q.how = grouping{parts: true, keys: []func(*group) string{stateText(record.NodeState.Long), letters['G'].Value, letters['E'].Value}, single: q.options.Has("Node")}
+		q.how = grouping{parts: true, keys: []func(*group) string{stateText(record.NodeState.Long), letters['G'].Value, letters['E'].Value,
+			letters['f'].Value, letters['i'].Value}, single: q.options.Has("Node")}
 	}
-	groups := q.how.gather(list, cluster.ClusterName(), s.UserName, q.partitions, q.keep)
+	var settings *apiv1.Settings
+	if strings.Contains(q.sort, "M") || slices.ContainsFunc(q.layout.Columns, func(c format.Column[*group]) bool { return c.Field.Header == letters['M'].Header }) {
+		if settings, err = fetch.Settings(ctx, cluster, list.Read); err != nil {
+			fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_partitions", err))
+			return 1
+		}
+	}
+	groups := q.how.gather(list, settings, cluster.ClusterName(), s.UserName, q.partitions, q.keep)
 	order(groups, q.sort)
 	if q.options.Has("json") {
 		return writeJSON(s, groups, cluster.ClusterName())

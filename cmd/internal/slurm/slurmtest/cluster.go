@@ -52,6 +52,8 @@ type Cluster struct {
 	Reserved []*apiv1.Reservation
 	// Licenses are those that the configuration counts.
 	Licenses []*apiv1.License
+	// Settings are the other settings.
+	Settings *apiv1.Settings
 	// Accounting has accounts, users, qualities of service, shares and priorities.
 	Accounting Accounting
 	Blobs      map[string][]byte
@@ -522,8 +524,10 @@ func (c *Cluster) UpdateNodes(_ context.Context, r *apiv1.UpdateNodesRequest) (*
 
 // GetCluster describes the cluster.
 func (c *Cluster) GetCluster(context.Context, *apiv1.GetClusterRequest) (*apiv1.GetClusterResponse, error) {
+	settings := &apiv1.Settings{Licenses: c.Licenses}
+	proto.Merge(settings, c.Settings)
 	return &apiv1.GetClusterResponse{
-		Configuration: &apiv1.Configuration{ClusterName: "base", Partitions: c.Partitions, Settings: &apiv1.Settings{Licenses: c.Licenses}},
+		Configuration: &apiv1.Configuration{ClusterName: "base", Partitions: c.Partitions, Settings: settings},
 		Members:       c.Members, Info: c.info(),
 	}, nil
 }

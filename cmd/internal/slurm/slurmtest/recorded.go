@@ -35,7 +35,7 @@ const unlimited = 4294967295
 func Recorded(t testing.TB) *Cluster {
 	t.Helper()
 	c := &Cluster{Now: Day("14:10:04"), Attempts: map[uint32][]*apiv1.Attempt{}, Shares: map[uint32][]*apiv1.NodeShare{}}
-	c.Partitions = []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true, PriorityTier: 1}}
+	c.Partitions = []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true, PriorityTier: 1, PriorityFactor: 1}}
 	for i := uint32(1); i <= 4; i++ {
 		c.NodeList = append(c.NodeList, node(i))
 	}

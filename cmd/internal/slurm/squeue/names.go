@@ -37,24 +37,24 @@ var same = []struct {
 
 // absent are fields of -O that no job of Muster has.
 var absent = []struct{ name, header, text string }{
-	{"admincomment", "ADMIN_COMMENT", "(null)"}, {"arrayjobidraw", "ARRAY_JOB_ID", "0"}, {"associd", "ASSOC_ID", "0"},
+	{"admincomment", "ADMIN_COMMENT", "(null)"}, {"associd", "ASSOC_ID", "0"},
 	{"boardspernode", "BOARDS_PER_NODE", "N/A"}, {"burstbuffer", "BURST_BUFFER", "N/A"},
 	{"burstbufferstate", "BURST_BUFFER_STATE", "N/A"}, {"clusterfeature", "CLUSTER_FEATURES", "(null)"},
 	{"container", "CONTAINER", "(null)"}, {"containerid", "CONTAINER_ID", "(null)"}, {"cpufreq", "CPUFREQ", "N/A"},
-	{"cpuspertres", "CPUS_PER_TRES", "N/A"}, {"deadline", "DEADLINE", "N/A"}, {"delayboot", "DELAY_BOOT", "00:00:00"},
-	{"fednodes", "FED_NODES", "N/A"}, {"hetjobid", "HET_JOB_ID", "0"}, {"hetjobidset", "HET_JOB_ID_SET", "N/A"},
-	{"hetjoboffset", "HET_JOB_OFFSET", "N/A"}, {"maxcpus", "MAX_CPUS", "0"}, {"mcslabel", "MCSLABEL", "N/A"}, {"lastschedeval", "LAST_SCHED_EVAL", "N/A"},
-	{"mempertres", "MEM_PER_TRES", "N/A"}, {"mintime", "MIN_TIME", "N/A"}, {"network", "NETWORK", "(null)"},
+	{"delayboot", "DELAY_BOOT", "00:00:00"},
+	{"fednodes", "FED_NODES", "N/A"},
+	{"maxcpus", "MAX_CPUS", "0"}, {"mcslabel", "MCSLABEL", "N/A"}, {"lastschedeval", "LAST_SCHED_EVAL", "N/A"},
+	{"mintime", "MIN_TIME", "N/A"}, {"network", "NETWORK", "(null)"},
 	{"ntperboard", "TASKS_PER_BOARD", "N/A"}, {"ntpercore", "TASKS_PER_CORE", "N/A"},
 	{"ntpersocket", "TASKS_PER_SOCKET", "N/A"}, {"origin", "ORIGIN", "N/A"}, {"originraw", "ORIGIN", "0"},
-	{"preempttime", "PREEMPT_TIME", "N/A"}, {"prefer", "PREFER", "(null)"}, {"profile", "PROFILE", "0"},
-	{"reboot", "REBOOT", "0"}, {"reqswitch", "REQ_SWITCH", "0"}, {"resizetime", "RESIZE_TIME", "N/A"},
+	{"prefer", "PREFER", "(null)"}, {"profile", "PROFILE", "0"},
+	{"reboot", "REBOOT", "0"}, {"resizetime", "RESIZE_TIME", "N/A"},
 	{"resvport", "RESV_PORTS", "0"}, {"siblingsactive", "ACTIVE_SIBLINGS", "N/A"}, {"siblingsactiveraw", "ACTIVE_SIBLINGS", "0"},
 	{"siblingsviable", "VIABLE_SIBLINGS", "N/A"}, {"siblingsviableraw", "VIABLE_SIBLINGS", "0"},
 	{"sperboard", "SOCKETS_PER_BOARD", "N/A"}, {"stepid", "STEPID", "N/A"}, {"stepname", "STEPNAME", "N/A"},
 	{"stepstate", "STEPSTATE", "N/A"}, {"systemcomment", "SYSTEM_COMMENT", "(null)"}, {"tresbind", "TRES_BIND", "N/A"},
 	{"tresfreq", "TRES_FREQ", "N/A"}, {"trespersocket", "TRES_PER_SOCKET", "N/A"}, {"tresperstep", "TRES_PER_STEP", "N/A"},
-	{"wait4switch", "WAIT4SWITCH", "0"}, {"crondefaultpartition", "CRON", "N/A"},
+	{"crondefaultpartition", "CRON", "N/A"},
 }
 
 // names returns the fields of -O by their normal names.
@@ -111,6 +111,24 @@ var own = map[string]field{
 	"tresalloc":   {Header: "TRES_ALLOC", Value: tresAlloc},
 	"tresperjob":  {Header: "TRES_PER_JOB", Value: func(r *row) string { return orNA(r.TresPerJob()) }},
 	"trespertask": {Header: "TRES_PER_TASK", Value: func(r *row) string { return orNA(r.TresPerTask()) }},
+
+	"cpuspertres":   {Header: "CPUS_PER_TRES", Value: func(r *row) string { return orNA(r.CPUsPerTres()) }},
+	"deadline":      {Header: "DEADLINE", Value: func(r *row) string { return value.Stamp(record.At(r.Job.GetSpec().GetDeadline()), "N/A") }},
+	"hetjobid":      {Header: "HET_JOB_ID", Value: num((*row).HetID)},
+	"hetjobidset":   {Header: "HET_JOB_ID_SET", Value: func(r *row) string { return orNA(r.HetIDSet()) }},
+	"hetjoboffset":  {Header: "HET_JOB_OFFSET", Value: hetOffset},
+	"mempertres":    {Header: "MEM_PER_TRES", Value: func(r *row) string { return orNA(r.MemoryPerTres()) }},
+	"preempttime":   {Header: "PREEMPT_TIME", Value: func(r *row) string { return value.Stamp(r.Preempted(), "N/A") }},
+	"reqswitch":     {Header: "REQ_SWITCH", Value: num(func(r *row) uint32 { return r.Job.GetSpec().GetResources().GetSwitches() })},
+	"wait4switch":   {Header: "WAIT4SWITCH", Value: num((*row).SwitchWait)},
+	"arrayjobidraw": {Header: "ARRAY_JOB_ID", Value: num(func(r *row) uint32 { return r.Job.GetStatus().GetArrayJobId() })},
+}
+
+func hetOffset(r *row) string {
+	if r.HetID() == 0 {
+		return "N/A"
+	}
+	return strconv.FormatUint(uint64(r.Offset), 10)
 }
 
 func bit(b bool) string {

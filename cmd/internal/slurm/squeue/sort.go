@@ -21,7 +21,14 @@ func moment(t time.Time) int64 {
 
 // numeric are the fields that sort as numbers.
 var numeric = map[byte]func(*row) int64{
-	'A': jobNumber, 'i': jobNumber, 'F': jobNumber, 'K': jobNumber,
+	'A': func(r *row) int64 {
+		if r.Step != nil {
+			return int64(r.Step.GetNumTasks())
+		}
+		return int64(r.Job.GetId())
+	},
+	'F': func(r *row) int64 { return int64(r.ArrayID()) },
+	'K': index,
 	'c': func(r *row) int64 { return int64(r.MinCPUs()) },
 	'C': func(r *row) int64 { return int64(r.CPUs()) },
 	'D': func(r *row) int64 { return int64(r.Nodes()) },
@@ -34,7 +41,10 @@ var numeric = map[byte]func(*row) int64{
 		}
 		return math.MaxInt64
 	},
-	'm': func(r *row) int64 { return int64(r.Job.GetSpec().GetResources().GetMemoryPerNodeMb()) },
+	'm': func(r *row) int64 {
+		ask := r.Job.GetSpec().GetResources()
+		return int64(cmp.Or(ask.GetMemoryPerCpuMb(), ask.GetMemoryPerNodeMb()))
+	},
 	'M': func(r *row) int64 {
 		if r.Step != nil {
 			return stepUsed(r)
@@ -43,15 +53,37 @@ var numeric = map[byte]func(*row) int64{
 	},
 	'p': func(r *row) int64 { return int64(r.Priority()) },
 	'Q': func(r *row) int64 { return int64(r.Priority()) },
-	'S': func(r *row) int64 { return moment(r.Start()) },
+	'S': func(r *row) int64 {
+		if r.Step != nil {
+			return moment(record.At(r.Step.GetStartTime()))
+		}
+		return moment(r.Start())
+	},
 	'U': func(r *row) int64 { return int64(uid(r)) },
 	'V': func(r *row) int64 { return moment(record.At(r.Job.GetStatus().GetSubmitTime())) },
 	'y': func(r *row) int64 { return int64(r.Job.GetSpec().GetNice()) },
 }
 
-func jobNumber(r *row) int64 { return int64(r.Job.GetId())<<32 | int64(r.Step.GetId()) }
+// index is that of the row's first element; jobs that are no arrays come last.
+func index(r *row) int64 {
+	if r.Job.GetStatus().GetArrayJobId() == 0 {
+		return math.MaxInt64
+	}
+	return int64(r.Elements().First())
+}
+
+// byID orders as ids are written: by job or array, element, component and step.
+func byID(a, b *row) int {
+	if n := cmp.Compare(a.ArrayID(), b.ArrayID()); n != 0 {
+		return n
+	}
+	return cmp.Or(cmp.Compare(index(a), index(b)), cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.Step.GetId(), b.Step.GetId()))
+}
 
 func limitNumber(r *row) int64 {
+	if r.Step != nil {
+		return cmp.Or(int64(r.Step.GetSpec().GetTimeLimitS()), math.MaxInt64)
+	}
 	if n, ok := r.LimitSeconds(); ok {
 		return n
 	}
@@ -59,11 +91,13 @@ func limitNumber(r *row) int64 {
 }
 
 // order sorts rows, which are in order of ids, by the keys; equal rows stay in that order.
-func order(rows []*row, keys []format.SortKey) {
+func order(rows []*row, keys []format.SortKey, steps bool) {
 	var compare []func(a, b *row) int
 	for _, key := range keys {
 		var by func(a, b *row) int
-		if number, ok := numeric[key.Letter]; ok {
+		if key.Letter == 'i' {
+			by = byID
+		} else if number, ok := numeric[key.Letter]; ok {
 			by = func(a, b *row) int { return cmp.Compare(number(a), number(b)) }
 		} else {
 			letter := key.Letter
@@ -71,6 +105,9 @@ func order(rows []*row, keys []format.SortKey) {
 				letter = 't'
 			}
 			text := letters[letter].Value
+			if f, ok := stepLetters[letter]; ok && steps {
+				text = f.Value
+			}
 			if text == nil {
 				continue
 			}

@@ -2,6 +2,7 @@ package squeue
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -46,7 +47,7 @@ type query struct {
 	qos     []string
 	// reservations are those that jobs may ask for; nil for all jobs.
 	reservations []string
-	nothing      bool // a filter that no job passes
+	licenses     []string
 	notUser      *uint32
 	layout       format.Layout[*row]
 	unknown      []string // names of -O that no field has
@@ -132,6 +133,9 @@ func parse(s *session.Session, o *option.Set, operands []string) (*query, error)
 	if v, ok := o.Get("json"); ok && v.Given && !document.Speaks(v.Text) {
 		return nil, fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
 	}
+	if q.steps && o.Has("json") {
+		return nil, errors.New("--steps with --json is not supported yet: sacct --json has the steps of jobs")
+	}
 	return q, nil
 }
 
@@ -142,7 +146,7 @@ func (q *query) readJobs(jobs, stepList string) error {
 	}
 	q.ids, q.named = ids, ids.Count
 	if ids.Count > 0 {
-		q.filter.JobIds, q.filter.Elements, q.nothing = ids.IDs, ids.Elements, ids.Empty()
+		q.filter.JobIds, q.filter.Elements = ids.Listed(), ids.Elements
 	}
 	if stepList == "" {
 		return nil
@@ -180,7 +184,7 @@ func (q *query) readWho(s *session.Session) error {
 		q.notUser = &s.UID
 	}
 	for name, to := range map[string]*[]string{
-		"account": &q.filter.Accounts, "name": &q.filter.Names, "partition": &q.filter.Partitions, "qos": &q.qos,
+		"account": &q.filter.Accounts, "name": &q.filter.Names, "partition": &q.filter.Partitions, "licenses": &q.licenses,
 	} {
 		if v, ok := o.Get(name); ok && v.Text != "" {
 			*to = strings.Split(v.Text, ",")
@@ -193,7 +197,6 @@ func (q *query) readWho(s *session.Session) error {
 		}
 		q.filter.Nodes = hosts
 	}
-	q.nothing = q.nothing || o.Text("licenses") != ""
 	if v, ok := o.Get("reservation"); ok {
 		q.reservations = strings.Split(v.Text, ",")
 	}
@@ -288,9 +291,6 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 	if json {
 		return document.WriteJobs(s, rows, view)
 	}
-	if !q.steps {
-		rows = components(ctx, cluster, rows)
-	}
 	if q.every > 0 || q.options.Has("long") {
 		fmt.Fprintln(s.Stdout, view.Now.Format("Mon Jan 02 15:04:05 2006"))
 	}
@@ -300,9 +300,9 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 	return q.write(s.Stdout, rows)
 }
 
-// components shows heterogeneous jobs by their components.
-func components(ctx context.Context, cluster session.Cluster, rows []*row) []*row {
-	var all []*row
+// components shows heterogeneous jobs by those of their components that are wanted.
+func (q *query) components(ctx context.Context, cluster session.Cluster, rows []*row) []*row {
+	all := make([]*row, 0, len(rows))
 	for _, r := range rows {
 		if len(r.Job.GetSpec().GetResources().GetComponents()) == 0 {
 			all = append(all, r)
@@ -315,7 +315,11 @@ func components(ctx context.Context, cluster session.Cluster, rows []*row) []*ro
 				shares = answer.GetShares()
 			}
 		}
-		all = append(all, r.Components(shares)...)
+		for _, part := range r.Components(shares) {
+			if q.ids.HasComponent(r.Job.GetId(), part.Offset) && (shares == nil || part.OnNodes(q.filter.GetNodes())) {
+				all = append(all, part)
+			}
+		}
 	}
 	return all
 }
@@ -369,13 +373,8 @@ func (q *query) write(to io.Writer, rows []*row) int {
 // exists.
 func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cluster, full bool) ([]*row, *record.View, error) {
 	view := &record.View{Names: s, Now: s.Now(), Cluster: cluster.ClusterName(), Raw: q.options.Has("noconvert")}
-	if q.nothing {
-		if q.named > 0 {
-			return nil, view, nil
-		}
-		return []*row{}, view, nil
-	}
-	request := &apiv1.ListJobsRequest{Filter: q.filter, Brief: !full && !q.layout.NeedsFull(), Steps: q.steps}
+	wide := q.layout.NeedsFull() || slices.ContainsFunc(q.keys, func(k format.SortKey) bool { return letters[k.Letter].Full })
+	request := &apiv1.ListJobsRequest{Filter: q.filter, Brief: !full && !wide, Steps: q.steps}
 	if !q.filter.GetActive() && q.named == 0 && !q.steps {
 		q.filter.EndedSince = fetch.Recent(s.Now())
 	}
@@ -384,8 +383,17 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 		return nil, nil, err
 	}
 	view.Now = listing.Now
-	if full || slices.ContainsFunc(q.layout.Columns, func(c format.Column[*row]) bool { return planned[c.Field.Header] }) {
+	if full || q.uses(planned) {
 		view.Starts = fetch.Starts(ctx, cluster)
+	}
+	if full || q.reservations != nil || q.uses(completed) {
+		err = fetch.Complete(ctx, cluster, view, listing.Jobs, request.Read)
+	}
+	if list := q.options.Text("qos"); err == nil && list != "" {
+		q.qos, err = fetch.Qos(ctx, cluster, list, request.Read)
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 	if q.named > 0 && len(listing.Jobs) == 0 {
 		exists, err := q.exists(ctx, cluster)
@@ -401,9 +409,21 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 			rows = q.jobRows(rows, job, view)
 		}
 	}
-	order(rows, q.keys)
+	if !q.steps && !full {
+		rows = q.components(ctx, cluster, rows)
+	}
+	order(rows, q.keys, q.steps)
 	return rows, view, nil
 }
+
+// uses tells whether a field with one of these headers is shown or sorted by.
+func (q *query) uses(headers map[string]bool) bool {
+	return slices.ContainsFunc(q.layout.Columns, func(c format.Column[*row]) bool { return headers[c.Field.Header] }) ||
+		slices.ContainsFunc(q.keys, func(k format.SortKey) bool { return headers[letters[k.Letter].Header] })
+}
+
+// completed are the headers of fields that need fetch.Complete.
+var completed = map[string]bool{"RESERVATION": true, "WAIT4SWITCH": true}
 
 // planned are the headers of fields that show when and where jobs are expected to begin.
 var planned = map[string]bool{"START_TIME": true, "END_TIME": true, "SCHEDNODES": true}
@@ -417,28 +437,29 @@ func (q *query) exists(ctx context.Context, cluster session.Cluster) (bool, erro
 	return err == nil && len(listing.Jobs) > 0, err
 }
 
-// wanted applies the filters that the server does not know.
-func (q *query) wanted(job *apiv1.Job) bool {
-	return (q.reservations == nil || slices.Contains(q.reservations, job.GetSpec().GetReservation())) && (q.qos == nil || slices.Contains(q.qos, job.GetSpec().GetQos())) &&
-		(q.notUser == nil || job.GetOwner().GetUid() != *q.notUser)
+// wanted applies the filters that the server does not know, or takes more widely.
+func (q *query) wanted(r *row) bool {
+	job := r.Job
+	return r.InReservation(q.reservations) && r.InPartition(q.filter.GetPartitions()) && r.OnNodes(q.filter.GetNodes()) &&
+		(q.qos == nil || slices.Contains(q.qos, job.GetSpec().GetQos())) && (q.licenses == nil || r.HasLicense(q.licenses)) &&
+		(q.notUser == nil || job.GetOwner().GetUid() != *q.notUser) && (q.ids.Components == nil || q.ids.Has(job)) && q.states.Match(job.GetStatus())
 }
 
 func (q *query) jobRows(rows []*row, job *apiv1.Job, view *record.View) []*row {
-	if !q.wanted(job) || !q.states.Match(job.GetStatus()) {
-		return rows
+	partitions := []string{""}
+	if named := job.GetSpec().GetPartitions(); len(named) > 1 && q.options.Has("priority") && job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_PENDING {
+		partitions = named
 	}
-	candidates := job.GetSpec().GetPartitions()
-	if q.options.Has("priority") && len(candidates) > 1 && job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_PENDING {
-		for _, name := range candidates {
-			rows = append(rows, &row{Job: job, Partition: name, View: view})
+	for _, name := range partitions {
+		switch r := (&row{Job: job, Partition: name, View: view, Some: q.ids.Some(job)}); {
+		case !q.wanted(r):
+		case q.options.Has("array") || q.options.Has("array-unique"):
+			rows = append(rows, r.Each()...)
+		default:
+			rows = append(rows, r)
 		}
-		return rows
 	}
-	r := &row{Job: job, View: view, Some: q.ids.Some(job)}
-	if q.options.Has("array") || q.options.Has("array-unique") {
-		return append(rows, r.Each()...)
-	}
-	return append(rows, r)
+	return rows
 }
 
 func (q *query) stepRows(rows []*row, listing *fetch.Listing, view *record.View) []*row {
@@ -448,11 +469,12 @@ func (q *query) stepRows(rows []*row, listing *fetch.Listing, view *record.View)
 	}
 	for _, step := range listing.Steps {
 		job := jobs[step.GetJobId()]
+		r := &row{Job: job, Step: step, View: view}
 		switch {
-		case job == nil || !q.wanted(job):
+		case job == nil || !q.wanted(r):
 		case q.stepIDs != nil && !q.stepIDs[[2]uint32{job.GetId(), step.GetId()}] && !q.stepIDs[[2]uint32{job.GetId(), record.BatchStep + 1}]:
 		case step.GetState() == apiv1.StepState_STEP_STATE_PREPARING || step.GetState() == apiv1.StepState_STEP_STATE_RUNNING:
-			rows = append(rows, &row{Job: job, Step: step, View: view})
+			rows = append(rows, r)
 		}
 	}
 	return rows

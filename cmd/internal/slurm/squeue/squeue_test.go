@@ -186,7 +186,7 @@ func TestJSONSpeaks2411AndHonoursFilters(t *testing.T) {
 }
 
 func TestBriefListingsUnlessAColumnNeedsMore(t *testing.T) {
-	for format, brief := range map[string]bool{"%i %T": true, "%k,%A": false, "%Z": false} {
+	for format, brief := range map[string]bool{"%i %T": true, "%k,%A": false, "%Z": false, "%B": false} {
 		c := slurmtest.Recorded(t)
 		c.Run(t, Run, "squeue", "-h", "-o", format)
 		if c.Listed[0].GetBrief() != brief {
@@ -219,5 +219,41 @@ func TestWithoutAQuorumTheListingIsOldAndSaysSo(t *testing.T) {
 	c.Fail = c.NoQuorum
 	if got := c.Run(t, Run, "squeue"); got.Code != 1 || got.Stdout != "" || !strings.Contains(got.Stderr, "1 of 3 controllers answers") {
 		t.Errorf("nobody has anything: %+v", got)
+	}
+}
+
+func TestWhatTheSchedulerKnowsIsTold(t *testing.T) {
+	slurmtest.Expect(t, Run, "squeue -h -o %i", map[string]string{
+		"-L idl,other":         "30",
+		"-L cad -o %i/%W":      "33+0/cad:2 33+1/(null)",
+		"-j 3,6 -S i":          "3_1 3_2 3_[3-6%2] 6",
+		"-j 3 -r -S -K":        "3_6 3_5 3_4 3_3 3_2 3_1",
+		"-j 3,6 -S -F,K":       "6 3_1 3_2 3_[3-6%2]",
+		"-j 33 -S -D":          "33+1 33+0",
+		"-j 33+1,7+0":          "33+1",
+		"-p low -S i":          "30 32",
+		"-P -p low -o %P":      "low low",
+		"-w n3":                "31",
+		"-R a":                 "30",
+		"-R b,pull -S i -o %v": "a,b b pull",
+		"-q normal -j 30,31":   "31",
+		"-s -w n2":             "",
+		"-s -t PD":             "",
+		"-s --json":            "…not supported",
+		"-j 30 -o %J/%z/%C":    "1/*:*:1/8",
+		"-j 30 -O deadline,reqswitch,wait4switch":      "2026-11-30T18:00:00 1 600",
+		"-j 30 -O cpus-per-tres,mem-per-tres,numtasks": "gres/gpu:4 gres/gpu:1024 6",
+		"-j 33 -O hetjobid,hetjoboffset,hetjobidset":   "33 0 33 33 1 33",
+		"-j 30 --json":    `…"cpus_per_tres": "gres/gpu:4"…"memory_per_tres": "gres/gpu:1024"…"maximum_switch_wait_time": 600`,
+		"-j 30,32 --json": `…"threads_per_core": { "set": true…"tasks_per_tres": { "set": true…"resv_name": "pull"`,
+	})
+}
+
+func TestAComponentWithTheSameNumbersOfCPUsAndGPUs(t *testing.T) {
+	c := slurmtest.Varied(t)
+	c.Change(33, func(j *apiv1.Job) { j.Status.State = apiv1.JobState_JOB_STATE_RUNNING })
+	c.Shares[33] = []*apiv1.NodeShare{{Node: "n1", Cpus: "0-3", Gpus: "0-3"}}
+	if got := c.Run(t, Run, "squeue", "-h", "-o", "%C", "-j", "33+0"); got.Stdout != "4\n" {
+		t.Errorf("%+v", got)
 	}
 }

@@ -22,7 +22,7 @@ func Table() *option.Table {
 		{Long: "iterate", Short: 'i', Arity: required, Meta: "SECONDS", Help: "list again and again"},
 		{Long: "jobs", Short: 'j', Arity: optional, Meta: "IDS", Help: "these jobs"},
 		{Long: "json", Arity: optional, Meta: "PARSER", Help: "everything, as JSON"},
-		{Long: "licenses", Short: 'L', Arity: required, Meta: "NAMES", Help: "jobs that use these licenses: none does", Env: "SQUEUE_LICENSES"},
+		{Long: "licenses", Short: 'L', Arity: required, Meta: "NAMES", Help: "jobs that use these licenses", Env: "SQUEUE_LICENSES"},
 		{Long: "local", Arity: none, Help: "jobs of this cluster only", Harmless: oneCluster, Env: "SQUEUE_LOCAL"},
 		{Long: "long", Short: 'l', Arity: none, Help: "more columns"},
 		{Long: "me", Arity: none, Help: "jobs of the caller"},

@@ -4505,13 +4505,13 @@ type JobFilter struct {
 	Uids []uint32 `protobuf:"varint,2,rep,packed,name=uids,proto3" json:"uids,omitempty"`
 	// States.
 	States []JobState `protobuf:"varint,3,rep,packed,name=states,proto3,enum=muster.api.v1.JobState" json:"states,omitempty"`
-	// Partitions.
+	// Partitions: the one in which the job was placed, or any that it waits for.
 	Partitions []string `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Names.
 	Names []string `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty"`
 	// Accounts.
 	Accounts []string `protobuf:"bytes,6,rep,name=accounts,proto3" json:"accounts,omitempty"`
-	// Names of nodes on which the job runs or ran.
+	// Names of nodes on which the job runs or ran; in CancelJobs, on which it runs.
 	Nodes []string `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Jobs that ended no earlier than this, or have not ended.
 	EndedSince *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=ended_since,json=endedSince,proto3" json:"ended_since,omitempty"`

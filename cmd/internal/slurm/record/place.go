@@ -1,0 +1,43 @@
+package record
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// Reservation is the one in which the job runs, or those for which it waits: "a,b"; empty if none.
+func (r *Row) Reservation() string {
+	return cmp.Or(r.View.Reservations[r.Job.GetId()], r.Job.GetSpec().GetReservation())
+}
+
+// InReservation tells whether the job runs in, or waits for, one of these reservations. No names are any.
+func (r *Row) InReservation(names []string) bool { return among(r.Reservation(), names) }
+
+// InPartition tells whether the job was placed in, or waits for, one of these partitions. No names are any.
+// The API's filter is wider: it also takes a job that named the partition and runs in another.
+func (r *Row) InPartition(names []string) bool { return among(r.PartitionName(), names) }
+
+// OnNodes tells whether the row's present or last nodes include one of these. No names are any.
+// The API's filter is wider: it also takes a job that had the node in an earlier attempt.
+func (r *Row) OnNodes(names []string) bool {
+	if len(names) == 0 {
+		return true
+	}
+	list := r.NodeList()
+	if status := r.Job.GetStatus(); r.Step == nil && status.GetCompleting() { // it may wait again already
+		list = status.GetNodeList()
+	}
+	hosts, err := notation.Expand(list)
+	return err == nil && overlap(hosts, names)
+}
+
+func among(list string, names []string) bool {
+	return len(names) == 0 || overlap(strings.Split(list, ","), names)
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(name string) bool { return slices.Contains(b, name) })
+}
