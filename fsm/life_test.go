@@ -461,3 +461,33 @@ func TestBeyondTheHoursDrainsNodesThatFailOnlyRest(t *testing.T) {
 		}
 	}
 }
+
+func TestNumbersOfDevicesThatComeToMeanOthers(t *testing.T) {
+	for name, c := range map[string]struct {
+		change       func(*apiv1.NodeSpec)
+		ends, drains bool
+	}{
+		"its GPU is another":     {change: func(s *apiv1.NodeSpec) { s.Gpus[1].Uuid = "new" }, ends: true},
+		"its GPU is gone":        {change: func(s *apiv1.NodeSpec) { s.Gpus = s.Gpus[:1] }, ends: true},
+		"a free GPU is another":  {change: func(s *apiv1.NodeSpec) { s.Gpus[0].Uuid = "new" }},
+		"no GPU is known":        {change: func(s *apiv1.NodeSpec) { s.Gpus = nil }},
+		"its card is another":    {change: func(s *apiv1.NodeSpec) { s.Gres[0], s.Gres[1] = s.Gres[1], s.Gres[0] }, drains: true},
+		"a free card is another": {change: func(s *apiv1.NodeSpec) { s.Gres[0].DeviceFiles[0] = "/dev/c" }},
+	} {
+		r, spec := twoNodes(t), nodeSpec("n1", 8, 2)
+		spec.Gpus[0].Uuid, spec.Gpus[1].Uuid = "a", "b"
+		for _, kind := range []string{"a", "b"} {
+			spec.Gres = append(spec.Gres, &apiv1.Gres{Name: "ib", Type: kind, Count: 1, DeviceFiles: []string{"/dev/" + kind}})
+		}
+		join := &logv1.JoinNode{Spec: spec, Instance: instance("boot-n1", "1")}
+		r.must(agentOf("n1"), join)
+		job, p := r.submit(alice, batchSpec()), r.placement(1, 2, 1)
+		p.Groups[0].Gres = []*apiv1.GresShare{{Name: "ib", Mask: []uint64{2}}}
+		r.start(job, p)
+		c.change(spec)
+		r.must(agentOf("n1"), join)
+		if v := r.check(); (v.Attempt(job, 1).Failure == classHardware) != c.ends || v.Node(1).Drain != c.drains {
+			t.Errorf("%s: %s on %s", name, text(v.Attempt(job, 1)), text(v.Node(1)))
+		}
+	}
+}

@@ -118,12 +118,17 @@ func (m *Machine) returnNode(n *apiv1.Node, j *logv1.JoinNode) *apiv1.Node {
 		return n
 	}
 	m.s.Touch(n.Number)
-	return m.judge(m.changeNode(n, func(n *apiv1.Node) {
+	before := n.Spec
+	n = m.changeNode(n, func(n *apiv1.Node) {
 		if !sameSpec {
 			n.Spec = j.Spec
 		}
 		m.comeUp(n)
-	}))
+	})
+	if !sameSpec && m.s.Level() >= levelRefitted {
+		n = m.refitted(n, before)
+	}
+	return m.judge(n)
 }
 
 // comeUp marks a node as joined.

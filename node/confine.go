@@ -13,6 +13,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 
+	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 )
@@ -90,7 +91,7 @@ func resourceNames() []string {
 
 // deniedDevices are the devices of the node's accelerators that the step does not have, and of generic resources that its job does not have. All
 // that it has stay visible to all its tasks: they reach each other's memory through them. A file that one of its own needs, too, stays. One that is
-// gone, as that of a GPU that fell off the bus, cannot be opened anyway.
+// gone, as that of a GPU that fell off the bus, cannot be opened anyway. Accelerators that may appear while the step runs are denied, too.
 func deniedDevices(spec *apiv1.NodeSpec, gpus notation.Mask, shares []*apiv1.GresShare) ([]string, error) {
 	own := make(map[string]bool)
 	for _, g := range spec.GetGpus() {
@@ -108,19 +109,24 @@ func deniedDevices(spec *apiv1.NodeSpec, gpus notation.Mask, shares []*apiv1.Gre
 		}
 		first[g.GetName()] += int(g.GetCount())
 	}
-	var denied []string
+	var denied, kept []string
 	for file, yes := range own {
-		if yes {
-			continue
-		}
 		d, err := cgroup.DeviceOf(file)
-		if errors.Is(err, fs.ErrNotExist) {
+		if errors.Is(err, fs.ErrNotExist) || yes && err != nil {
 			continue
 		} else if err != nil {
 			return nil, fmt.Errorf("keeping a job from the devices of others: %w", err)
 		}
-		denied = append(denied, d.String())
+		if yes {
+			kept = append(kept, d.String())
+		} else {
+			denied = append(denied, d.String())
+		}
+		for _, d.Minor = range gpu.Kin(file, yes) {
+			denied = append(denied, d.String())
+		}
 	}
+	denied = slices.DeleteFunc(denied, func(d string) bool { return slices.Contains(kept, d) })
 	slices.Sort(denied)
 	return slices.Compact(denied), nil
 }
@@ -132,12 +138,13 @@ func deniedDevices(spec *apiv1.NodeSpec, gpus notation.Mask, shares []*apiv1.Gre
 // condition that the devices of those are not to be used, the rest of the attempt is given back.
 func (a *Agent) reapGroups(ctx context.Context, at *attempt) bool {
 	job, attempt := at.record.GetJobId(), at.record.GetFence().GetAttempt()
-	for began := a.boot(); ; {
+	for began, said := a.boot(), ""; ; {
 		if a.placedAgain(at) {
 			return true
 		}
 		left, err := a.haunted(at), error(nil)
-		if len(left) > 0 {
+		abandoned := len(left) > 0 // Their step has waited for them.
+		if abandoned {
 			err = fmt.Errorf("%s: a driver or a file system keeps it; end that, or boot the node anew", cgroup.Describe(left))
 		} else {
 			left, err = a.destroy(ctx, job, attempt)
@@ -148,12 +155,15 @@ func (a *Agent) reapGroups(ctx context.Context, at *attempt) bool {
 		if err == nil {
 			return true
 		}
-		if a.boot()-began >= a.stuckAfter && a.quarantined(at, left) {
+		if (abandoned || a.boot()-began >= a.stuckAfter) && a.quarantined(at, left) {
 			a.log.Error("an attempt is reported as reaped without processes that nothing ends; their devices get no new work", "job", job,
 				"attempt", attempt, "processes", cgroup.Describe(left))
 			return true
 		}
-		a.log.Error("something of an attempt is left; it is not reported as reaped, and tried again", "job", job, "attempt", attempt, "err", err)
+		if err.Error() != said {
+			said = err.Error()
+			a.log.Error("something of an attempt is left; it is not reported as reaped, and tried again", "job", job, "attempt", attempt, "err", err)
+		}
 		if !sleep(ctx, attachRetry) {
 			return false
 		}

@@ -230,13 +230,16 @@ const (
 func (a *Agent) timing(s *step) (limit time.Duration, warnings []*supervisorv1.Warning) {
 	order := s.record.GetOrder()
 	spec, batch := order.GetSteps()[0].GetStep().GetSpec(), s.id == environ.BatchStep
-	job := a.jobsRest(s)
+	job, at := a.jobsRest(s), a.attempts[s.key]
+	// The job is warned once. A step that it begins afterwards is there to save what is left.
+	later := s.startNS == 0 && at != nil && at.record.GetStartBootNs() != 0
 	warn := func(number uint32, w *apiv1.WarnSignal, of time.Duration) {
 		if w == nil || of == 0 || w.GetBatchOnly() != batch && number == jobsWarning {
 			return
 		}
 		after := max(of-time.Duration(w.GetLeadS())*time.Second, time.Millisecond)
-		warnings = append(warnings, &supervisorv1.Warning{Number: number, Signal: w.GetSignal(), AfterMs: uint64(after / time.Millisecond), Tree: !w.GetBatchOnly()})
+		warnings = append(warnings, &supervisorv1.Warning{Number: number, Signal: w.GetSignal(), AfterMs: uint64(after / time.Millisecond), Tree: !w.GetBatchOnly(),
+			Passed: later && number == jobsWarning && after == time.Millisecond})
 	}
 	limit = job
 	if own := spec.GetTimeLimitS(); own != 0 && own != environ.Unlimited {
@@ -250,6 +253,8 @@ func (a *Agent) timing(s *step) (limit time.Duration, warnings []*supervisorv1.W
 	}
 	if w := a.noticeWarning(s); w != nil {
 		warnings = append(warnings, w)
+	} else if later && at.signalAt != 0 && at.signalAt <= a.boot() && order.GetJob().GetSpec().GetWarnSignal() != nil {
+		warnings = append(warnings, &supervisorv1.Warning{Number: noticesWarning, Passed: true})
 	}
 	return limit, warnings
 }

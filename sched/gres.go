@@ -242,3 +242,14 @@ func (s *classShape) chooseGres(x *index, n *node, st *state) []GresShare {
 	}
 	return chosen
 }
+
+// freeGres returns all free units of a node's other devices: a whole node comes with its network cards.
+func freeGres(x *index, n *node, st *state) (all []GresShare) {
+	for i, units := range n.units {
+		name := x.pools[i].name
+		if free := units.without(unitsIn(st.units[n.slot], name)); free.Count() > 0 {
+			all = plusUnits(all, []GresShare{{name, free}})
+		}
+	}
+	return all
+}

@@ -62,7 +62,7 @@ func give(x *index, n *node, s *classShape, units uint32, st *state) Group {
 		}
 		return g
 	}
-	g := Group{Nodes: []NodeID{n.ID}, Tasks: a.tasks, MemoryMB: a.memory, Gres: s.chooseGres(x, n, st)}
+	g := Group{Nodes: []NodeID{n.ID}, Tasks: a.tasks, MemoryMB: a.memory, Gres: freeGres(x, n, st)}
 	if s.memoryAll {
 		g.MemoryMB = n.MemoryMB
 	}

@@ -116,7 +116,7 @@ func (w *world) constraints(j Job, part *Partition, p Placement) error {
 			if g.CPUs.Overlaps(n.UnusableCPUs) || g.GPUs.Overlaps(n.UnusableGPUs) {
 				return fmt.Errorf("devices of node %s that are not usable", n.Name)
 			}
-			if err := others(n, g, j.Request); err != nil {
+			if err := others(n, g, j.Request, j.Request.Whole || part.Exclusive); err != nil {
 				return err
 			}
 			nodes = append(nodes, layout{n, int(g.Tasks), g.GPUs.Count(), g.GPUs.countIn(gpuMask(n, oneType(j.Request))), g.CPUs.Count(), g.MemoryMB})
@@ -199,7 +199,7 @@ func numbers(n Node, name, kind string) (all []int) {
 }
 
 // others checks the other devices of a placement, and the types of its GPUs where several are asked.
-func others(n Node, g Group, r Request) error {
+func others(n Node, g Group, r Request, whole bool) error {
 	asked := map[string]int{}
 	for _, want := range r.Gres {
 		have := 0
@@ -215,6 +215,13 @@ func others(n Node, g Group, r Request) error {
 		}
 		if have < int(want.Count) {
 			return fmt.Errorf("node %s gives %d of %+v", n.Name, have, want)
+		}
+	}
+	for _, has := range n.Gres {
+		if whole {
+			if asked[has.Name] = len(numbers(n, has.Name, "")); unitsIn(g.Gres, has.Name).Count() != asked[has.Name] {
+				return fmt.Errorf("the whole node %s comes without some of its %s", n.Name, has.Name)
+			}
 		}
 	}
 	for _, s := range g.Gres {
@@ -447,13 +454,15 @@ func (w *world) possible(j Job, part *Partition) bool {
 	if empty.laidOut(j, part) {
 		return w.laidOut(j, part)
 	}
+	counted := uint32(0)
 	if c, err := constraint.Parse(r.Constraint); err == nil {
-		r.NodesMin = max(r.NodesMin, uint32(c.Least()))
+		counted = uint32(c.Least())
+		r.NodesMin = max(r.NodesMin, counted)
 	}
 	if r.NodesMin+r.NodesMax == 0 && r.TasksPerNode > 0 {
 		r.NodesMax = (r.Tasks + r.TasksPerNode - 1) / r.TasksPerNode
 	}
-	for n := max(1, min(r.NodesMin, r.Tasks), uint32(len(r.Include))); n <= min(r.Tasks, r.GPUsTotal, cmp.Or(r.NodesMax, r.NodesMin, r.Tasks)); n++ {
+	for n := max(1, min(r.NodesMin, r.Tasks), counted, uint32(len(r.Include))); n <= min(r.Tasks, r.GPUsTotal, cmp.Or(r.NodesMax, r.NodesMin, r.Tasks)); n++ {
 		e := &j.Request
 		e.NodesMin, e.NodesMax, e.Tasks, e.GPUsTotal, e.TasksPerNode, e.GPUsPerNode = n, n, 0, 0, (r.Tasks+n-1)/n, (r.GPUsTotal+n-1)/n
 		if e.TasksPerNode <= cmp.Or(r.TasksPerNode, r.Tasks) && empty.laidOut(j, part) {

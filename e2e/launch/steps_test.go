@@ -112,8 +112,8 @@ cat >programs <<'END'
     'and more'
 *   echo rest %t
 END
-srun -l --multi-prog programs`)
-	for _, want := range []string{"0: first of 4 on 0\n", "1: odd 1 0 and more\n", "2: rest 2\n", "3: odd 3 1 and more\n"} {
+srun -l --multi-prog programs too`)
+	for _, want := range []string{"0: first of 4 on 0\n", "1: odd 1 0 and more too\n", "2: rest 2 too\n", "3: odd 3 1 and more too\n"} {
 		if strings.Count(text, want) != 1 {
 			t.Errorf("%q lacks %q", text, want)
 		}
@@ -333,7 +333,7 @@ func warnings(t *testing.T, c *cluster.Cluster) {
 		check(batch(t, c, "-n1 -t1 --signal=B:USR1@55", "srun sleep 8 &\nset -- shell\n"+warned), 5000)
 	})
 	group.Go(func() {
-		text := batch(t, c, "-n1 -t1 --signal=USR1@55", "trap 'echo the shell got it, too' USR1\nsrun sh -c '"+strings.ReplaceAll(warned, "'", `'\''`)+"' step; true")
+		text := batch(t, c, "-n1 -t1 --signal=USR1@55", "trap 'echo the shell got it, too' USR1\nsrun sh -c '"+strings.ReplaceAll(warned, "'", `'\''`)+"' step; srun sleep 0.5") // A later step is left alone.
 		check(text, 5000)
 		if strings.Contains(text, "the shell got it") {
 			t.Errorf("without B: the signal is for the steps alone: %q", text)

@@ -35,9 +35,10 @@ func TestANodeWhosePrologFailsIsReplacedBeforeAnythingRuns(t *testing.T) {
 		words  []string
 		want   string
 	}{
-		"srun":       {`[ $SLURMD_NODENAME != n2 ] || { sleep 1; false; }`, []string{"srun", "-N2"}, "n1:in n3:in"},
-		"salloc":     {`[ $SLURMD_NODENAME != n2 ]`, []string{"salloc", "-N2", "srun"}, "n1:in n3:in"},
-		"all of one": {`! mkdir $0.once`, []string{"srun", "-w", "n1"}, "n1:in"},
+		"srun":         {`[ $SLURMD_NODENAME != n2 ] || { sleep 1; false; }`, []string{"srun", "-N2"}, "n1:in n3:in"},
+		"salloc":       {`[ $SLURMD_NODENAME != n2 ]`, []string{"salloc", "-N2", "srun"}, "n1:in n3:in"},
+		"the only one": {`[ $SLURMD_NODENAME != n1 ]`, []string{"srun"}, "n2:in"},
+		"all of one":   {`! mkdir $0.once`, []string{"srun", "-w", "n1"}, "n1:in"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			on := withProlog(t, c.prolog)
@@ -139,4 +140,18 @@ func TestElementsAreNamedByTheirIndex(t *testing.T) {
 	if out := c.Run(c.Dir, "muster", "logs", "-f", "4_1"); !strings.Contains(out.Stderr, "has not begun") {
 		t.Errorf("it would follow another element: %+v", out)
 	}
+}
+
+func TestWhatAPrologBeganEndsWithItsAgent(t *testing.T) {
+	mark := fmt.Sprintf("60.%d", os.Getpid())
+	c := withProlog(t, "sleep 0.5; sleep "+mark+"; true")
+	runs := func() bool {
+		return len(processes(func(args []string) bool { return slices.Equal(args, []string{"sleep", mark}) })) > 0
+	}
+	c.Must(c.Dir, "sbatch", "-w", "n2", "--wrap", "true")
+	c.Eventually(20*time.Second, "the prolog runs", runs)
+	if err := syscall.Kill(c.Process("n2").Pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	c.Eventually(20*time.Second, "its child has ended", func() bool { return !runs() })
 }

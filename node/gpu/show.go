@@ -150,3 +150,27 @@ func describe(p *nodev1.GpuProcess) string {
 	}
 	return words[0] + " (" + strings.Join(words[1:], ", ") + ")"
 }
+
+// The driver's minor numbers, as in /proc/driver/nvidia-caps/mig-minors: from firstCap on each of its GPUs has so many GPU instances, and each of them
+// a number for itself and for each of its compute instances.
+const driverGPUs, firstCap, instancesPerGPU, capsPerInstance = 32, 3, 15, 9
+
+// Kin returns the minor numbers, under the major one of a file of DeviceFiles, by which devices could be reached that no inventory has yet: those of all GPUs, and
+// beside a step's own MIG instance those of the others on its GPU. The file's own may be among them.
+func Kin(file string, own bool) (minors []int64) {
+	var n int64
+	if _, err := fmt.Sscanf(file, "/dev/nvidia%d", &n); err == nil {
+		for i := range int64(driverGPUs) {
+			minors = append(minors, i)
+		}
+	}
+	if _, err := fmt.Sscanf(file, "/dev/nvidia-caps/nvidia-cap%d", &n); err == nil && own && n >= firstCap {
+		for i := range int64(instancesPerGPU) {
+			minors = append(minors, n-(n-firstCap)%(instancesPerGPU*capsPerInstance)+i*capsPerInstance)
+		}
+		for i := range int64(capsPerInstance) {
+			minors = append(minors, n-(n-firstCap)%capsPerInstance+i)
+		}
+	}
+	return minors
+}

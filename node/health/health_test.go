@@ -109,7 +109,7 @@ func TestProgramsAreUnderstood(t *testing.T) {
 		{"ends work only if failed", 0, `{"severity":"info","ends_work":true,"reason":"a"}`, "CHECK_FAILED 1 [] false a"},
 		{"JSON and failure", 1, "{\"severity\":\"info\",\"code\":\"A\",\"reason\":\"a\"}\nbroken\n", "A 1 [] false a\nCHECK_FAILED 3 [] false broken"},
 		{"JSON is the failure", 1, `{"severity":"failed","code":"A","reason":"a","gpus":1}`, "A 3 [2] false a"},
-		{"two of one code", 0, "{\"severity\":\"info\",\"code\":\"A\",\"reason\":\"a\",\"gpus\":0}\n{\"severity\":\"failed\",\"code\":\"A\",\"reason\":\"b\",\"gpus\":1}",
+		{"two of one code", 0, "{\"severity\":\"failed\",\"code\":\"A\",\"reason\":\"a\",\"gpus\":0}\n{\"severity\":\"failed\",\"code\":\"A\",\"reason\":\"b\",\"gpus\":1}",
 			"A 3 [3] false a; b"},
 		{"unknown device is not the node", 0, `{"severity":"failed","gpus":"GPU-9"}`, ""},
 		{"too high", 1, `{"severity":"failed","gpus":99999}`, `CHECK_FAILED 3 [] false {"severity":"failed","gpus":99999}`},
@@ -356,5 +356,16 @@ func TestACheckBeforeAJobRefusesOnlyJobsWithTheDevicesThatItNames(t *testing.T) 
 	other.GpuMask = []uint64{0b100}
 	if err := c.BeforeJob(t.Context(), other); err != nil {
 		t.Errorf("a job with GPU 2: %v", err)
+	}
+}
+
+func TestANoteDoesNotWidenAFailure(t *testing.T) {
+	const said = `{"severity":"info"}` + "\n" + `{"severity":"failed","gpus":[5]}` + "\n" + `{"severity":"degraded","gpus":[4]}`
+	got := ""
+	for _, c := range Parse(0, []byte(said), time.Now(), Defaults{Code: "X"}) {
+		got += fmt.Sprint(c.Code, c.GpuMask)
+	}
+	if got != "X_INFO[]X[32]X_DEGRADED[16]" {
+		t.Error(got)
 	}
 }

@@ -87,6 +87,7 @@ func (r *runner) run(ctx context.Context, name string, argv, env []string, timeo
 		return run{why: fmt.Errorf("%w: it can't be started: %w", ErrUnknown, err)}
 	}
 	group := cmd.Process.Pid
+	defer guard(group)()
 	var err error
 	select {
 	case err = <-ended:
@@ -106,6 +107,17 @@ func (r *runner) run(ctx context.Context, name string, argv, env []string, timeo
 	}
 	_ = syscall.Kill(-group, syscall.SIGKILL) // what it left behind in its group
 	return verdictOf(cmd, err, out.text(), time.Since(began))
+}
+
+// guard puts a process into a group that kills it when the agent dies, or calls the function: the kernel ends only the agent's own child.
+func guard(group int) (end func()) {
+	cmd := exec.Command("/bin/sh", "-c", "read never; kill -KILL 0")
+	cmd.Env, cmd.Dir, cmd.SysProcAttr = []string{}, "/", &syscall.SysProcAttr{Setpgid: true, Pgid: group}
+	life, err := cmd.StdinPipe()
+	if err != nil || cmd.Start() != nil { // The group is gone already, or the machine has no shell.
+		return func() {}
+	}
+	return func() { _, _ = life.Close(), cmd.Wait() }
 }
 
 // verdictOf is how a program ended that nobody ended.

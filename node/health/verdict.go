@@ -59,7 +59,7 @@ func Parse(code int, output []byte, now time.Time, d Defaults) []*apiv1.Conditio
 	for raw := range bytes.Lines(output) {
 		raw = bytes.TrimSpace(raw)
 		if c := finding(raw, now, d); c != nil {
-			if i := slices.IndexFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code }); i >= 0 {
+			if i := slices.IndexFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code && o.Severity == c.Severity }); i >= 0 {
 				found[i] = joined(found[i], c)
 			} else if len(found) < maxFindings {
 				found = append(found, c)
@@ -69,6 +69,7 @@ func Parse(code int, output []byte, now time.Time, d Defaults) []*apiv1.Conditio
 			text = append(text, one)
 		}
 	}
+	found = apart(found)
 	if code != 0 && worst < d.Severity {
 		reason := Reason(text)
 		if reason == "" {
@@ -109,11 +110,23 @@ func finding(raw []byte, now time.Time, d Defaults) *apiv1.Condition {
 	return c
 }
 
-// joined is one finding of two with the same code: the worse of both, about the devices of both. One about the whole node stays that.
-func joined(a, b *apiv1.Condition) *apiv1.Condition {
-	if b.Severity > a.Severity {
-		a.Severity = b.Severity
+// apart gives findings that share their code with a worse one a code of their own: what is wrong with one device must not be said of another.
+func apart(found []*apiv1.Condition) (kept []*apiv1.Condition) {
+	for _, c := range found {
+		if slices.ContainsFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code && o.Severity > c.Severity }) {
+			own := code(c.Code+strings.TrimPrefix(c.Severity.String(), "CONDITION_SEVERITY"), c.Code)
+			if slices.ContainsFunc(found, func(o *apiv1.Condition) bool { return o.Code == own }) {
+				continue
+			}
+			c.Code = own
+		}
+		kept = append(kept, c)
 	}
+	return kept
+}
+
+// joined is one finding of two with the same code and severity, about the devices of both. One about the whole node stays that.
+func joined(a, b *apiv1.Condition) *apiv1.Condition {
 	whole := len(a.GpuMask)+len(a.CpuMask) == 0 || len(b.GpuMask)+len(b.CpuMask) == 0
 	a.GpuMask, a.CpuMask = union(a.GpuMask, b.GpuMask), union(a.CpuMask, b.CpuMask)
 	if whole {

@@ -567,3 +567,26 @@ func TestWithoutTheKernelsWordNobodyIsVouchedFor(t *testing.T) {
 		t.Errorf("it gave %v", err)
 	}
 }
+
+func TestAReaderFollowsAStepThatIsPreparedAgain(t *testing.T) {
+	f := newFixture(t)
+	f.step(0)
+	second := f.steps[0].Tasks
+	f.update(func() {
+		f.looked = make(chan struct{})
+		f.steps[0].Tasks = []Task{{Stdout: Stream{Path: filepath.Join(f.dir, "first placement"), Spool: true}}}
+	})
+	done := make(chan got, 1)
+	go func() {
+		done <- f.read(t.Context(), f.as(1000), &nodev1.ReadOutputRequest{JobId: 1, Follow: true, Launcher: true}, nil)
+	}()
+	<-f.looked
+	f.write("out", 0, "all of it")
+	f.update(func() {
+		s := f.steps[0]
+		s.Tasks, s.Started, s.Over, s.Exits = second, true, true, []*apiv1.TaskExit{{Count: 2}}
+	})
+	if g := <-done; g.err != nil || g.data["out0"] != "all of it" {
+		t.Errorf("%+v", g)
+	}
+}

@@ -66,7 +66,8 @@ func TestANodeThatCannotPrepareIsReplacedAndTheJobIsChargedNothing(t *testing.T)
 	}
 }
 
-// One node fails every launch and others are fine: no job waits longer than for a replacement, and the node is drained after its third.
+// One node fails every launch and others are fine: no job waits longer than for a replacement, the next ones go elsewhere, and the node
+// is drained after its third.
 func TestANodeThatFailsEveryLaunchIsDrainedAndHoldsNobodyUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil, Faults{})
@@ -85,12 +86,14 @@ func TestANodeThatFailsEveryLaunchIsDrainedAndHoldsNobodyUp(t *testing.T) {
 			r.must(&logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{id}}}})
 			r.eventually(5*time.Second, "ended", func() bool { return r.job(id).Status.State == apiv1.JobState_JOB_STATE_CANCELLED })
 		}
+		if places := r.log.count(&logv1.Command_Place{}); places != 6 {
+			t.Errorf("%d placements of 5 jobs of which the first met the node", places)
+		}
+		r.submit(spec(4))
+		time.Sleep(time.Minute)
 		n := r.log.View().NodeByName("n1")
 		if !n.Drain || n.LaunchFailures != 3 || !strings.Contains(n.Reason, "the disk is full") {
 			t.Errorf("node %v", n)
-		}
-		if places := r.log.count(&logv1.Command_Place{}); places != 8 {
-			t.Errorf("%d placements of 5 jobs of which 3 met the node", places)
 		}
 	})
 }

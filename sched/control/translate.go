@@ -181,6 +181,7 @@ func (m *mirror) node(v *fsm.View, number uint32) bool {
 		Block: place.Block, Switches: place.Switches, Features: s.Features, Profile: strings.Join(s.Profile, ", "),
 	}
 	ailments(n, &node)
+	node.Degraded = node.Degraded || n.LaunchFailures > 0 // Else a job spends all its tries on the node that stays free.
 	switch {
 	case n.State != apiv1.NodeState_NODE_STATE_UP:
 		node.State = sched.NodeDown

@@ -232,9 +232,16 @@ func (g *Group) remove(ctx context.Context, kill bool) ([]Process, error) {
 		if !errors.Is(failure, unix.EBUSY) {
 			return nil, failure
 		}
+		// In version 1 a process may have been moved out of the hierarchy that lists all, and be left in the others.
+		holder := &Group{h: g.h, dirs: map[string]string{g.h.main(): left[0]}}
+		if kill && !slices.Contains(left, g.list()) {
+			if err := holder.killAll(); err != nil {
+				return nil, err
+			}
+		}
 		select {
 		case <-ctx.Done():
-			stuck := g.Stuck()
+			stuck := holder.Stuck()
 			return stuck, fmt.Errorf("%w: %s", failure, Describe(stuck))
 		case <-time.After(pause):
 		}

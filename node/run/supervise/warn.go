@@ -26,7 +26,7 @@ func (s *supervisor) warn(all []*supervisorv1.Warning) {
 			}
 		}
 		if known == nil {
-			s.warnings = append(s.warnings, &warning{Warning: w})
+			s.warnings = append(s.warnings, &warning{Warning: w, sent: w.GetPassed()})
 			continue
 		}
 		known.Warning = w

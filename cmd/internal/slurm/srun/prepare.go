@@ -216,9 +216,6 @@ func (r *run) readRun(words []string) error {
 		return err
 	}
 	if r.options.Has("multi-prog") {
-		if len(words) > 1 {
-			return refused("--multi-prog takes one file with the programs and their arguments; %s is too much", words[1])
-		}
 		r.multiProg = submit.Absolute(r.s.Dir, words[0])
 	}
 	if v, ok := r.options.Get("pty"); ok {
@@ -308,7 +305,7 @@ func (r *run) alone() error {
 		tasks = max(1, ask.GetNodesMin()) * max(1, ask.GetNtasksPerNode())
 	}
 	var err error
-	r.spec.TaskOptions.Programs, err = submit.Programs(r.multiProg, tasks)
+	r.spec.TaskOptions.Programs, err = submit.Programs(r.multiProg, tasks, r.spec.GetArgs()[1:]...)
 	return err
 }
 

@@ -105,7 +105,6 @@ func TestTheShapeOfStepsWithinAJob(t *testing.T) {
 		{env: "", words: "--spares=1 x", refuse: "--spares is about a job, not about a step of it"},
 		{env: "", words: "--het-group=1 x", refuse: "the job has 1 components"},
 		{env: "", words: "--multi-prog f", refuse: "Unable to open configuration file /home/user/work/f"},
-		{env: "", words: "--multi-prog f a", refuse: "--multi-prog takes one file"},
 		{env: "", words: "--mpi=pmix x", refuse: "Invalid MPI type 'pmix', --mpi=list for acceptable types"},
 	} {
 		t.Run(test.env+" "+test.words, func(t *testing.T) {

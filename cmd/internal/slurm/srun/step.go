@@ -49,7 +49,7 @@ func (r *run) stepSpec() (*apiv1.StepSpec, error) {
 	spec := r.spec
 	r.killByDefault(r.options, spec.GetTaskOptions(), spec.GetResources())
 	if r.multiProg != "" {
-		programs, err := submit.Programs(r.multiProg, spec.GetResources().GetNtasks())
+		programs, err := submit.Programs(r.multiProg, spec.GetResources().GetNtasks(), r.spec.GetArgs()[1:]...)
 		if err != nil {
 			return nil, err
 		}

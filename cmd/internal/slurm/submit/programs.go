@@ -20,8 +20,8 @@ const (
 // Programs reads a file that says which program each rank runs (srun --multi-prog). Each line has ranks ("0-3,7", or "*" for all that are
 // not mentioned), a program and its arguments, with "%t" for the rank and "%o" for its place among the ranks of the line, from 0. Words may
 // be quoted with ' or ", and a backslash quotes the next character; at the end of a line it goes on with the next one. Lines that
-// begin with "#" are comments. tasks is the number of ranks.
-func Programs(path string, tasks uint32) ([]*apiv1.RankProgram, error) {
+// begin with "#" are comments. tasks is the number of ranks; more are further arguments for every program.
+func Programs(path string, tasks uint32, more ...string) ([]*apiv1.RankProgram, error) {
 	info, err := os.Stat(path)
 	if err == nil && info.Size() > maxProgramsBytes {
 		err = fmt.Errorf("it has %d bytes; at most %d are read", info.Size(), maxProgramsBytes)
@@ -37,7 +37,11 @@ func Programs(path string, tasks uint32) ([]*apiv1.RankProgram, error) {
 	if err := p.read(string(data)); err != nil {
 		return nil, &Error{Fatal: true, Code: CodeRefused, Text: fmt.Sprintf("Line %d of configuration file %s invalid: %v", p.line, path, err)}
 	}
-	return p.list(path)
+	all, err := p.list(path)
+	for _, one := range all {
+		one.Args = append(one.Args, more...)
+	}
+	return all, err
 }
 
 // programs is a file being read.

@@ -447,7 +447,9 @@ type Warning struct {
 	// When, in milliseconds after the start. One that was sent is sent again only if it is moved to a time that is still to come.
 	AfterMs uint64 `protobuf:"varint,3,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
 	// To the whole tree, not only to the first process of each task.
-	Tree          bool `protobuf:"varint,4,opt,name=tree,proto3" json:"tree,omitempty"`
+	Tree bool `protobuf:"varint,4,opt,name=tree,proto3" json:"tree,omitempty"`
+	// Its time came before the step began: it counts as sent. Only where it is new.
+	Passed        bool `protobuf:"varint,5,opt,name=passed,proto3" json:"passed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -506,6 +508,13 @@ func (x *Warning) GetAfterMs() uint64 {
 func (x *Warning) GetTree() bool {
 	if x != nil {
 		return x.Tree
+	}
+	return false
+}
+
+func (x *Warning) GetPassed() bool {
+	if x != nil {
+		return x.Passed
 	}
 	return false
 }
@@ -2558,12 +2567,13 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x03(\tR\acommand\x12\x1b\n" +
 	"\tbefore_ms\x18\x02 \x01(\rR\bbeforeMs\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\"h\n" +
+	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\"\x80\x01\n" +
 	"\aWarning\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x19\n" +
 	"\bafter_ms\x18\x03 \x01(\x04R\aafterMs\x12\x12\n" +
-	"\x04tree\x18\x04 \x01(\bR\x04tree\"8\n" +
+	"\x04tree\x18\x04 \x01(\bR\x04tree\x12\x16\n" +
+	"\x06passed\x18\x05 \x01(\bR\x06passed\"8\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
 	"\acolumns\x18\x02 \x01(\rR\acolumns\"\x98\x02\n" +

@@ -1,0 +1,52 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// levelRefitted is the feature level from which on it matters when the number of a device that a job has comes to mean another.
+const levelRefitted = 7
+
+// refitted takes in that a node has returned with another specification than before. An attempt whose GPU is gone ends. Other devices are declared by
+// an operator, and no change of configuration ends work: the node is drained, so that nobody else gets them under their new numbers.
+func (m *Machine) refitted(n *apiv1.Node, before *apiv1.NodeSpec) *apiv1.Node {
+	for _, share := range n.GresAllocated {
+		moved := func(unit int) bool { return gresFile(before, share.Name, unit) != gresFile(n.Spec, share.Name, unit) }
+		if (!n.Drain || n.DrainedByHealth || n.ResumeTime != nil) && slices.ContainsFunc(notation.Mask(share.Mask).Devices(), moved) {
+			n = m.drain(n, fmt.Sprintf("its %s devices were declared anew while jobs have them; resume it when these have ended, or the agent has its former --gres", share.Name))
+		}
+	}
+	if !slices.ContainsFunc(n.Spec.Gpus, func(g *apiv1.Gpu) bool { return g.Uuid != "" }) {
+		return n // Nothing is known of its GPUs, which ends nothing.
+	}
+	for _, a := range m.liveOn(n.Number) {
+		h, index := holding(a, n.Number)
+		gone := slices.IndexFunc(before.Gpus, func(g *apiv1.Gpu) bool {
+			return g.Uuid != "" && notation.Mask(h.gpus).Has(int(g.Index)) &&
+				!slices.ContainsFunc(n.Spec.Gpus, func(now *apiv1.Gpu) bool { return now.Index == g.Index && now.Uuid == g.Uuid })
+		})
+		if index >= 0 && gone >= 0 {
+			g := before.Gpus[gone]
+			m.finishAttempt(a, ending{class: classHardware, fault: n.Number, sentence: fmt.Sprintf("node %s: its GPU %d (%s, %s) is gone", n.Spec.Name, g.Index, g.Type, g.Uuid)})
+		}
+	}
+	return m.s.Node(n.Number)
+}
+
+// gresFile returns the device file of a unit, as shape.GresUnits numbers them; empty if it has none.
+func gresFile(spec *apiv1.NodeSpec, name string, unit int) string {
+	for _, g := range spec.Gres {
+		if g.Name != name {
+			continue
+		}
+		if unit >= 0 && unit < len(g.DeviceFiles) {
+			return g.DeviceFiles[unit]
+		}
+		unit -= int(g.Count)
+	}
+	return ""
+}
