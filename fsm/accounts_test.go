@@ -364,3 +364,18 @@ func TestPlantedBugsOfQuotasAreFound(t *testing.T) {
 		})
 	}
 }
+
+// The planner heeds these, too; but they may have changed since it looked.
+func TestAPlacementIsHeldAgainstThePartitionsListsAndTheLimitsOfOneJob(t *testing.T) {
+	r, spec := twoNodes(t), batchSpec()
+	r.enforce(func(c *apiv1.ChangeAccountsRequest) { c.Accounts[0].Limits = &apiv1.Limits{JobGpus: n32(2)} })
+	config := proto.CloneOf(r.m.s.Configuration())
+	config.Partitions = append(config.Partitions, &apiv1.Partition{Name: "theirs", Nodes: "n1", AllowAccounts: []string{"chem"}})
+	r.must(root, &logv1.Configure{Configuration: config})
+	spec.Partitions = []string{"theirs", "main"}
+	job := r.submit(alice, spec)
+	r.refusedWith("ACCOUNT_INVALID", r.do(member, &logv1.Place{JobId: job, Attempt: 1, PlacementNumber: 1, Placement: r.placement(1, 1, 1), Partition: "theirs"}))
+	r.refusedWith("QUOTA_REACHED", r.place(job, r.placement(1, 7, 1)))
+	r.start(job, r.placement(1, 3, 1))
+	r.check()
+}

@@ -84,6 +84,9 @@ func admitted(v *View, p *apiv1.Partition, spec *apiv1.JobSpec, owner *apiv1.Pri
 		return nil
 	}
 	account, qos := quota.Named(v, spec, owner)
+	if qos == "" && quota.MeansNone(v, quota.Normal) && quota.QosOf(v, quota.Normal) == nil {
+		qos = quota.Normal
+	}
 	accountOK, qosOK := quota.PartitionAllows(p, account, qos)
 	switch need := shape.Of(spec.Resources); {
 	case !accountOK:

@@ -32,7 +32,7 @@ func limited(t *testing.T) *cluster.Cluster {
 	config := answer.Configuration
 	config.Settings.EnforceAccounts = true
 	config.Partitions = append(config.Partitions, &apiv1.Partition{Name: "theirs", Nodes: "n1", AllowAccounts: []string{"other"}},
-		&apiv1.Partition{Name: "brief", Nodes: "n[3-4]", Qos: "brief"}, &apiv1.Partition{Name: "one", Nodes: "n2"})
+		&apiv1.Partition{Name: "brief", Nodes: "n[3-4]", Qos: "brief"}, &apiv1.Partition{Name: "one", Nodes: "n2", AllowQos: []string{"normal", "small"}})
 	if _, err := api.Configure(t.Context(), &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: config}); err != nil {
 		t.Fatal(err)
 	}

@@ -28,17 +28,20 @@ func Named(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) (account, qos
 	if qos = spec.Qos; qos == "" && p.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
 		qos = DefaultQos(v, account, p.GetName())
 	}
-	if MeansNone(v, qos) && QosOf(v, qos) == nil && cmp.Or(DefaultQos(v, account, p.GetName()), qos) == qos {
+	if MeansNone(v, qos) && Enforced(v) && QosOf(v, qos) == nil && cmp.Or(DefaultQos(v, account, p.GetName()), qos) == qos {
 		qos = ""
 	}
 	return account, qos
 }
 
+// Normal is the quality of service that Slurm always has.
+const Normal = "normal"
+
 // levelNormal is the feature level of MeansNone.
 const levelNormal = 7
 
-// MeansNone tells whether a name stands for having no quality of service as long as none is called so: "normal", which Slurm always has.
-func MeansNone(v *state.View, qos string) bool { return qos == "normal" && v.Level() >= levelNormal }
+// MeansNone tells whether a name stands for having no quality of service as long as none is called so.
+func MeansNone(v *state.View, qos string) bool { return qos == Normal && v.Level() >= levelNormal }
 
 // IsMember reports whether a user is in an account.
 func IsMember(v *state.View, account string, p *apiv1.Principal) bool {
