@@ -144,6 +144,7 @@ func (a *Agent) tasks(s *step, src source, l *layout, environments [][]string) [
 			Rank: rank, Args: l.args[i],
 			StdinPath: a.stdin(order, src, rank), StdoutPath: files.GetStdoutPath(), StderrPath: files.GetStderrPath(),
 			Append: src.openAppend || order.GetFence().GetAttempt() > 1 && !order.GetJob().GetSpec().GetOpenTruncate(), Lines: l.lines[i],
+			Unbuffered: !hasTerminal(src, rank) && slices.Contains(environments[i], "SLURM_UNBUFFEREDIO=1"), // srun sets it
 		}
 		for _, variable := range environments[i] {
 			if utf8.ValidString(variable) {

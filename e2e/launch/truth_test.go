@@ -155,3 +155,19 @@ func TestWhatAPrologBeganEndsWithItsAgent(t *testing.T) {
 	}
 	c.Eventually(20*time.Second, "its child has ended", func() bool { return !runs() })
 }
+
+func TestUnbufferedOutputIsATerminalThatChangesNothing(t *testing.T) {
+	pty(t)
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
+	batch(t, c, "-n1", `set -e; head -c 3000000 /dev/urandom >data
+srun -u sh -c 'test -t 1 && cat data >/dev/stdout' | cmp - data
+srun test ! -t 1`)
+}
+
+func TestTheEpilogOfATaskThatEndsItsStepRunsToItsEnd(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
+	epilog := c.Script("epilog", "#!/bin/sh\nsleep 0.5 && echo after $SLURM_PROCID\n")
+	if out := c.Run(c.Dir, "srun", "-K", "-N2", "--task-epilog", epilog, "sh", "-c", "[ $SLURM_PROCID = 1 ] && sleep 60"); !strings.Contains(out.Stdout, "after 0") {
+		t.Errorf("%+v", out)
+	}
+}

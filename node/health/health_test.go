@@ -360,12 +360,19 @@ func TestACheckBeforeAJobRefusesOnlyJobsWithTheDevicesThatItNames(t *testing.T) 
 }
 
 func TestANoteDoesNotWidenAFailure(t *testing.T) {
-	const said = `{"severity":"info"}` + "\n" + `{"severity":"failed","gpus":[5]}` + "\n" + `{"severity":"degraded","gpus":[4]}`
+	const said = `{"severity":"info"}` + "\n" + `{"severity":"failed","gpus":[5],"ends_work":true}` + "\n" + `{"severity":"failed","gpus":[4]}`
 	got := ""
 	for _, c := range Parse(0, []byte(said), time.Now(), Defaults{Code: "X"}) {
 		got += fmt.Sprint(c.Code, c.GpuMask)
 	}
-	if got != "X_INFO[]X[32]X_DEGRADED[16]" {
+	if got != "X_INFO[]X[32]X_FAILED[16]" {
 		t.Error(got)
+	}
+	notes := ""
+	for i := range maxFindings {
+		notes += fmt.Sprintf(`{"severity":"info","code":"N%d"}`+"\n", i)
+	}
+	if found := Parse(0, []byte(notes+said), time.Now(), Defaults{Code: "X"}); len(found) != maxFindings || !found[0].EndsWork {
+		t.Errorf("behind many notes: %v", found)
 	}
 }

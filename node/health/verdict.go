@@ -59,9 +59,9 @@ func Parse(code int, output []byte, now time.Time, d Defaults) []*apiv1.Conditio
 	for raw := range bytes.Lines(output) {
 		raw = bytes.TrimSpace(raw)
 		if c := finding(raw, now, d); c != nil {
-			if i := slices.IndexFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code && o.Severity == c.Severity }); i >= 0 {
+			if i := slices.IndexFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code && weight(o) == weight(c) }); i >= 0 {
 				found[i] = joined(found[i], c)
-			} else if len(found) < maxFindings {
+			} else {
 				found = append(found, c)
 			}
 			worst = max(worst, c.Severity)
@@ -69,7 +69,6 @@ func Parse(code int, output []byte, now time.Time, d Defaults) []*apiv1.Conditio
 			text = append(text, one)
 		}
 	}
-	found = apart(found)
 	if code != 0 && worst < d.Severity {
 		reason := Reason(text)
 		if reason == "" {
@@ -77,10 +76,21 @@ func Parse(code int, output []byte, now time.Time, d Defaults) []*apiv1.Conditio
 		}
 		c := &apiv1.Condition{Owner: d.Owner, Code: d.Code, Severity: d.Severity, Reason: reason, Clears: d.Clears, Since: timestamppb.New(now),
 			EndsWork: d.EndsWork && d.Severity == apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED}
-		found = slices.DeleteFunc(found, func(o *apiv1.Condition) bool { return o.Code == d.Code })
 		found = append(found, c)
 	}
-	return found
+	if len(found) > maxFindings { // The worst are kept.
+		slices.SortStableFunc(found, func(a, b *apiv1.Condition) int { return weight(b) - weight(a) })
+		found = found[:maxFindings]
+	}
+	return apart(found)
+}
+
+// weight orders findings by what follows from them.
+func weight(c *apiv1.Condition) int {
+	if c.EndsWork {
+		return int(c.Severity) + 1
+	}
+	return int(c.Severity)
 }
 
 // finding reads a line of JSON; nil if it is none, or says nothing of a severity.
@@ -113,7 +123,7 @@ func finding(raw []byte, now time.Time, d Defaults) *apiv1.Condition {
 // apart gives findings that share their code with a worse one a code of their own: what is wrong with one device must not be said of another.
 func apart(found []*apiv1.Condition) (kept []*apiv1.Condition) {
 	for _, c := range found {
-		if slices.ContainsFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code && o.Severity > c.Severity }) {
+		if slices.ContainsFunc(found, func(o *apiv1.Condition) bool { return o.Code == c.Code && weight(o) > weight(c) }) {
 			own := code(c.Code+strings.TrimPrefix(c.Severity.String(), "CONDITION_SEVERITY"), c.Code)
 			if slices.ContainsFunc(found, func(o *apiv1.Condition) bool { return o.Code == own }) {
 				continue
@@ -125,14 +135,13 @@ func apart(found []*apiv1.Condition) (kept []*apiv1.Condition) {
 	return kept
 }
 
-// joined is one finding of two with the same code and severity, about the devices of both. One about the whole node stays that.
+// joined is one finding of two with the same code and weight, about the devices of both. One about the whole node stays that.
 func joined(a, b *apiv1.Condition) *apiv1.Condition {
 	whole := len(a.GpuMask)+len(a.CpuMask) == 0 || len(b.GpuMask)+len(b.CpuMask) == 0
 	a.GpuMask, a.CpuMask = union(a.GpuMask, b.GpuMask), union(a.CpuMask, b.CpuMask)
 	if whole {
 		a.GpuMask, a.CpuMask = nil, nil
 	}
-	a.EndsWork = a.EndsWork || b.EndsWork
 	a.Reason = Line(a.Reason + "; " + b.Reason)
 	if b.Expires == nil || a.Expires != nil && b.Expires.AsTime().After(a.Expires.AsTime()) {
 		a.Expires = b.Expires

@@ -274,3 +274,13 @@ func without(env []string, name string) []string {
 	}
 	return slices.DeleteFunc(slices.Clone(env), func(v string) bool { return strings.HasPrefix(v, name+"=") })
 }
+
+// epilogGroups are the process groups of the epilogs that run. These have until KILL, as those do that begin after TERM.
+func (s *supervisor) epilogGroups() (groups []int) {
+	for _, t := range s.tasks {
+		if p := t.aside; p != nil && !p.before && !p.ended {
+			groups = append(groups, p.pid)
+		}
+	}
+	return groups
+}

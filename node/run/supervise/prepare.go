@@ -273,7 +273,7 @@ func (p *prepared) openSpools(plan *supervisorv1.StepPlan) (map[string]int, erro
 			names = append(names, run.ErrFile(t.GetRank()))
 		}
 		for _, name := range names {
-			fd, err := p.spools.open(name)
+			fd, err := p.spools.open(name, t.GetUnbuffered() && name == run.OutFile(t.GetRank()))
 			if err != nil {
 				return nil, err
 			}

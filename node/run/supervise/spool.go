@@ -52,28 +52,51 @@ type spool struct {
 }
 
 // open makes a spool file in the step's directory, and returns the descriptor that is written to.
-func (s *spools) open(name string) (int, error) {
+func (s *spools) open(name string, unbuffered bool) (int, error) {
 	file, err := unix.Open(name, unix.O_WRONLY|unix.O_CREAT|unix.O_APPEND|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return -1, fmt.Errorf("opening the spool file %s: %w", name, err)
 	}
 	one := &spool{of: s, file: os.NewFile(uintptr(file), name), ending: make(chan struct{}), done: make(chan error, 1)}
-	var ends [2]int
+	way, end := openPipe, -1
+	if unbuffered {
+		way = openRaw
+	}
 	if err = unix.Fchmod(file, 0o600); err == nil {
-		err = unix.Pipe2(ends[:], unix.O_CLOEXEC)
+		one.pipe, end, err = way()
 	}
 	if err != nil {
 		return -1, errors.Join(fmt.Errorf("making the way to the spool file %s: %w", name, err), one.file.Close())
 	}
-	_ = unix.SetNonblock(ends[0], true) // It fails only for what is no descriptor.
-	one.pipe = os.NewFile(uintptr(ends[0]), name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all = append(s.all, one); s.piece == nil {
 		s.piece = make([]byte, spoolPiece)
 	}
 	go func() { one.done <- errors.Join(one.copy(), one.pipe.Close(), one.file.Close()) }()
-	return ends[1], nil
+	return end, nil
+}
+
+// openPipe returns the end that is read, and the descriptor of the other.
+func openPipe() (*os.File, int, error) {
+	var ends [2]int
+	if err := unix.Pipe2(ends[:], unix.O_CLOEXEC); err != nil {
+		return nil, -1, err
+	}
+	_ = unix.SetNonblock(ends[0], true) // It fails only for what is no descriptor.
+	return os.NewFile(uintptr(ends[0]), "pipe"), ends[1], nil
+}
+
+// openRaw is openPipe with a terminal that changes no byte, if the node has one left.
+func openRaw() (*os.File, int, error) {
+	t, slave, err := openTerminal(nil)
+	if err != nil {
+		return openPipe()
+	}
+	if err := unix.IoctlSetTermios(slave, unix.TCSETS, &unix.Termios{Cflag: unix.CS8 | unix.CREAD | unix.B38400}); err != nil {
+		return nil, -1, errors.Join(err, unix.Close(slave), t.master.Close())
+	}
+	return t.master, slave, nil
 }
 
 func (s *spool) copy() (lost error) {

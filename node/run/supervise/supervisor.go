@@ -323,7 +323,7 @@ func (s *supervisor) end(grace time.Duration, line string) {
 	if s.killed == 0 && s.killAt.reached(t) {
 		s.kill(t)
 	} else if first {
-		s.tree.signal(s.groups(), unix.SIGTERM)
+		s.tree.signal(s.groups(), unix.SIGTERM, s.epilogGroups()...)
 		s.tree.signal(s.groups(), unix.SIGCONT)
 	}
 	s.resume()

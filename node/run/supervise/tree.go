@@ -103,9 +103,12 @@ func status(pid int) (parent int, state string, ok bool) {
 }
 
 // signal sends a signal once to every process. groups are process groups that exist for certain (their leaders are not
-// reaped); the kernel reaches all of a group's members, also those being born. Others are signalled one by one.
-func (t tree) signal(groups []int, sig unix.Signal) {
+// reaped); the kernel reaches all of a group's members, also those being born. Others are signalled one by one, unless their group is spared.
+func (t tree) signal(groups []int, sig unix.Signal, spared ...int) {
 	reached := make(map[int]bool, len(groups))
+	for _, group := range spared {
+		reached[group] = true
+	}
 	others := t.members()
 	for _, group := range groups {
 		if err := unix.Kill(-group, sig); err == nil {

@@ -81,6 +81,9 @@ func (r *run) connect(ctx context.Context) int {
 	}
 	r.trace.Mark("vouched")
 	r.env = append(r.env, launchAddress(cluster.Controllers())...)
+	if r.options.Has("unbuffered") {
+		r.env = append(r.env, "SLURM_UNBUFFEREDIO=1\x00"...)
+	}
 	defer r.terminal.Restore() // also when this panics
 	switch {
 	case r.options.Has("test-only"):

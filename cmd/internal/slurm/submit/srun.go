@@ -56,7 +56,7 @@ func Srun() *option.Table {
 		{Long: "test-only", Arity: none, Help: "check the options and run nothing", Env: "SLURM_TEST_ONLY"},
 		{Long: "threads", Short: 'T', Arity: required, Help: "threads of srun itself", Meta: "N", Harmless: "srun reads all nodes at once", Env: "SLURM_THREADS"},
 		{Long: "treewidth", Arity: required, Help: "width of message trees", Meta: "N", Harmless: "srun talks to each node itself", Env: "SLURM_TREE_WIDTH"},
-		{Long: "unbuffered", Short: 'u', Arity: none, Help: "do not keep output back", Harmless: "output is never kept back", Env: "SLURM_UNBUFFEREDIO"},
+		{Long: "unbuffered", Short: 'u', Arity: none, Help: "make stdout of tasks a terminal, so that their libraries keep no lines back", Env: "SLURM_UNBUFFEREDIO"},
 		{Long: "wait", Short: 'W', Arity: required, Meta: "SECONDS", Help: "end the step this long after its first task has ended (0: never)", Env: "SLURM_WAIT"},
 		{Long: "wait-for-children", Arity: none, Refused: "a task ends with its first process"},
 		{Long: "x11", Arity: optional, Refused: "X11 is not forwarded"},

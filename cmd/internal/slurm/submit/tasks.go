@@ -21,6 +21,9 @@ func readSignal(o *option.Set, c Caller, spec *apiv1.JobSpec) error {
 			return invalid("signal")
 		}
 		spec.WarnSignal = w
+		if limit, err := value.TimeLimit(o.Text("time")); err == nil && limit != 0 && limit <= w.GetLeadS() && c.Warn != nil {
+			c.Warn(fmt.Sprintf("--signal=%s is due at the very start with --time=%s, before a program can be ready for it", v.Text, o.Text("time")))
+		}
 	}
 	if v, ok := o.Get("no-kill"); ok {
 		switch strings.ToLower(v.Text) {

@@ -1025,7 +1025,9 @@ type TaskPlan struct {
 	// Absolute paths of programs that run as the user, one after the other, after it has ended, unless KILL was sent before. From version 2.
 	Epilogs []string `protobuf:"bytes,12,rep,name=epilogs,proto3" json:"epilogs,omitempty"`
 	// Further variables, which are no UTF-8. A supervisor that does not know the field leaves them out.
-	RawEnv        [][]byte `protobuf:"bytes,13,rep,name=raw_env,json=rawEnv,proto3" json:"raw_env,omitempty"`
+	RawEnv [][]byte `protobuf:"bytes,13,rep,name=raw_env,json=rawEnv,proto3" json:"raw_env,omitempty"`
+	// Its standard output goes to the spool through a terminal that changes no byte, so that libraries do not keep lines back.
+	Unbuffered    bool `protobuf:"varint,14,opt,name=unbuffered,proto3" json:"unbuffered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1149,6 +1151,13 @@ func (x *TaskPlan) GetRawEnv() [][]byte {
 		return x.RawEnv
 	}
 	return nil
+}
+
+func (x *TaskPlan) GetUnbuffered() bool {
+	if x != nil {
+		return x.Unbuffered
+	}
+	return false
 }
 
 // TaskState is a task as the supervisor sees it.
@@ -2610,7 +2619,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\amapping\x18\x05 \x01(\tR\amapping\x12\x10\n" +
 	"\x03key\x18\x06 \x01(\fR\x03key\x12\x16\n" +
 	"\x06listen\x18\a \x01(\tR\x06listen\x12\x14\n" +
-	"\x05nodes\x18\b \x01(\rR\x05nodes\"\xf7\x02\n" +
+	"\x05nodes\x18\b \x01(\rR\x05nodes\"\x97\x03\n" +
 	"\bTaskPlan\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x10\n" +
@@ -2628,7 +2637,10 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	" \x03(\tR\x05lines\x12\x18\n" +
 	"\aprologs\x18\v \x03(\tR\aprologs\x12\x18\n" +
 	"\aepilogs\x18\f \x03(\tR\aepilogs\x12\x17\n" +
-	"\araw_env\x18\r \x03(\fR\x06rawEnv\"\xab\x01\n" +
+	"\araw_env\x18\r \x03(\fR\x06rawEnv\x12\x1e\n" +
+	"\n" +
+	"unbuffered\x18\x0e \x01(\bR\n" +
+	"unbuffered\"\xab\x01\n" +
 	"\tTaskState\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12\x14\n" +
