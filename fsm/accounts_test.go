@@ -379,3 +379,23 @@ func TestAPlacementIsHeldAgainstThePartitionsListsAndTheLimitsOfOneJob(t *testin
 	r.start(job, r.placement(1, 3, 1))
 	r.check()
 }
+
+func TestAJobThatHasEndedReturnsOnlyIfItCouldBeSubmitted(t *testing.T) {
+	for reason, change := range map[string]func(*apiv1.ChangeAccountsRequest){
+		"":               nil,
+		"LIMIT_EXCEEDED": func(c *apiv1.ChangeAccountsRequest) { c.Accounts[0].Limits = &apiv1.Limits{Submitted: n32(1)} },
+		"QOS_INVALID":    func(c *apiv1.ChangeAccountsRequest) { c.Accounts[0].Qos = []string{"normal"} },
+	} {
+		r, spec := twoNodes(t), batchSpec()
+		r.enforce(nil)
+		spec.Qos, spec.Requeue = "high", true
+		job := r.submit(alice, spec)
+		r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}})
+		r.submit(alice, batchSpec())
+		r.enforce(change)
+		result := r.do(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}})
+		if append(result.Refusals, nil)[0].GetReason() != reason {
+			t.Errorf("%v, want %q", result, reason)
+		}
+	}
+}

@@ -84,9 +84,7 @@ func admitted(v *View, p *apiv1.Partition, spec *apiv1.JobSpec, owner *apiv1.Pri
 		return nil
 	}
 	account, qos := quota.Named(v, spec, owner)
-	if qos == "" && quota.MeansNone(v, quota.Normal) && quota.QosOf(v, quota.Normal) == nil {
-		qos = quota.Normal
-	}
+	qos = quota.Called(v, qos)
 	accountOK, qosOK := quota.PartitionAllows(p, account, qos)
 	switch need := shape.Of(spec.Resources); {
 	case !accountOK:
@@ -212,28 +210,47 @@ func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail
 	return nil
 }
 
+// submitter is a job's owner as a principal.
+func submitter(job *apiv1.Job) *apiv1.Principal {
+	return &apiv1.Principal{Kind: userKind, Uid: job.Owner.Uid, Gid: job.Owner.Gid, Name: job.Owner.User}
+}
+
+// checkRights says why a user may not have a job's account or quality of service, or use any of its partitions.
+func checkRights(v *View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	if refusal := checkAccess(v, spec, owner); refusal != nil {
+		return refusal
+	}
+	candidates, refusal := candidatePartitions(v, spec)
+	for _, p := range candidates {
+		if refusal = admitted(v, p, spec, owner); refusal == nil {
+			break
+		}
+	}
+	return refusal
+}
+
+// checkReturn says why a job that has ended may not be queued again: its owner could not submit it now. An operator may all the same.
+func (m *Machine) checkReturn(job *apiv1.Job) *apiv1.ErrorDetail {
+	v := &m.s.View
+	if v.Level() < levelEachPartition || IsOperator(v, m.cmd.Principal) {
+		return nil
+	}
+	if why := quota.Refuse(v, v.Sums().SubjectOf(job), job.Spec.Resources, job.Status.TimeLimitS, tally.Elements(job)); why != "" {
+		return refuse("LIMIT_EXCEEDED", jobSubject(job.Id), "%s", why)
+	}
+	return checkRights(v, job.Spec, submitter(job))
+}
+
 // setWho gives a waiting job another account or quality of service, as if its owner submitted it with that.
 func (m *Machine) setWho(job *apiv1.Job, change func(*apiv1.JobSpec)) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
 		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait any more; it keeps its account and quality of service", job.Id)
 	}
-	owner := &apiv1.Principal{Kind: userKind, Uid: job.Owner.Uid, Gid: job.Owner.Gid, Name: job.Owner.User}
+	owner := submitter(job)
 	moved := state.CopyJobSpec(job.Spec)
 	change(moved)
 	moved.Account, moved.Qos = quota.Named(&m.s.View, moved, owner)
-	if refusal := checkAccess(&m.s.View, moved, owner); refusal != nil {
-		return refusal
-	}
-	candidates, refusal := candidatePartitions(&m.s.View, moved)
-	if refusal != nil {
-		return refusal
-	}
-	for _, p := range candidates {
-		if refusal = admitted(&m.s.View, p, moved, owner); refusal == nil {
-			break
-		}
-	}
-	if refusal != nil {
+	if refusal := checkRights(&m.s.View, moved, owner); refusal != nil {
 		return refusal
 	}
 	next := state.CopyJob(job)

@@ -198,7 +198,7 @@ const shownElements = 64
 // each changes the records that a command names, and tells which of what was named changed.
 func (m *Machine) each(targets []target, change func(*apiv1.Job) *apiv1.ErrorDetail) (changed []uint32, refusals []*apiv1.ErrorDetail) {
 	for _, t := range targets {
-		done := false
+		done, limited := false, false
 		var failed []*apiv1.ErrorDetail
 		for _, id := range t.records {
 			job, refusal := m.ownedJob(id)
@@ -209,6 +209,8 @@ func (m *Machine) each(targets []target, change func(*apiv1.Job) *apiv1.ErrorDet
 			}
 			if refusal == nil {
 				done = true
+			} else if refusal.Reason == "LIMIT_EXCEEDED" && m.s.Level() >= levelEachPartition { // That some have begun or ended is expected; this is not.
+				failed, limited = append(failed[:0], refusal), true
 			} else if len(failed) == 0 {
 				failed = append(failed, refusal)
 			}
@@ -216,7 +218,7 @@ func (m *Machine) each(targets []target, change func(*apiv1.Job) *apiv1.ErrorDet
 		if done {
 			changed = append(changed, t.id)
 		}
-		if !done || !t.many {
+		if !done || !t.many || limited {
 			refusals = append(refusals, failed...)
 		}
 	}

@@ -212,7 +212,7 @@ func (p *pass) nodesComeLast(c *class, j *job, s *classShape) bool {
 func (p *pass) prospect(c *class, j *job, s *classShape) (best *promise) {
 	most := p.limits.Reservations
 	if p.now < s.lookAt || p.limits.Policy != Promises || len(p.lack.of.waiters) >= waitersKept || p.prospects >= most ||
-		len(p.v.promises) >= most && p.v.promises[most-1].place.compare(p.ask.place) < 0 {
+		len(p.v.promises) >= most+p.furthers && p.v.promises[most+p.furthers-1].place.compare(p.ask.place) < 0 {
 		return nil
 	}
 	p.prospects++

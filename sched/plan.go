@@ -84,6 +84,8 @@ type pass struct {
 	// firsts counts promises to the first job of a partition, refreshed those that were looked for again. stale tells that some were not.
 	firsts, refreshed int
 	stale             bool
+	// furthers counts promises to elements behind the first of an array. They have a bound of their own, and take none away from jobs.
+	furthers int
 	// later has claims decided in this pass, by slot.
 	later map[int][]hold
 	dec   *Decisions
@@ -441,10 +443,13 @@ func (p *pass) block(c *class, j *job, shapes []classShape) outcome {
 	return p.further(c, j, r)
 }
 
+// elementsPromised bounds the elements of one array that are promised nodes.
+const elementsPromised = 20
+
 // further says whose turn it is after a job that got a promise or none. Elements of an array are promised nodes as so many jobs would be, as far as they
 // may run at a time.
 func (p *pass) further(c *class, j *job, r *promise) outcome {
-	if r == nil || r.start == Never || c.element+1+uint32(r.more) >= j.Elements {
+	if r == nil || r.start == Never || c.element+1+uint32(r.more) >= min(j.Elements, c.placed+elementsPromised) || p.furthers >= p.limits.Reservations {
 		return outcomeBlocked
 	}
 	c.element += 1 + uint32(r.more)
@@ -453,6 +458,7 @@ func (p *pass) further(c *class, j *job, r *promise) outcome {
 			return outcomeBlocked
 		}
 	}
+	p.furthers++
 	return outcomeFurther
 }
 

@@ -185,7 +185,7 @@ func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 		return own
 	}
 	most := p.limits.Reservations
-	if n := len(p.v.promises); !first && own == nil && n >= most+p.firsts && p.v.promises[n-1].place.compare(p.ask.place) < 0 {
+	if n := len(p.v.promises); !first && own == nil && n >= most+p.firsts+p.furthers && p.v.promises[n-1].place.compare(p.ask.place) < 0 {
 		return nil // Most jobs are behind all who have one.
 	}
 	n, _ := slices.BinarySearchFunc(p.v.promises, p.ask.place, func(r *promise, at position) int { return r.place.compare(at) })
@@ -193,7 +193,7 @@ func (p *pass) promise(j *job, shapes []classShape, first bool) *promise {
 		p.firsts++
 		n = p.firsts - 1
 	} else {
-		most += p.firsts
+		most += p.firsts + p.furthers
 	}
 	if p.limits.Policy == FIFO || !first && p.limits.Policy == EASY || n >= most {
 		if own != nil {

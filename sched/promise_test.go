@@ -299,3 +299,15 @@ func TestNoMoreElementsArePromisedNodesThanMayRun(t *testing.T) {
 		t.Errorf("%+v, promised %+v", d.Placements, d.Reservations)
 	}
 }
+
+func TestArraysTakeNoPromisesFromJobsBehindThem(t *testing.T) {
+	v := cluster(4, 8)
+	for id := range JobID(90) {
+		array := gang(id+1, 4, 8, 60)
+		array.Elements = 1000
+		v.SetJob(array)
+	}
+	if all := v.Plan(0, DefaultLimits()).Reservations; len(all) != 190 || all[elementsPromised].Job != 2 || all[189].Job != 90 {
+		t.Errorf("%d promises: %+v", len(all), all)
+	}
+}

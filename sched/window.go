@@ -295,6 +295,21 @@ func (p *pass) fitAtHome(s *classShape, end Time) []pick {
 	if better := p.search(&narrow, end); len(better) >= len(picks) {
 		return better
 	}
+	// Too few are free there: all of them, and the rest elsewhere.
+	blocked, wide := p.blockedFor(end), *s
+	narrow.include, wide.include = nil, slices.Clone(s.include)
+	free, _ := p.candidates(&narrow, s.least())
+	free.each(func(slot int) bool {
+		if s.asks.admits(slot) && !slices.Contains(s.include, slot) && p.capacity(slot, s, blocked) > 0 {
+			wide.include = append(wide.include, slot)
+		}
+		return true
+	})
+	if n := len(wide.include); n > len(s.include) && n <= len(picks) && s.parts == nil {
+		if better := p.search(&wide, end); len(better) == len(picks) {
+			return better
+		}
+	}
 	return picks
 }
 

@@ -137,5 +137,10 @@ func TestJobsStayAtHomeIfTheyCan(t *testing.T) {
 		if got := v.Plan(1, DefaultLimits()).Placements; len(got) != 2 || !slices.Equal(flat(got[0].Groups), []NodeID{3, 4}) {
 			t.Errorf("lend %t: %+v", lend, got)
 		}
+		j.Request.NodesMin, j.Request.NodesMax = 3, 3
+		v.SetJob(j)
+		if got := v.Plan(1, DefaultLimits()).Placements; len(got) != 1 || !slices.Equal(flat(got[0].Groups), []NodeID{1, 3, 4}) {
+			t.Errorf("lend %t, too few: %+v", lend, got)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -133,14 +134,14 @@ func (r *Rules) mode(qos *apiv1.Qos, part *apiv1.Partition) apiv1.PreemptMode {
 
 // Kind returns as what a job makes way for others of its tier; empty if it may not.
 func (r *Rules) Kind(j *apiv1.Job) string {
-	if !r.modes || j.Spec.Qos == "" || len(j.Spec.Partitions) > 1 {
+	if !r.modes || quota.Called(r.v, j.Spec.Qos) == "" || len(j.Spec.Partitions) > 1 {
 		return ""
 	}
 	part := r.v.Partition(j.Status.Partition)
 	if r.mode(r.qos(j.Spec.Qos), part) == off {
 		return ""
 	}
-	return r.kindOfQos(j.Spec.Qos, tierOf(part))
+	return r.kindOfQos(quota.Called(r.v, j.Spec.Qos), tierOf(part))
 }
 
 // tierOf returns a partition's tier; one that was not given is 1, as it is shown.
@@ -210,8 +211,8 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 		}
 	}
 	y.Kinds = append(y.Kinds, kindOfTier(tierOf(part)))
-	if job.Spec.Qos != "" {
-		y.Kinds = append(y.Kinds, r.kindOfQos(job.Spec.Qos, tierOf(part)))
+	if name := quota.Called(r.v, job.Spec.Qos); name != "" {
+		y.Kinds = append(y.Kinds, r.kindOfQos(name, tierOf(part)))
 	}
 	for _, id := range a.Suspension.GetForJobs() { // Who may suspend a borrower gets the CPUs that it borrowed.
 		if other := r.v.Job(id); y.Suspends && other != nil && other.Status.NumGpus == 0 && r.mode(r.qos(other.Spec.Qos), r.v.Partition(other.Status.Partition)) == suspend {

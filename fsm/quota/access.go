@@ -37,6 +37,14 @@ func Named(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) (account, qos
 // Normal is the quality of service that Slurm always has.
 const Normal = "normal"
 
+// Called returns the name by which lists know a job's quality of service, also if it has none.
+func Called(v *state.View, qos string) string {
+	if qos == "" && MeansNone(v, Normal) && QosOf(v, Normal) == nil {
+		return Normal
+	}
+	return qos
+}
+
 // levelNormal is the feature level of MeansNone.
 const levelNormal = 7
 

@@ -59,6 +59,12 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	}
 	p.suspect()
 	view, now := p.mirror.view, sched.Time(at.UnixMilli())
+	if w := &p.mirror.weights; w.scale != nil && view.Dirty() && at.Sub(w.weighed) >= weighWithin { // A leader has been round them all by now.
+		w.weighed = at
+		for j := range v.PendingJobsAfter(nil) {
+			p.mirror.job(v, j.Id)
+		}
+	}
 	if m.last == nil || !m.last.Complete || p.mirror.unread != 0 || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
 		m.last, m.settle = p.mirror.plan(now, p.r.c.limits), at.Add(settleWait)
 		p.r.promise(m.last.Promised)
@@ -180,6 +186,11 @@ func (m *Manual) Expire(v *fsm.View, at time.Time) []*logv1.Command {
 		return nil
 	}
 	return []*logv1.Command{m.decided(&logv1.Command{Op: &logv1.Command_Prune{Prune: prune}})}
+}
+
+// Charge has running attempts charged, and returns after how long that is due again.
+func (m *Manual) Charge() (*logv1.Command, time.Duration) {
+	return m.decided(&logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Charge: true}}}), chargeEvery
 }
 
 // Hear takes in Syncs and returns the nodes that get no grant. The others may be granted leases by Grant when an entry proposed

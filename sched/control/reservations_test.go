@@ -202,6 +202,7 @@ func oust(t *testing.T, at int32) (points int32) {
 		time.Sleep(10 * time.Second)
 		var count atomic.Int32
 		killed := make(chan struct{})
+		synctest.Wait() // Digests are compared at this very moment.
 		r.control.cfg.Fault = func(point string) {
 			if !strings.HasSuffix(point, "Tick") && !strings.HasSuffix(point, "ExplainJobs") && count.Add(1) == at {
 				r.cancel()

@@ -64,6 +64,7 @@ func (w *world) spec(t *trace.Job) (*apiv1.JobSpec, error) {
 			spec.Partitions = []string{t.Queue}
 		}
 	}
+	spec.Account = accountOf(t)
 	spec.Kind, spec.ScriptBlob, spec.WorkDir = apiv1.JobKind_JOB_KIND_BATCH, scriptSum, "/"
 	return spec, nil
 }
@@ -76,7 +77,7 @@ func (w *world) submit(i int) {
 		w.fail(err)
 		return
 	}
-	who := &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000 + t.User, Gid: 1000 + t.Group, Name: fmt.Sprintf("user%d", t.User)}
+	who := &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000 + t.User, Gid: 1000 + t.Group, Name: userOf(t)}
 	w.propose(who, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{
 		Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{{Sha256: scriptSum, Data: script}}}}}, func(r *logv1.Result) {
 		refusal := r.Refusal

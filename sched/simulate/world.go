@@ -191,6 +191,10 @@ func (w *world) boot() error {
 			w.fail(fmt.Errorf("the configuration is refused: %s", r.Refusal.Sentence))
 		}
 	})
+	if s := configuration.Settings; s.EnforceAccounts || s.Priority.GetFairShareWeight() > 0 {
+		w.enrol()
+		w.charge()
+	}
 	for i, spec := range w.cfg.Cluster.Nodes {
 		n := &node{w: w, index: int32(i), spec: spec, running: map[*job]bool{}}
 		w.nodes = append(w.nodes, n)

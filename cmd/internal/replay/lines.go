@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sbatch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
-	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/indexes"
 	"github.com/muster-hpc/muster/sched/simulate/trace"
 )
 
@@ -98,14 +98,14 @@ func submission(line, dir string, users map[string]uint32) ([]trace.Job, error) 
 	}
 	elements := 1
 	if spec.Array != "" {
-		indexes, err := notation.ExpandIndexes(spec.Array)
+		set, err := indexes.Parse(spec.Array)
 		if err != nil {
 			return nil, fmt.Errorf("read the array: %w", err)
 		}
-		if len(indexes) > elementsMost {
-			return nil, fmt.Errorf("the array has %d elements; each is simulated as a job, and at most %d may be", len(indexes), elementsMost)
+		if set.Count() > elementsMost {
+			return nil, fmt.Errorf("the array has %d elements; each is simulated as a job, and at most %d may be", set.Count(), elementsMost)
 		}
-		elements, spec.Array, spec.ArrayThrottle = len(indexes), "", 0
+		elements, spec.Array, spec.ArrayThrottle = int(set.Count()), "", 0
 	}
 	j.Spec = spec
 	jobs := make([]trace.Job, elements)

@@ -125,3 +125,25 @@ func TestALineKeepsAllItsComponents(t *testing.T) {
 		t.Errorf("%v, %v", jobs, err)
 	}
 }
+
+// Ten long jobs of one user wait before a short one of another.
+func TestFairShareChangesTheOrder(t *testing.T) {
+	o := Options{Trace: filepath.Join(t.TempDir(), "jobs.sbatch"), Policy: filepath.Join(t.TempDir(), "policy.json"), Cluster: "testdata/cluster.json"}
+	var waits []float64
+	for _, policy := range []string{`{}`, `{"priority": {"fair_share_weight": 10000}}`} {
+		lines := "0 sbatch -t10 -G16 -a1-19:2 x # run=500 user=ann\n1 sbatch -t10 -G16 x # run=1 user=bob\n"
+		for path, text := range map[string]string{o.Trace: lines, o.Policy: policy} {
+			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		report, err := Run(t.Context(), o)
+		if err != nil || report.Jobs != 11 {
+			t.Fatal(report, err)
+		}
+		waits = append(waits, report.WaitS.Mean)
+	}
+	if saved := (waits[0] - waits[1]) * 11; saved < 4400 || saved > 4600 {
+		t.Errorf("mean waits %v: the short one did not pass nine", waits)
+	}
+}

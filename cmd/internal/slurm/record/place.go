@@ -17,7 +17,6 @@ func (r *Row) Reservation() string {
 func (r *Row) InReservation(names []string) bool { return among(r.Reservation(), names) }
 
 // InPartition tells whether the job was placed in, or waits for, one of these partitions. No names are any.
-// The API's filter is wider: it also takes a job that named the partition and runs in another.
 func (r *Row) InPartition(names []string) bool { return among(r.PartitionName(), names) }
 
 // OnNodes tells whether the row's present or last nodes include one of these. No names are any.

@@ -247,14 +247,13 @@ func (q *query) which(job *apiv1.Job) (steps []uint32, some string) {
 func (q *query) readWho(s *session.Session) error {
 	o := q.options
 	switch v, ok := o.Get("uid"); {
-	case o.Has("allusers"):
 	case ok:
 		uids, err := s.UserIDs(v.Text)
 		if err != nil {
 			return err
 		}
 		q.filter.Uids = uids
-	case s.UID != 0 && !q.named:
+	case s.UID != 0 && !q.named && !o.Has("allusers"):
 		q.filter.Uids = []uint32{s.UID}
 	}
 	for name, to := range map[string]*[]string{"accounts": &q.filter.Accounts, "name": &q.filter.Names, "partition": &q.filter.Partitions} {

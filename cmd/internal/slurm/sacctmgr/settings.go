@@ -68,6 +68,9 @@ func (t *target) setText(a assignment) (bool, error) {
 			return false, nil
 		}
 		*t.qos = lists(*t.qos, a)
+		if only := *t.qos; a.sign == 0 && len(only) == 1 && t.defaultQos != nil { // Else jobs that name none would escape its limits.
+			*t.defaultQos = only[0]
+		}
 		return true, nil
 	}
 	return false, nil

@@ -149,6 +149,9 @@ func (r *request) readFilters(s *session.Session) error {
 		r.filter.Uids = uids
 	}
 	if o.Has("me") {
+		if o.Has("user") && !slices.Contains(r.filter.Uids, s.UID) {
+			return errors.New("--me and --user name different users; nothing was cancelled")
+		}
 		r.filter.Uids = []uint32{s.UID}
 	}
 	if v, ok := o.Get("state"); ok {
