@@ -121,9 +121,12 @@ func (m *Machine) checkSubmission(job *apiv1.Job) *apiv1.ErrorDetail {
 func (m *Machine) lodge(job *apiv1.Job, counted ...tally.Key) (refusal *apiv1.ErrorDetail) {
 	v, names := &m.s.View, []string{job.Status.Partition}
 	if m.s.Level() >= levelEachPartition && len(job.Spec.Partitions) > 1 {
-		names = slices.DeleteFunc(slices.Clone(job.Spec.Partitions), func(name string) bool {
+		open := slices.DeleteFunc(slices.Clone(job.Spec.Partitions), func(name string) bool {
 			return admitted(v, v.Partition(name), job.Spec, nil) != nil || checkPartition(v, job.Spec, v.Partition(name)) != nil
 		})
+		if len(open) > 0 {
+			names = open
+		}
 	}
 	for _, name := range names {
 		who := v.Sums().SubjectIn(job, name)

@@ -93,8 +93,11 @@ func resourceNames() []string {
 // that it has stay visible to all its tasks: they reach each other's memory through them. A file that one of its own needs, too, stays. One that is
 // gone, as that of a GPU that fell off the bus, cannot be opened anyway. Accelerators that may appear while the step runs are denied, too.
 func deniedDevices(spec *apiv1.NodeSpec, gpus notation.Mask, shares []*apiv1.GresShare) ([]string, error) {
-	own := make(map[string]bool)
+	own, named := make(map[string]bool), true
 	for _, g := range spec.GetGpus() {
+		if gpus.Has(int(g.GetIndex())) && !slices.ContainsFunc(g.GetDeviceFiles(), func(file string) bool { return gpu.Kin(file, false) != nil }) {
+			named = false // Any number may be that of its own.
+		}
 		for _, file := range g.GetDeviceFiles() {
 			own[file] = own[file] || slices.Contains(gpus.Devices(), int(g.GetIndex()))
 		}
@@ -121,6 +124,9 @@ func deniedDevices(spec *apiv1.NodeSpec, gpus notation.Mask, shares []*apiv1.Gre
 			kept = append(kept, d.String())
 		} else {
 			denied = append(denied, d.String())
+		}
+		if !named {
+			continue
 		}
 		for _, d.Minor = range gpu.Kin(file, yes) {
 			denied = append(denied, d.String())

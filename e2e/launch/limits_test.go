@@ -84,6 +84,10 @@ func TestNoWayLeadsAroundALimit(t *testing.T) {
 			})
 		})
 	}
+	c.Must(c.Dir, "sacctmgr", "-i", "modify", "account", "lab", "set", "qos=small")
+	if out := c.Run(c.Dir, "sbatch", "-t60", "--wrap=true"); !strings.Contains(out.Stderr, "qos small allows") {
+		t.Errorf("confined to one quality of service, and naming none: %+v", out)
+	}
 }
 
 func TestCancellingByPlaceSparesJobsThatAreElsewhere(t *testing.T) {

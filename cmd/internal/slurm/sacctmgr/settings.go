@@ -68,7 +68,7 @@ func (t *target) setText(a assignment) (bool, error) {
 			return false, nil
 		}
 		*t.qos = lists(*t.qos, a)
-		if only := *t.qos; a.sign == 0 && len(only) == 1 && t.defaultQos != nil { // Else jobs that name none would escape its limits.
+		if only := *t.qos; a.sign == '=' && len(only) == 1 && t.defaultQos != nil { // Else jobs that name none would escape its limits.
 			*t.defaultQos = only[0]
 		}
 		return true, nil
