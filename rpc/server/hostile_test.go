@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,12 +99,12 @@ func post(t *testing.T, c *cluster, token, encoding string, body io.Reader) (int
 // counter counts what is read from it.
 type counter struct {
 	r io.Reader
-	n int64
+	n atomic.Int64
 }
 
 func (c *counter) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
-	c.n += int64(n)
+	c.n.Add(int64(n))
 	return n, err
 }
 
@@ -138,14 +139,14 @@ func TestHugeBodiesAndBombsEndAtTheLimit(t *testing.T) {
 	if code, text := post(t, c, alice, "", huge); code != http.StatusTooManyRequests && code != http.StatusBadRequest {
 		t.Errorf("a huge body: %d %s", code, text)
 	}
-	if huge.n > 3*rpc.MaxRequestBytes {
-		t.Errorf("%d bytes of it were taken", huge.n)
+	if huge.n.Load() > 3*rpc.MaxRequestBytes {
+		t.Errorf("%d bytes of it were taken", huge.n.Load())
 	}
 	strangers := &counter{r: io.LimitReader(endless{}, 8*rpc.MaxRequestBytes)}
 	if code, text := post(t, c, "", "", strangers); code != http.StatusUnauthorized {
 		t.Errorf("a stranger's body: %d %s", code, text)
 	}
-	if strangers.n > rpc.MaxRequestBytes {
-		t.Errorf("%d bytes of a stranger's body were taken", strangers.n)
+	if strangers.n.Load() > rpc.MaxRequestBytes {
+		t.Errorf("%d bytes of a stranger's body were taken", strangers.n.Load())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -29,6 +30,24 @@ func (l *fullLog) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Resul
 	return l.fakeLog.Propose(ctx, cmd)
 }
 
+// lockedText is a log that is read while it is written.
+type lockedText struct {
+	sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *lockedText) Write(p []byte) (int, error) {
+	l.Lock()
+	defer l.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *lockedText) String() string {
+	l.Lock()
+	defer l.Unlock()
+	return l.text.String()
+}
+
 // A leader that stays the leader although its disk is full, because nobody can take over, says so at once and then once a minute, however
 // many agents are not acknowledged.
 func TestAFullLeaderSaysOnceAMinuteThatNothingIsAcknowledged(t *testing.T) {
@@ -37,7 +56,7 @@ func TestAFullLeaderSaysOnceAMinuteThatNothingIsAcknowledged(t *testing.T) {
 		r.ctx, r.cancel = context.WithCancel(t.Context())
 		r.must(&logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Incarnation: 1, ClusterId: "x",
 			Configuration: &apiv1.Configuration{ClusterName: "test", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}}}}}})
-		var text bytes.Buffer // read only while nobody writes
+		var text lockedText
 		l := &fullLog{fakeLog: r.log}
 		r.control = New(Config{Replica: l, Log: slog.New(slog.NewTextHandler(&text, nil))})
 		r.lead()

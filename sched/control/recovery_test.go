@@ -63,7 +63,7 @@ func lose(t *testing.T, at int32, faults Faults) (points []string, took time.Dur
 		time.Sleep(10 * time.Second)
 		var count atomic.Int32
 		killed := make(chan struct{})
-		r.control.cfg.Fault = func(point string) {
+		r.atFaults(func(point string) {
 			if strings.HasSuffix(point, "Tick") || strings.HasSuffix(point, "ExplainJobs") || r.running(id)() && r.job(id).Status.Attempt == 2 {
 				return
 			}
@@ -72,7 +72,7 @@ func lose(t *testing.T, at int32, faults Faults) (points []string, took time.Dur
 				r.cancel()
 				close(killed)
 			}
-		}
+		})
 		agents[1].stop()
 		died := time.Now()
 		for r.job(id).Status.Attempt != 2 || !r.running(id)() {

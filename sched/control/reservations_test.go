@@ -202,13 +202,12 @@ func oust(t *testing.T, at int32) (points int32) {
 		time.Sleep(10 * time.Second)
 		var count atomic.Int32
 		killed := make(chan struct{})
-		synctest.Wait() // Digests are compared at this very moment.
-		r.control.cfg.Fault = func(point string) {
+		r.atFaults(func(point string) {
 			if !strings.HasSuffix(point, "Tick") && !strings.HasSuffix(point, "ExplainJobs") && count.Add(1) == at {
 				r.cancel()
 				close(killed)
 			}
-		}
+		})
 		urgent := spec(1)
 		urgent.Partitions = []string{"urgent"}
 		by := r.submit(urgent)

@@ -192,6 +192,8 @@ func (l *fakeLog) count(cmd any) int {
 
 // rig is a leader over a fake log, with agents that the test plays.
 type rig struct {
+	faultMu sync.Mutex
+	fault   func(point string)
 	t       *testing.T
 	log     *fakeLog
 	control *Control
@@ -236,7 +238,13 @@ func hashOf(text string) string {
 func newRig(t *testing.T, settings *apiv1.Settings, faults Faults) *rig {
 	r := &rig{t: t, log: newFakeLog(), agents: map[string]*agent{}}
 	r.ctx, r.cancel = context.WithCancel(t.Context())
-	r.control = New(Config{Replica: r.log, Log: slog.New(slog.DiscardHandler), Faults: faults})
+	r.control = New(Config{Replica: r.log, Log: slog.New(slog.DiscardHandler), Faults: faults, Fault: func(point string) {
+		r.faultMu.Lock()
+		defer r.faultMu.Unlock()
+		if r.fault != nil {
+			r.fault(point)
+		}
+	}})
 	r.must(&logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
 		Configuration: &apiv1.Configuration{ClusterName: "test", Settings: settings,
 			Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true, MaxTimeS: 86400, DefaultTimeS: 3600}}},
@@ -472,4 +480,11 @@ func (r *rig) running(id uint32) func() bool {
 
 func (r *rig) down(name string) func() bool {
 	return func() bool { return r.log.View().NodeByName(name).State == apiv1.NodeState_NODE_STATE_DOWN }
+}
+
+// atFaults has a function called at each fault point from now on, one call at a time.
+func (r *rig) atFaults(f func(point string)) {
+	r.faultMu.Lock()
+	defer r.faultMu.Unlock()
+	r.fault = f
 }
