@@ -112,6 +112,7 @@ func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*log
 	if n := v.NodeByName(join.GetSpec().GetName()); n != nil && follows != nil && *follows != n.Epoch && !sameInstance(n.Instance, join.Instance) {
 		return nil, &nodev1.JoinResponse{Again: true, Epoch: n.Epoch}, nil
 	}
+	r.nodes.knocked(join.GetSpec().GetName(), join.Instance, at)
 	spec := proto.CloneOf(join.Spec) // It may be of a newer agent in a cluster that is being upgraded.
 	if v.Level() < levelNetwork {
 		spec.Switches, spec.Profile = "", nil

@@ -22,6 +22,8 @@ type liveness struct {
 	before time.Time
 	mu     sync.Mutex
 	lives  map[uint32]*life
+	// knocks are joins that the state was not seen to have yet, by name.
+	knocks map[string]knock
 	// silent are the nodes that are up and were not heard of for a lease, at the last look; crowded tells that more nodes were overdue than may be
 	// while anything is decided about one. The map is replaced, never changed.
 	silent  map[uint32]bool
@@ -66,7 +68,7 @@ type beatTime struct {
 }
 
 func newLiveness(began time.Time) *liveness {
-	return &liveness{began: began, before: began, lives: map[uint32]*life{}, silent: map[uint32]bool{}, forgotten: map[uint32]forgetting{}}
+	return &liveness{began: began, before: began, lives: map[uint32]*life{}, knocks: map[string]knock{}, silent: map[uint32]bool{}, forgotten: map[uint32]forgetting{}}
 }
 
 // of returns a node's life. A node not heard of has a lease that was granted when the term began. The caller holds mu.
@@ -76,7 +78,28 @@ func (l *liveness) of(n *apiv1.Node) *life {
 		x = &life{epoch: n.Epoch, instance: n.Instance, heard: l.began, granted: l.began, confirmed: l.began}
 		l.lives[n.Number] = x
 	}
+	if len(l.knocks) == 0 || n.State != apiv1.NodeState_NODE_STATE_UP {
+		return x
+	}
+	if k, joins := l.knocks[n.Spec.GetName()]; joins && sameInstance(k.instance, n.Instance) {
+		if delete(l.knocks, n.Spec.GetName()); k.at.After(x.heard) {
+			x.heard = k.at
+		}
+	}
 	return x
+}
+
+// knock is a join that was proposed.
+type knock struct {
+	instance *apiv1.Instance
+	at       time.Time
+}
+
+// knocked notes a join before it is proposed. The state may have the node before joined is called, and it has not been silent then.
+func (l *liveness) knocked(name string, instance *apiv1.Instance, at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.knocks[name] = knock{instance, at}
 }
 
 // lastSign is when a node was heard of last, as far as is known. The caller holds mu.
