@@ -34,7 +34,9 @@ const (
 	// from the controllers.
 	dialSpacing = 8 * time.Millisecond
 	// agentsMemory is up to how many bytes garbage of the virtual agents piles up. A collection holds all of them up for seconds, as nothing does to real ones.
-	agentsMemory = 6 << 30
+	agentsMemory = 10 << 30
+	// warmEvery is how often a second connection is used, as by real agents.
+	warmEvery = 25 * time.Second
 	// joinTries bounds the tries of one of them, joinPause apart.
 	joinTries = 60
 	joinPause = 500 * time.Millisecond
@@ -198,7 +200,7 @@ func (r *run) loseLeader(ctx context.Context, fleet *fleet) error {
 	if err := rest(ctx, agentsSettle); err != nil {
 		return err
 	}
-	r.say("kill the leader %s", status.Leader)
+	r.say("kill the leader %s; so far %d Syncs failed, %d leases came late, %d nodes were lost", status.Leader, fleet.failures.Load(), fleet.lost.Load(), fleet.rejoins.Load())
 	lost, begin := fleet.lost.Load(), time.Now()
 	if _, err := r.cluster.Kill(ctx, status.Leader, false); err != nil {
 		return err
@@ -271,9 +273,9 @@ type virtual struct {
 	until    time.Time // the end of the lease
 	seen     *apiv1.Revision
 	holds    *apiv1.Revision
-	book     uint64 // version of the addresses of other nodes
-	// warm and renewed tell that it is counted in those of the fleet.
-	warm, renewed bool
+	book     uint64    // version of the addresses of other nodes
+	warmed   time.Time // when it last saw to its second connection
+	renewed  bool      // by the new leader
 }
 
 // add lets one more agent join and begin to Sync.
@@ -297,6 +299,9 @@ func (f *fleet) add(ctx context.Context, identity *pki.Identity, name string) er
 
 // dial makes a connection when it is its turn. Who does not get one soon gives up, so that no turn is spent on a handshake whose time is nearly over.
 func (f *fleet) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if f.killed.Load() != nil && address == *f.doomed.Load() { // There is no handshake to wait a turn for.
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
 	select {
 	case <-f.turns:
 		return new(net.Dialer).DialContext(ctx, network, address)
@@ -364,17 +369,19 @@ func (v *virtual) run(ctx context.Context) {
 func (v *virtual) warmUp(ctx context.Context) {
 	f := v.fleet
 	doomed := f.doomed.Load()
-	if doomed == nil || v.warm {
+	if doomed == nil || time.Since(v.warmed) < warmEvery {
 		return
 	}
 	if v.address() == *doomed {
 		defer f.warming.Add(-1)
-		if f.warming.Add(1) > joinsAtOnce || v.sync(ctx, f.controllers[(v.at+1)%len(f.controllers)], 0) != nil {
+		if f.warming.Add(1) > joinsAtOnce && v.warmed.IsZero() || v.sync(ctx, f.controllers[(v.at+1)%len(f.controllers)], 0) != nil {
 			return
 		}
 	}
-	v.warm = true
-	f.warm.Add(1)
+	if v.warmed.IsZero() {
+		f.warm.Add(1)
+	}
+	v.warmed = time.Now()
 }
 
 // sync is one Sync: the first one asks for everything, as an agent does that begins.
