@@ -44,6 +44,9 @@ func Complete(ctx context.Context, cluster session.Cluster, view *record.View, j
 			return err
 		}
 	}
+	if !slices.ContainsFunc(jobs, func(j *apiv1.Job) bool { return j.GetStatus().GetAttempt() > 0 }) {
+		return nil
+	}
 	drawn, err := magnets(ctx, cluster, read)
 	if err != nil {
 		return err
