@@ -73,11 +73,11 @@ func (r *nodeReader) isSilent(patience time.Duration) bool {
 
 // explain says why the step ended if it did not end by itself.
 func (a *attachment) explain(ctx context.Context) {
-	forced, said := false, ""
+	forced, said := false, map[string]bool{"": true}
 	for _, reader := range a.nodes {
 		for _, exit := range reader.exits {
-			if unprepared(exit) {
-				said = exit.GetLaunchError()
+			if unprepared(exit) || !exit.GetEndedBySupervisor() { // by the printer, or on the task's stderr
+				said[exit.GetLaunchError()] = true
 			}
 			forced = forced || exit.GetEndedBySupervisor()
 		}
@@ -89,7 +89,7 @@ func (a *attachment) explain(ctx context.Context) {
 			a.step = answer.GetStep()
 		}
 	}
-	if sentence := a.step.GetEndSentence(); sentence != "" && sentence != said && !a.noticed[sentence] && a.step.GetState() != apiv1.StepState_STEP_STATE_COMPLETED {
+	if sentence := a.step.GetEndSentence(); !said[sentence] && !a.noticed[sentence] && a.step.GetState() != apiv1.StepState_STEP_STATE_COMPLETED {
 		a.printer.message("error: step %d.%d: %s", a.options.Job, a.options.Step, sentence)
 	}
 }

@@ -2,6 +2,7 @@ package launch
 
 import (
 	"io"
+	"strings"
 	"testing"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -40,5 +41,20 @@ func TestNoAgentCountsAsSilentWhileAnotherSaysSomething(t *testing.T) {
 	}
 	if !a.nodes["n3"].done {
 		t.Error("a reader that was told to end waits for a silent agent as long as any other")
+	}
+}
+
+// The step's record may be here before the last node has told its exits.
+func TestWhatANodeSaidOfAMissingProgramIsNotRepeated(t *testing.T) {
+	const missing = "execve(): /no/such: No such file or directory"
+	for sentence, told := range map[string]bool{missing: false, "cancelled by root": true} {
+		var out strings.Builder
+		a := &attachment{
+			printer: newPrinter(Options{Stdout: &out, Stderr: &out}, 1), step: &apiv1.Step{State: apiv1.StepState_STEP_STATE_FAILED, EndSentence: sentence},
+			nodes: map[string]*nodeReader{"n1": {exits: []*apiv1.TaskExit{{Count: 1, Code: 2, LaunchError: missing}}}},
+		}
+		if a.explain(t.Context()); strings.Contains(out.String(), sentence) != told {
+			t.Errorf("%s: %q", sentence, out.String())
+		}
 	}
 }
