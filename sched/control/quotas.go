@@ -52,7 +52,10 @@ func openTo(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 // quotasOf yields what a job counts against in some partitions, each of which may have a quality of service of its own.
 func quotasOf(v *fsm.View, j *apiv1.Job, partitions []string) iter.Seq2[quota.Quota, sched.Draw] {
 	return func(yield func(quota.Quota, sched.Draw) bool) {
-		for _, name := range partitions {
+		for i, name := range partitions {
+			if slices.Contains(partitions[:i], name) { // Named twice, it counts once.
+				continue
+			}
 			for _, q := range quota.Of(v, v.Sums().SubjectIn(j, name)) {
 				draw := sched.Draw{Quota: q.Name}
 				if len(partitions) > 1 {

@@ -103,3 +103,18 @@ func TestALargeJobIsNotPassedForEverInItsAccount(t *testing.T) {
 		}
 	})
 }
+
+func TestAPartitionThatIsNamedTwiceCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, &apiv1.Settings{EnforceAccounts: true}, Faults{})
+		defer r.end()
+		r.must(accountsOf(8))
+		id, draws := r.submit(spec(1)), 0
+		for range quotasOf(r.log.View(), r.job(id), []string{"main", "main"}) {
+			draws++
+		}
+		if draws != 1 {
+			t.Errorf("it draws %d times on its account", draws)
+		}
+	})
+}
