@@ -405,7 +405,7 @@ func (g *gate) giveUp(v *fsm.View, key workKey, w *waiting, nodes []uint32, time
 // propose proposes side by side with others; when it did not succeed, it is tried again later. The caller holds mu.
 func (g *gate) propose(ctx context.Context, key workKey, w *waiting, cmd *logv1.Command) {
 	w.busy = true
-	g.r.scope.start(func() error {
+	g.r.group.Go(func() error {
 		result, err := g.r.decide(ctx, cmd)
 		g.mu.Lock()
 		w.busy = false

@@ -13,6 +13,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -122,7 +124,7 @@ type reign struct {
 	term  uint64
 	began time.Time
 	ctx   context.Context
-	scope *scope
+	group *errgroup.Group
 
 	nodes   *liveness
 	commits commits
@@ -152,9 +154,9 @@ type reign struct {
 
 // Lead does the leader's duties in a term until ctx ends; it returns when all of them have ended. It is given to replica.Lead.
 func (c *Control) Lead(ctx context.Context, term uint64) error {
-	s := newScope(ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	r := &reign{
-		c: c, cfg: &c.cfg, log: c.cfg.Log.With("term", term), term: term, began: time.Now(), ctx: s.ctx, scope: s,
+		c: c, cfg: &c.cfg, log: c.cfg.Log.With("term", term), term: term, began: time.Now(), ctx: ctx, group: group,
 		suspects: newSignal(), ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
 		asking: make(chan struct{}, 1), remember: make(chan chan *sched.Memory),
 	}
@@ -184,14 +186,14 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 		{"digests", r.digests},
 		{"members", r.members},
 	} {
-		s.start(func() error {
-			if err := duty.do(s.ctx); err != nil && s.ctx.Err() == nil {
+		group.Go(func() error {
+			if err := duty.do(ctx); err != nil && ctx.Err() == nil {
 				return fmt.Errorf("duty %s of term %d: %w", duty.name, term, err)
 			}
 			return nil
 		})
 	}
-	err := s.wait()
+	err := group.Wait()
 	c.mu.Lock()
 	if c.reign == r {
 		c.reign = nil

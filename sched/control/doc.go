@@ -13,7 +13,7 @@
 //   - While more nodes than Settings.lost_limit_percent allows are overdue or deaf, no node is declared lost or fenced. A new leader treats
 //     every lease as granted at the beginning of its term.
 //   - The planner's view fed by changes equals one translated from scratch; one file translates.
-//   - Every goroutine belongs to the scope of Lead, which waits for all of them.
+//   - Every goroutine belongs to the errgroup of Lead, which waits for all of them.
 //
 // cmd/muster-controller passes Lead to the replica; rpc/server calls ReportLiveness, JoinNode and Status. It never talks to agents and
 // keeps nothing on disk.

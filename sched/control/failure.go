@@ -53,7 +53,7 @@ func (r *reign) endFailed(ctx context.Context) {
 			continue
 		}
 		f.busy = true
-		r.scope.start(func() error {
+		r.group.Go(func() error {
 			r.endStep(ctx, key, f)
 			r.mu.Lock()
 			defer r.mu.Unlock()

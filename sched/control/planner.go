@@ -289,7 +289,7 @@ func (p *planning) explain(ctx context.Context, d *sched.Decisions, at time.Time
 	p.explained = time.Now()
 	done := make(chan struct{})
 	p.explaining = done
-	p.r.scope.start(func() error {
+	p.r.group.Go(func() error {
 		defer close(done)
 		if _, err := p.r.decide(ctx, &logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: cmd}}); err != nil && ctx.Err() == nil {
 			p.r.log.Warn("reasons were not written", "jobs", len(cmd.Reasons), "error", err)

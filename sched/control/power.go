@@ -69,7 +69,7 @@ func (r *reign) power(ctx context.Context) error {
 			}
 			x.busy = true
 			running++
-			r.scope.start(func() error {
+			r.group.Go(func() error {
 				err := r.switchOff(ctx, v, program, n)
 				mu.Lock()
 				defer mu.Unlock()
