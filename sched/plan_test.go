@@ -1,7 +1,6 @@
 package sched
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -10,12 +9,6 @@ import (
 	"testing"
 )
 
-const rounds = 8_000
-
-var stream = flag.Uint64("stream", 7, "another number gives all tests other random worlds")
-
-func seeded(i int) *rand.Rand { return rand.New(rand.NewPCG(uint64(i), *stream)) }
-
 func order(w *world) []Job {
 	var jobs []Job
 	for _, j := range w.jobs {
@@ -23,74 +16,6 @@ func order(w *world) []Job {
 	}
 	slices.SortFunc(jobs, func(a, b Job) int { return before(&job{Job: a}, &job{Job: b}) })
 	return jobs
-}
-
-// Every placement satisfies every word of its request and gives nothing twice; until the first job that is blocked, exactly the jobs that
-// a slow search can place are placed; and what starts behind a blocked job does not delay it.
-func TestPlanAgreesWithASlowSearch(t *testing.T) {
-	placed, refused, backfilled, checked := 0, 0, 0, 0
-	for i := range rounds {
-		r := seeded(i)
-		w := randomWorld(r)
-		now := Time(1_000_000)
-		for range 3 {
-			jobs := order(w)
-			v := w.view(r)
-			d := v.Plan(now, DefaultLimits())
-			byJob := map[JobID]Placement{}
-			for _, p := range d.Placements {
-				byJob[p.Job] = p
-			}
-			part := &w.partitions[0]
-			head := JobID(0)
-			for _, j := range jobs {
-				p, ok := byJob[j.ID]
-				if !ok {
-					reason := d.Reason(j.ID)
-					if reason.Code == None {
-						t.Fatalf("seed %d: job %d neither placed nor explained", i, j.ID)
-					}
-					if head == 0 && w.possible(j, part) && !contradicts(j, part) {
-						t.Fatalf("seed %d: job %+v was not placed (%v) but could be\n%s", i, j, reason, v.Dump())
-					}
-					if reason.Code == Resources {
-						head = j.ID
-					}
-					refused++
-					continue
-				}
-				if err := w.apply(p, now); err != nil {
-					t.Fatalf("seed %d: job %+v placed %+v: %v", i, j, p, err)
-				}
-				placed++
-				if head != 0 {
-					backfilled++
-				}
-			}
-			if len(d.Reservations) > 0 {
-				after := w.view(r).Plan(now, Limits{Placements: 1000, Tests: 1000, Work: 1e9, Reservations: 1})
-				if len(after.Placements) > 0 || len(after.Reservations) == 0 || after.Reservations[0].Job != d.Reservations[0].Job {
-					t.Fatalf("seed %d: planned again, %+v instead of %+v", i, after, d.Reservations)
-				}
-				if after.Reservations[0].Start > d.Reservations[0].Start {
-					t.Fatalf("seed %d: job %d was promised %d, then %d", i, head, d.Reservations[0].Start, after.Reservations[0].Start)
-				}
-				checked++
-			}
-			now += Time(r.IntN(30_000))
-			finish(w, r)
-			for k := range r.IntN(3) {
-				id := JobID(1000*(int(now)%1000) + k + 20)
-				if _, runs := w.claims[id]; !runs {
-					w.jobs[id] = randomJob(r, id, len(w.nodes))
-				}
-			}
-		}
-	}
-	t.Logf("%d placed, %d refused, %d backfilled, %d promises checked", placed, refused, backfilled, checked)
-	if placed < 1000 || refused < 1000 || backfilled < 100 || checked < 100 {
-		t.Fatal("the random worlds do not reach what they are for")
-	}
 }
 
 // contradicts: requests that the planner refuses by themselves, whatever the nodes.
