@@ -20,9 +20,13 @@ func (v *View) componentsOf(j *job, part *partition) classShape {
 		one := *j
 		one.Request = j.Request.Components[i]
 		c := v.shapeFor(&one, part)
-		if c.never.Code != None {
+		if c.never.Code == BadConstraints { // Permanent: outranks what other components wait for.
 			s.never = c.never
 			return s
+		}
+		s.never = cmp.Or(s.never, c.never)
+		if s.never.Code != None {
+			continue
 		}
 		if c.asks == nil {
 			c.asks = &asks{sets: []bitset{part.slots}}
@@ -32,6 +36,9 @@ func (v *View) componentsOf(j *job, part *partition) classShape {
 		s.whole, s.memoryAll = s.whole && c.whole, s.memoryAll && c.memoryAll
 		s.nodesMin, s.nodesMax = s.nodesMin+c.nodesMin, s.nodesMax+c.nodesMax
 		s.parts = append(s.parts, c)
+	}
+	if s.never.Code != None {
+		return s
 	}
 	if part.MaxNodes > 0 && s.nodesMin > part.MaxNodes {
 		s.never = Reason{PartitionNodeLimit, fmt.Sprintf("asks for %d nodes; partition %s allows %d", s.nodesMin, part.Name, part.MaxNodes)}

@@ -1,6 +1,7 @@
 package sched
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -72,15 +73,20 @@ func (v *View) evenShape(j *job, part *partition) classShape {
 		}
 	}
 	s.unasked = v.idx.unasked(&s)
-	s.never = v.named(j, &s)
-	if s.never.Code == None {
-		s.never = v.possible(s.inAll())
+	if s.never = v.resolveNodeLists(j, &s); s.never.Code != None {
+		return s
+	}
+	// A permanent obstacle outranks a required node that is unavailable for the time being.
+	s.never = v.possible(s.inAll())
+	if s.never.Code != BadConstraints {
+		s.never = cmp.Or(v.unavailableRequiredNode(&s), s.never)
 	}
 	return s
 }
 
-// named resolves the nodes that must or must not be part.
-func (v *View) named(j *job, s *classShape) Reason {
+// resolveNodeLists fills in the slots that the job requires or excludes. It reports a required node that the job
+// can never have.
+func (v *View) resolveNodeLists(j *job, s *classShape) Reason {
 	for _, name := range j.Request.Exclude {
 		if n := v.names[name]; n != nil && s.part.slots.has(n.slot) && !slices.Contains(s.exclude, n.slot) {
 			s.exclude = append(s.exclude, n.slot)
@@ -97,13 +103,23 @@ func (v *View) named(j *job, s *classShape) Reason {
 			return Reason{BadConstraints, fmt.Sprintf("asks for node %s and excludes it", name)}
 		case v.idx.capacity(n.kind, s) == 0:
 			return Reason{BadConstraints, fmt.Sprintf("asks for node %s, which is smaller than the job asks for: %s", name, need(s))}
-		case !v.idx.up.has(n.slot):
-			return Reason{NodeNotAvail, "needs node " + nodeState(n)}
-		case v.idx.capacity(n.usable, s) == 0:
-			return Reason{NodeNotAvail, fmt.Sprintf("needs node %s, which is short of devices that can be used", name)}
 		}
 		if !slices.Contains(s.include, n.slot) {
 			s.include = append(s.include, n.slot)
+		}
+	}
+	return Reason{}
+}
+
+// unavailableRequiredNode reports the first required node that is down, drained or short of usable devices.
+func (v *View) unavailableRequiredNode(s *classShape) Reason {
+	for _, slot := range s.include {
+		n := v.idx.nodes[slot]
+		if !v.idx.up.has(slot) {
+			return Reason{NodeNotAvail, "needs node " + nodeState(n)}
+		}
+		if v.idx.capacity(n.usable, s) == 0 {
+			return Reason{NodeNotAvail, fmt.Sprintf("needs node %s, which is short of devices that can be used", n.Name)}
 		}
 	}
 	return Reason{}

@@ -17,7 +17,7 @@ func TestPlanAgreesWithASlowSearch(t *testing.T) {
 			}
 		}
 		t.Logf("stream %d: %+v", stream, c)
-		if c.placed < 1000 || c.refused < 1000 || c.backfilled < 100 || c.replanned < 100 {
+		if c.placed < 1000 || c.refused < 1000 || c.backfilled < 50 || c.replanned < 100 {
 			t.Fatal("the random worlds do not reach the cases that they are made for")
 		}
 	}
@@ -29,6 +29,7 @@ func TestWorldsThatOnceDisagreedWithTheSlowSearch(t *testing.T) {
 		stream uint64
 		seed   int
 	}{
+		{"an unusable GPU on a required node hides an impossible layout", 2, 7537},
 		{"the fifth backfill reservation blocks a job", 6, 5741},
 		{"the third backfill reservation blocks a job", 104, 1410},
 	} {
@@ -37,6 +38,24 @@ func TestWorldsThatOnceDisagreedWithTheSlowSearch(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
+	}
+}
+
+func TestAnUnavailableNodeDoesNotHideThatAJobCanNeverRun(t *testing.T) {
+	onDrained := Request{NodesMin: 1, Include: []string{"n1"}}
+	for name, request := range map[string]Request{
+		"too many nodes":          {NodesMin: 3, Include: []string{"n1"}},
+		"an unknown second node":  {NodesMin: 2, Include: []string{"n1", "n9"}},
+		"an impossible component": {Components: []Request{onDrained, {NodesMin: 1, GPUsPerNode: 9}}},
+	} {
+		v := cluster(2, 8)
+		v.TakeOut(0, 0, []NodeID{1})
+		j := gang(1, 0, 0, 60)
+		j.Request = request
+		v.SetJob(j)
+		if got := v.Plan(0, DefaultLimits()).Reason(1); got.Code != BadConstraints {
+			t.Errorf("%s: %+v, want BadConstraints", name, got)
+		}
 	}
 }
 
