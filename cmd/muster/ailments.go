@@ -21,7 +21,7 @@ func severityWord(s apiv1.ConditionSeverity) string {
 func marks(n *apiv1.Node) []string {
 	var list []string
 	if n.Untested {
-		list = append(list, "untested since a failure")
+		list = append(list, "health check pending")
 	}
 	if n.HealthDrainWithheld {
 		list = append(list, "drain withheld")
@@ -169,7 +169,7 @@ func writeConditions(w io.Writer, n *apiv1.Node) {
 			}
 		}
 		if c.EndsWork {
-			fmt.Fprint(w, ", ends work")
+			fmt.Fprint(w, ", terminates jobs")
 		}
 		if c.Waived {
 			fmt.Fprint(w, ", waived by an operator")

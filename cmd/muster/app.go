@@ -52,11 +52,11 @@ var jsonForm = protojson.MarshalOptions{EmitDefaultValues: true}
 func (a *app) printJSON(m proto.Message) error {
 	text, err := jsonForm.Marshal(m)
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	var b bytes.Buffer
 	if err := json.Indent(&b, text, "", "  "); err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	_, err = fmt.Fprintln(a.out, b.String())
 	return err
@@ -66,11 +66,11 @@ func (a *app) printJSON(m proto.Message) error {
 func (a *app) printJSONLine(m proto.Message) error {
 	text, err := jsonForm.Marshal(m)
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	var b bytes.Buffer
 	if err := json.Compact(&b, text); err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	_, err = fmt.Fprintln(a.out, b.String())
 	return err
@@ -80,7 +80,7 @@ func (a *app) printJSONLine(m proto.Message) error {
 func (a *app) printValue(v any) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	_, err = fmt.Fprintln(a.out, string(text))
 	return err
@@ -109,7 +109,7 @@ func parseJobs(args []string) ([]uint32, error) {
 			from, err1 := strconv.ParseUint(first, 10, 32)
 			to, err2 := strconv.ParseUint(last, 10, 32)
 			if err1 != nil || err2 != nil || from == 0 || to < from || to-from >= 10000 {
-				return nil, usagef("%q names no job: write a job id, 17,18 or 17-19", part)
+				return nil, usagef("invalid job id %q: use 17, 17,18 or 17-19", part)
 			}
 			for id := from; id <= to; id++ {
 				ids = append(ids, uint32(id))

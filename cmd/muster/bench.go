@@ -13,38 +13,37 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/bench"
 )
 
-const benchHelp = `Measure a local cluster of 3 controllers and 4 nodes (unless said otherwise) that is started for each benchmark:
+const benchHelp = `Run benchmarks. Each starts its own local cluster, by default of 3 controllers and 4 nodes.
 
-  submit      durable submissions a second: one job a call, and 100 jobs a call
-  throughput  1,000 jobs of one "true" each, from submission to the last end
-  launch      sbatch and srun on an idle cluster, from exec to exit
-  list        squeue and scontrol with 100,000 pending jobs, and the controllers' memory
-  failover    SIGKILL of the leader to the next acknowledged submission
-  checkpoints the look at a directory with 1,000 checkpoints of 64 files: the first, the next, and when one came (no cluster)
-  all         all of the above, also when nothing is named
+  submit       durable submissions per second, with 1 and with 100 jobs per request
+  throughput   1,000 jobs that each run "true", from submission until the last one ends
+  launch       sbatch and srun latency on an idle cluster, from exec to exit
+  list         squeue and scontrol latency and controller memory with 100,000 pending jobs
+  failover     time from SIGKILL of the leader to the next acknowledged submission
+  checkpoints  scan of 1,000 checkpoints of 64 files: first scan, rescan, and after a new checkpoint (no cluster)
+  all          all of the above (the default)
 
-These take minutes, and are only run when they are named:
+These take minutes and run only when named:
 
-  queue       950,000 waiting jobs: submissions beside them compared with a short queue, a pass of the planner, memory
-  steady      full load for --minutes; counts elections
-  wide        one task on each of --nodes declared nodes (100 of them share a process): srun, and a batch script for --batch-nodes that
-              calls srun; prints the stages; the last exec and all exit codes as the controllers have them, start skew, CPU of
-              each part
-  plan        from the state to decisions, with 10,000 nodes of 8 GPUs and 10,000 jobs that wait: CPU of a pass, of one that looks for 100 promises,
-              of one after a job's end, and of one over 1,000,000 jobs
-  agents      --agents virtual agents of this process with a certificate and a TLS connection each, for a minute: CPU of leader, followers
-              and agents per agent and minute, memory, log entries, leases lost; then the leader is killed
-  output      --ranks tasks on 4 nodes write --bytes each through srun --label: every byte is compared with what was written; rate, and the
-              highest memory of any agent, supervisor, controller and of srun
+  queue        950,000 pending jobs: submission rate compared with a short queue, one scheduling pass, memory
+  steady       full load for --minutes; counts leader elections
+  wide         one task on each of --nodes declared nodes (100 per process), started by srun and by a batch script on
+               --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component
+  plan         scheduler CPU time with 10,000 nodes of 8 GPUs and 10,000 pending jobs: a plain pass, a pass with 100
+               backfill reservations, a pass after a job ends, and a pass over 1,000,000 jobs
+  agents       --agents virtual agents, each with its own certificate and TLS connection, for a minute: CPU of leader,
+               followers and agents per agent-minute, memory, log entries, lost leases; then the leader is killed
+  output       --ranks tasks on 4 nodes each write --bytes through srun --label, and every byte is verified: throughput
+               and peak memory of agents, supervisors, controllers and srun
 
-The machine is measured first, because figures of different machines compare only as ratios.
+The machine is measured first, because figures from different machines are comparable only as ratios.
 With --json: {"machine": {"cpus", "fsync_ms", "fork_exec_ms", "http_echo_per_second"}, "figures": [{"benchmark", "name", "unit",
 "median", "values", "target", "higher_is_better", "met", "no_target"}]}. Exit code 1 if a target is missed.`
 
 func (a *app) benchCommand() *cobra.Command {
 	o := bench.Options{}
 	c := &cobra.Command{
-		Use: "bench [NAME…]", Short: "Measure a local cluster", Long: benchHelp,
+		Use: "bench [NAME…]", Short: "Benchmark a local cluster", Long: benchHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 2 && args[0] == bench.EmitCommand { // a task of "output"
 				return emit(a.out, args[1])
@@ -75,17 +74,17 @@ func (a *app) benchCommand() *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().IntVar(&o.Repeat, "repeat", 3, "`runs` of each; the median counts")
-	c.Flags().IntVar(&o.Clients, "clients", 256, "`callers` at a time in submit and steady")
-	c.Flags().IntVar(&o.Seconds, "seconds", 5, "`length` of one run of submit")
-	c.Flags().IntVar(&o.Pending, "pending", 100_000, "`jobs` in the queue of list")
-	c.Flags().IntVar(&o.Minutes, "minutes", 10, "`length` of steady")
-	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "declared `nodes` of wide")
-	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "`nodes` of the batch script of wide")
-	c.Flags().IntVar(&o.Agents, "agents", 10_000, "virtual `agents` of agents")
-	c.Flags().IntVar(&o.Ranks, "ranks", 64, "`tasks` of output")
-	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of what each of them writes (M: MiB)")
-	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the programs (default: that of this one)")
+	c.Flags().IntVar(&o.Repeat, "repeat", 3, "number of `runs` per benchmark; the median is reported")
+	c.Flags().IntVar(&o.Clients, "clients", 256, "concurrent `clients` (submit, steady)")
+	c.Flags().IntVar(&o.Seconds, "seconds", 5, "`seconds` per run (submit)")
+	c.Flags().IntVar(&o.Pending, "pending", 100_000, "number of pending `jobs` (list)")
+	c.Flags().IntVar(&o.Minutes, "minutes", 10, "duration in `minutes` (steady)")
+	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared `nodes` (wide)")
+	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "number of `nodes` for the batch script (wide)")
+	c.Flags().IntVar(&o.Agents, "agents", 10_000, "number of virtual `agents` (agents)")
+	c.Flags().IntVar(&o.Ranks, "ranks", 64, "number of `tasks` (output)")
+	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of each task's output, where M means MiB (output)")
+	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
 	return c
 }
 

@@ -22,9 +22,11 @@ import (
 
 func (a *app) checkpointCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "checkpoint", Short: "List, enter, check and remove the checkpoints of jobs", Args: noArguments,
-		Long: `The cluster keeps a ledger of each job's checkpoints, from which the next attempt resumes. Checkpoints in directories that a job has
-declared (--checkpoint-dir) are entered by themselves. Within a job JOB can be left out. A checkpoint is named by its path or its step.`,
+		Use: "checkpoint", Short: "List, record, verify and remove job checkpoints", Args: noArguments,
+		Long: `The cluster records each job's checkpoints in a ledger, and the next attempt resumes from one of them. Checkpoints in the
+job's --checkpoint-dir directories are recorded automatically.
+
+Inside a job, JOB defaults to the current job. Name a checkpoint by its path or its training step.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.checkpointList(), a.checkpointCommit(), a.checkpointVerify(), a.checkpointPin(true), a.checkpointPin(false), a.checkpointPrune())
@@ -33,7 +35,7 @@ declared (--checkpoint-dir) are entered by themselves. Within a job JOB can be l
 
 func (a *app) checkpointList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [JOB]", Short: "List the checkpoints of a job; the next attempt resumes from the one marked so",
+		Use: "list [JOB]", Short: "List a job's checkpoints and mark the one that the next attempt resumes from",
 		RunE: func(c *cobra.Command, args []string) error { return a.atJob(c, args, a.listCheckpoints) },
 	}
 }
@@ -47,7 +49,7 @@ func (a *app) listCheckpoints(ctx context.Context, api *client.Client, job uint3
 		return a.printJSON(answer)
 	}
 	if len(answer.Checkpoints) == 0 {
-		fmt.Fprintf(a.errOut, "muster: job %d has entered no checkpoint; see docs/recovery.md for how they are found\n", job)
+		fmt.Fprintf(a.errOut, "muster: job %d has no recorded checkpoints; see docs/user/checkpoints.md for how they are detected\n", job)
 		return nil
 	}
 	t := table{header: []string{"STEP", "STATE", "SIZE", "SAVED", "TOOK", "ATTEMPT", "FORMAT", "PATH"}, right: map[int]bool{0: true, 2: true, 4: true, 5: true}}
@@ -104,7 +106,7 @@ func originText(e *apiv1.Checkpoint) string {
 	case e.Shared:
 		return fmt.Sprintf("shared with job %d", e.OtherJobId)
 	case e.Excluded && e.OtherJobId != 0:
-		return fmt.Sprintf("perhaps of job %d", e.OtherJobId)
+		return fmt.Sprintf("possibly of job %d", e.OtherJobId)
 	}
 	return ""
 }
@@ -127,17 +129,18 @@ func (a *app) checkpointCommit() *cobra.Command {
 	var final bool
 	var format string
 	c := &cobra.Command{
-		Use: "commit [PATH] --step N", Short: "Say that a checkpoint of the job in which this is called is complete",
-		Long: `Say that the file or directory PATH is a complete checkpoint of the job in which this is called. Call it once, when every rank has
-saved. It is for layouts that Muster does not know, and for directories that the job has not declared.
-With --final everything is saved that has to be, and a job that is about to be ended (see "muster notice") ends at once; without PATH the
-newest checkpoint of this attempt is meant.`,
+		Use: "commit [PATH] --step N", Short: "Record a complete checkpoint from inside a job",
+		Long: `Record the file or directory PATH as a complete checkpoint of the current job. Call it once, after every rank has saved.
+Use it for layouts that Muster does not recognize, and for paths outside --checkpoint-dir.
+
+--final marks the job's last save: a job with a termination notice (see "muster notice") is then stopped at once.
+Without PATH, --final applies to the newest checkpoint of this attempt.`,
 		Example: "  muster checkpoint commit /data/run7/step-12000 --step 12000",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			in := recovery.Find(os.Getenv)
 			if in.Attempt == 0 {
-				return usagef("checkpoint commit is for processes of jobs: there is no MUSTER_JOB_ID and MUSTER_ATTEMPT in the environment")
+				return usagef("checkpoint commit must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
 			}
 			if len(args) == 0 && !final {
 				return usagef("checkpoint commit needs the path of a checkpoint: %s", c.UseLine())
@@ -166,13 +169,13 @@ newest checkpoint of this attempt is meant.`,
 			if a.json {
 				return a.printJSON(answer)
 			}
-			fmt.Fprintf(a.out, "Entered step %d of job %d: %s\n", entry.Step, in.Job, value.Safe(entry.Path))
+			fmt.Fprintf(a.out, "Recorded step %d of job %d: %s\n", entry.Step, in.Job, value.Safe(entry.Path))
 			return nil
 		},
 	}
-	c.Flags().Uint64Var(&step, "step", 0, "training `step` that it holds")
-	c.Flags().StringVar(&format, "format", "", "`layout` by which it is to be checked first (see --checkpoint-format of submit)")
-	c.Flags().BoolVar(&final, "final", false, "everything is saved: the end of a job that was given notice need not be waited for")
+	c.Flags().Uint64Var(&step, "step", 0, "training `step` of the checkpoint")
+	c.Flags().StringVar(&format, "format", "", "validate the checkpoint against this `layout` first (see --checkpoint-format in muster submit --help)")
+	c.Flags().BoolVar(&final, "final", false, "this is the last save: a job with a termination notice is stopped without waiting for the deadline")
 	return c
 }
 
@@ -187,7 +190,7 @@ func newestOf(ctx context.Context, api *client.Client, in recovery.Inside) (*api
 			return &apiv1.Checkpoint{Path: e.Path, Step: e.Step, Format: e.Format, Bytes: e.Bytes, ManifestHash: e.ManifestHash, ModifyTime: e.ModifyTime, SaveMs: e.SaveMs}, nil
 		}
 	}
-	return nil, fmt.Errorf("attempt %d of job %d has entered no complete checkpoint yet: name the one that was saved", in.Attempt, in.Job)
+	return nil, fmt.Errorf("attempt %d of job %d has no complete checkpoint recorded yet: give the path of the saved checkpoint", in.Attempt, in.Job)
 }
 
 // inspect looks at the files of a checkpoint. Without a format whatever is there is taken for complete.
@@ -209,7 +212,7 @@ func inspect(ctx context.Context, path, format string, numbered bool, step uint6
 	i := slices.IndexFunc(found, func(f checkpoint.Found) bool { return f.Path == path })
 	switch {
 	case i < 0:
-		return nil, fmt.Errorf("%s is no checkpoint, but there are some in it: name one, for example %s", path, found[0].Path)
+		return nil, fmt.Errorf("%s is not a checkpoint, but contains checkpoints: name one of them, for example %s", path, found[0].Path)
 	case found[i].Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE:
 		return nil, fmt.Errorf("%s is not complete: %s", path, found[i].Reason)
 	}
@@ -218,7 +221,7 @@ func inspect(ctx context.Context, path, format string, numbered bool, step uint6
 	if numbered {
 		entry.Step = step
 	} else if entry.Step == 0 {
-		return nil, usagef("checkpoint commit needs --step: the name of %s does not tell it", path)
+		return nil, usagef("checkpoint commit needs --step: the name of %s contains no step number", path)
 	}
 	return entry, nil
 }
@@ -273,9 +276,9 @@ func (c *chosen) find(name string) (*apiv1.Checkpoint, error) {
 }
 
 func (a *app) checkpointPin(pin bool) *cobra.Command {
-	use, short := "pin", "Keep a checkpoint, however old it gets"
+	use, short := "pin", "Protect a checkpoint from retention"
 	if !pin {
-		use, short = "unpin", "Let retention remove a checkpoint again"
+		use, short = "unpin", "Make a pinned checkpoint subject to retention"
 	}
 	return &cobra.Command{
 		Use: use + " [JOB] PATH|STEP", Short: short,
@@ -311,13 +314,19 @@ func (a *app) pin(ctx context.Context, api *client.Client, of *chosen, name stri
 
 func (a *app) checkpointVerify() *cobra.Command {
 	return &cobra.Command{
-		Use: "verify [JOB] | verify JOB PATH|STEP | verify PATH", Short: "Look at the files of checkpoints again, as is done before an attempt resumes",
-		Long: `Look from this host at the files of a job's checkpoints, the newest first, until one is as it was entered: the next attempt would
-resume from it. Nothing is changed. After a JOB one checkpoint can be named, and only that is looked at. With only a PATH (with a slash) tell which checkpoints are there, of which layout, and whether they are complete.
-Exit code 1: there is none to resume from.`,
+		Use: "verify [JOB] | verify JOB PATH|STEP | verify PATH", Short: "Verify checkpoint files, as is done before an attempt resumes",
+		Long: `Verify checkpoint files from this host. Nothing is changed.
+
+  verify [JOB]           check the job's checkpoints, newest first, until one matches its ledger entry;
+                         the next attempt would resume from that one
+  verify JOB PATH|STEP   check only the named checkpoint
+  verify PATH            list the checkpoints under PATH (which must contain a slash), their layout, and whether
+                         they are complete
+
+Exit code 1 means that there is no checkpoint to resume from.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 2 {
-				return usagef("checkpoint verify looks at one checkpoint or at those of one job: %s", c.UseLine())
+				return usagef("checkpoint verify takes one job, one checkpoint of a job, or one path: %s", c.UseLine())
 			}
 			if len(args) == 2 {
 				return a.atLedger(c, args[:1], func(ctx context.Context, _ *client.Client, of *chosen) error {
@@ -326,7 +335,7 @@ Exit code 1: there is none to resume from.`,
 						return err
 					}
 					if entry.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
-						return fmt.Errorf("%s was not complete when it was entered: %s", entry.Path, checkpointState(entry, false))
+						return fmt.Errorf("%s was incomplete when it was recorded: %s", entry.Path, checkpointState(entry, false))
 					}
 					return a.verify(ctx, of, []*apiv1.Checkpoint{entry})
 				})
@@ -362,7 +371,7 @@ func (a *app) verify(ctx context.Context, of *chosen, candidates []*apiv1.Checkp
 		}
 	}
 	if check.Path == "" && err == nil {
-		err = &exitError{code: exitFailed, err: errors.New("there is none among them from which the job could resume")}
+		err = &exitError{code: exitFailed, err: errors.New("the job cannot resume from any of these checkpoints")}
 	}
 	return err
 }

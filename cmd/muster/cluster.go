@@ -19,11 +19,11 @@ import (
 
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "cluster", Short: "Show and change the control plane", Args: noArguments,
+		Use: "cluster", Short: "Show and manage the control plane", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return a.clusterStatus(c.Context()) },
 	}
 	status := &cobra.Command{
-		Use: "status", Short: "Show controllers, leader, level and job counts", Args: noArguments,
+		Use: "status", Short: "Show the controllers, the leader, the feature level and job counts", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return a.clusterStatus(c.Context()) },
 	}
 	c.AddCommand(status, a.membersCommand(), a.transferCommand(), a.configureCommand(), a.configurationCommand(), a.levelCommand())
@@ -66,7 +66,7 @@ func (a *app) clusterStatus(ctx context.Context) error {
 	slices.Sort(counts)
 	f.add("Jobs", "%s", strings.Join(counts, ", "))
 	if s := answer.Scheduler; s != nil {
-		f.add("Scheduler", "%d passes, the last took %d µs over %d jobs; %d placed by this leader", s.Passes, s.LastPassUs, s.LastConsidered, s.Placed)
+		f.add("Scheduler", "%d passes; the last took %d µs for %d jobs; %d jobs placed by this leader", s.Passes, s.LastPassUs, s.LastConsidered, s.Placed)
 	}
 	if list, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Read: &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}}); err == nil {
 		if text := fragments(answer.Configuration, list.Nodes); text != "" {
@@ -113,15 +113,15 @@ func quarantine(m *apiv1.Member) []string {
 
 func (a *app) membersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "members", Short: "List, add, promote and remove controllers, or move leadership", Args: noArguments,
+		Use: "members", Short: "List, add, promote and remove controllers, or transfer leadership", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return a.changeMember(c.Context(), func([]*apiv1.Member) (*apiv1.ChangeMemberRequest, error) { return nil, nil })
 		},
 	}
 	var id, raft, api string
 	add := &cobra.Command{
-		Use: "add NAME --id ID --raft HOST:PORT --api HOST:PORT", Short: "Let a controller take part as a learner", Args: exactlyOne("a name"),
-		Long: "Let a controller take part as a learner, which votes when it is promoted. A controller started with --join adds itself.",
+		Use: "add NAME --id ID --raft HOST:PORT --api HOST:PORT", Short: "Add a controller as a learner (non-voting member)", Args: exactlyOne("a name"),
+		Long: "Add a controller as a learner, which does not vote until it is promoted. A controller started with --join adds itself.",
 		RunE: func(c *cobra.Command, args []string) error {
 			if id == "" || raft == "" || api == "" {
 				return usagef("members add needs --id (the file \"id\" in the controller's directory), --raft and --api")
@@ -133,9 +133,9 @@ func (a *app) membersCommand() *cobra.Command {
 			})
 		},
 	}
-	add.Flags().StringVar(&id, "id", "", "its random `id`")
-	add.Flags().StringVar(&raft, "raft", "", "`address` of its Raft port")
-	add.Flags().StringVar(&api, "api", "", "`address` of its API port")
+	add.Flags().StringVar(&id, "id", "", "member `id` of the controller (the file \"id\" in its directory)")
+	add.Flags().StringVar(&raft, "raft", "", "Raft `address` of the controller, HOST:PORT")
+	add.Flags().StringVar(&api, "api", "", "API `address` of the controller, HOST:PORT")
 	one := func(use, short string, change func(id string) *apiv1.ChangeMemberRequest) *cobra.Command {
 		return &cobra.Command{
 			Use: use + " NAME|ID", Short: short, Args: exactlyOne("a controller's name or id"),
@@ -151,7 +151,7 @@ func (a *app) membersCommand() *cobra.Command {
 		}
 	}
 	c.AddCommand(add,
-		one("promote", "Let a learner vote", func(id string) *apiv1.ChangeMemberRequest {
+		one("promote", "Promote a learner to a voting member", func(id string) *apiv1.ChangeMemberRequest {
 			return &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_Promote{Promote: id}}
 		}),
 		one("remove", "Remove a controller", func(id string) *apiv1.ChangeMemberRequest {
@@ -163,7 +163,7 @@ func (a *app) membersCommand() *cobra.Command {
 // transferCommand is there twice: as a change of members, and where one looks for it in a hurry.
 func (a *app) transferCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NAME|ID]", Short: "Make another controller the leader", Args: cobra.MaximumNArgs(1),
+		Use: "transfer [NAME|ID]", Short: "Transfer leadership to another controller", Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.changeMember(c.Context(), func(members []*apiv1.Member) (*apiv1.ChangeMemberRequest, error) {
 				to := "-"
@@ -199,7 +199,7 @@ func member(members []*apiv1.Member, name string) (*apiv1.Member, error) {
 	case 0:
 		return nil, fmt.Errorf("there is no controller %q: this cluster has %s", name, strings.Join(names, ", "))
 	}
-	return nil, fmt.Errorf("%d controllers are called %q: name one by its id: %s", len(found), name, strings.Join(names, ", "))
+	return nil, fmt.Errorf("%d controllers are named %q: select one by id: %s", len(found), name, strings.Join(names, ", "))
 }
 
 // changeMember looks up the members, makes a change if there is one, and prints the members after it.
@@ -239,7 +239,7 @@ func (a *app) printWarnings(warnings []string) {
 
 func (a *app) configurationCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "configuration", Short: "Print the configuration as JSON, to be changed and given to configure", Args: noArguments,
+		Use: "configuration", Short: "Print the configuration as JSON, in the format that \"configure\" reads", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			api, err := a.open(c.Context())
 			if err != nil {
@@ -258,8 +258,8 @@ func (a *app) configurationCommand() *cobra.Command {
 func (a *app) configureCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "configure FILE", Short: "Replace the configuration", Args: exactlyOne("a file"),
-		Long: `Replace the configuration by that in FILE (JSON, as "muster cluster configuration" prints it). It is in force at once; running jobs
-are never ended by it.`,
+		Long: `Replace the cluster configuration with the JSON in FILE, in the format that "muster cluster configuration" prints.
+The change takes effect immediately and never terminates running jobs.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			configuration, err := config.Load(args[0])
 			if err != nil {
@@ -277,7 +277,7 @@ are never ended by it.`,
 			if a.json {
 				return a.printJSON(answer)
 			}
-			fmt.Fprintf(a.out, "The configuration is in force at revision %s\n", formatRevision(answer.Revision))
+			fmt.Fprintf(a.out, "Configuration applied at revision %s\n", formatRevision(answer.Revision))
 			a.printWarnings(answer.Warnings)
 			return nil
 		},
@@ -287,7 +287,8 @@ are never ended by it.`,
 func (a *app) levelCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "level", Short: "Show or raise the feature level", Args: noArguments,
-		Long: "Show the feature level in force, and the highest that every controller supports. It only rises, and only when told to.",
+		Long: "Show the current feature level and the highest level that all controllers support.\n" +
+			"The level changes only through \"muster cluster level raise\" and cannot be lowered.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			api, err := a.open(c.Context())
 			if err != nil {
@@ -308,7 +309,7 @@ func (a *app) levelCommand() *cobra.Command {
 	}
 	var dryRun bool
 	raise := &cobra.Command{
-		Use: "raise [LEVEL]", Short: "Raise the level (default: to the highest that all controllers support)", Args: cobra.MaximumNArgs(1),
+		Use: "raise [LEVEL]", Short: "Raise the feature level (default: the highest that all controllers support)", Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.changeMember(c.Context(), func(members []*apiv1.Member) (*apiv1.ChangeMemberRequest, error) {
 				to := commonLevel(members)
@@ -318,7 +319,7 @@ func (a *app) levelCommand() *cobra.Command {
 				if len(args) == 1 {
 					n, err := strconv.ParseUint(args[0], 10, 32)
 					if err != nil {
-						return nil, usagef("%q is no level: write a number", args[0])
+						return nil, usagef("invalid feature level %q: use a number", args[0])
 					}
 					to = uint32(n)
 				}
@@ -326,7 +327,7 @@ func (a *app) levelCommand() *cobra.Command {
 			})
 		},
 	}
-	raise.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; only warn of users who would lose access")
+	raise.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; only warn about users who would lose access")
 	c.AddCommand(raise)
 	return c
 }

@@ -9,9 +9,9 @@ import (
 func (a *app) demoCommand() *cobra.Command {
 	o := demo.Options{}
 	c := &cobra.Command{
-		Use: "demo", Short: "Show that a training job outlives its controllers", Args: noArguments,
-		Long: `Start a cluster of 3 controllers and 4 nodes, submit a training with sbatch, kill the leader twice and an agent once while it trains,
-and show what anybody noticed. Under two minutes; nothing is left behind. Fails if anything is not as claimed.`,
+		Use: "demo", Short: "Demonstrate a training job that survives controller failures", Args: noArguments,
+		Long: `Start a cluster of 3 controllers and 4 nodes and submit a training job with sbatch. While the job runs, kill the leader twice
+and an agent once, then report the effect on the job. Takes under two minutes, cleans up afterwards, and fails if a check fails.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			o.Out, o.Colour = a.out, a.colour
 			if dir := c.Flags().Lookup("dir"); dir != nil && dir.Changed {
@@ -21,6 +21,6 @@ and show what anybody noticed. Under two minutes; nothing is left behind. Fails 
 		},
 	}
 	c.Flags().StringVar(&o.Script, "script", "", "batch `script` (default: examples/train/train.sbatch of the repository)")
-	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the programs (default: that of this one)")
+	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
 	return c
 }

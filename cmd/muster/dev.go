@@ -21,15 +21,15 @@ import (
 func (a *app) devCommand() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
-		Use: "dev", Short: "Run a real cluster on this machine", Args: noArguments,
-		Long: `Run a real cluster on this machine: real controllers, real agents, real processes on loopback addresses; only the hardware of the nodes
-is declared rather than detected. For trying things out, for tests, demonstrations and bug reports. No root is needed.`,
+		Use: "dev", Short: "Run a local development cluster", Args: noArguments,
+		Long: `Run a cluster on this machine for experiments, tests, demos and bug reports. Controllers, agents and jobs are real processes
+on loopback addresses; only the nodes' hardware is declared instead of detected. Root is not required.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.PersistentFlags().StringVar(&dir, "dir", os.Getenv("MUSTER_DEV_DIR"), "the cluster's `directory` (default: $MUSTER_DEV_DIR)")
 	c.AddCommand(a.devUp(&dir), a.devStatus(&dir), a.devKill(&dir),
-		a.devSignal(&dir, "pause", "Stop a process with SIGSTOP", "paused", (*dev.Cluster).Pause),
-		a.devSignal(&dir, "resume", "Let a paused process go on (SIGCONT)", "resumed", (*dev.Cluster).Resume),
+		a.devSignal(&dir, "pause", "Pause a process (SIGSTOP)", "paused", (*dev.Cluster).Pause),
+		a.devSignal(&dir, "resume", "Resume a paused process (SIGCONT)", "resumed", (*dev.Cluster).Resume),
 		a.devStart(&dir), a.devStop(&dir), a.devRejoin(&dir), a.devEnv(&dir), a.devLogs(&dir), a.devDown(&dir), a.demoCommand())
 	return c
 }
@@ -41,21 +41,21 @@ type settingFlags struct {
 
 func (s *settingFlags) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.DurationVar(&s.lease, "lease", 0, "lease of nodes (default: 10s)")
-	f.DurationVar(&s.fenceWindow, "fence-window", 0, "time between a lost lease and the end of work that stops itself (default: 5s)")
-	f.DurationVar(&s.lostAfter, "lost-after", 0, "silence after which a node is lost (default: 60s)")
-	f.DurationVar(&s.prepareTimeout, "prepare-timeout", 0, "time in which a node must be prepared (default: 60s)")
-	f.DurationVar(&s.killGrace, "kill-grace", 0, "time between TERM and KILL, whole seconds (default: 30s)")
+	f.DurationVar(&s.lease, "lease", 0, "node lease duration (default: 10s)")
+	f.DurationVar(&s.fenceWindow, "fence-window", 0, "time from lease expiry until self-fencing jobs are killed (default: 5s)")
+	f.DurationVar(&s.lostAfter, "lost-after", 0, "time without contact after which a node is declared lost (default: 60s)")
+	f.DurationVar(&s.prepareTimeout, "prepare-timeout", 0, "time limit for preparing a node for a job (default: 60s)")
+	f.DurationVar(&s.killGrace, "kill-grace", 0, "time between SIGTERM and SIGKILL, in whole seconds (default: 30s)")
 }
 
 func (s *settingFlags) settings() (*apiv1.Settings, error) {
 	if s.killGrace%time.Second != 0 {
-		return nil, usagef("--kill-grace %v: write whole seconds", s.killGrace)
+		return nil, usagef("--kill-grace %v: use whole seconds", s.killGrace)
 	}
 	for name, d := range map[string]time.Duration{"lease": s.lease, "fence-window": s.fenceWindow, "lost-after": s.lostAfter,
 		"prepare-timeout": s.prepareTimeout, "kill-grace": s.killGrace} {
 		if d < 0 || d > 24*time.Hour || d%time.Millisecond != 0 {
-			return nil, usagef("--%s %v: write whole milliseconds, at most a day", name, d)
+			return nil, usagef("--%s %v: use whole milliseconds, at most a day", name, d)
 		}
 	}
 	ms := func(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
@@ -70,9 +70,11 @@ func (a *app) devUp(dir *string) *cobra.Command {
 	var s settingFlags
 	var file string
 	c := &cobra.Command{
-		Use: "up", Short: "Start a cluster; return when it is ready", Args: noArguments,
-		Long: `Start a cluster and return when all controllers vote and all nodes have joined. Controllers are c1, c2, …, nodes n1, n2, …
-In a directory that has a cluster, what does not run of it is started; its size and hardware stay as they are.`,
+		Use: "up", Short: "Start a cluster and wait until it is ready", Args: noArguments,
+		Long: `Start a cluster and wait until all controllers are voters and all nodes have joined. Controllers are named c1, c2, … and
+nodes n1, n2, …
+
+If the directory already holds a cluster, its stopped processes are started; its size and hardware do not change.`,
 		Example: "  muster dev up --dir /tmp/m --nodes 8 --gpus 8\n  eval \"$(muster dev env --dir /tmp/m)\"\n  srun -N8 hostname",
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			o.Dir = *dir
@@ -88,12 +90,12 @@ In a directory that has a cluster, what does not run of it is started; its size 
 			cluster, resumed, err := dev.Up(c.Context(), o)
 			if err != nil {
 				if cluster != nil {
-					return fmt.Errorf("%w\nWhat was started still runs: end it with `muster dev down --dir %s`", err, cluster.Dir())
+					return fmt.Errorf("%w\nSome processes are still running: stop them with `muster dev down --dir %s`", err, cluster.Dir())
 				}
 				return err
 			}
 			if resumed {
-				fmt.Fprintf(a.errOut, "muster dev: %s had a cluster already; flags for its size and settings were not used\n", cluster.Dir())
+				fmt.Fprintf(a.errOut, "muster dev: %s already holds a cluster; the size and settings flags were ignored\n", cluster.Dir())
 			}
 			return a.devReady(c.Context(), cluster)
 		},
@@ -101,16 +103,16 @@ In a directory that has a cluster, what does not run of it is started; its size 
 	f := c.Flags()
 	f.IntVar(&o.Controllers, "controllers", 3, "`number` of controllers")
 	f.IntVar(&o.Nodes, "nodes", 4, "`number` of nodes")
-	f.IntVar(&o.AgentsPerProcess, "agents-per-process", 1, "nodes that share one agent process: for large clusters; they die together")
-	f.IntVar(&o.CPUs, "cpus", 64, "CPUs that each node declares")
-	f.IntVar(&o.Threads, "threads-per-core", 0, "how many of them share a core (default 1)")
-	f.StringVar(&o.Memory, "memory", "512G", "memory that each node declares")
-	f.IntVar(&o.GPUs, "gpus", 8, "GPUs that each node declares")
-	f.StringVar(&o.GPUType, "gpu-type", "h100", "type of the GPUs")
-	f.StringVar(&o.Topology, "topology", "", "`BLOCKxSWITCH`: so many nodes are a block, so many blocks are at a switch; their names are features")
-	f.StringVar(&file, "config", "", "configuration the cluster begins with, JSON `file` (default: a partition main with all nodes)")
-	f.StringVar(&o.Bin, "bin", "", "`directory` of the programs (default: that of this one)")
-	f.StringVar(&o.Timing, "timing", "development", "`profile` of the controllers' timeouts: development or production")
+	f.IntVar(&o.AgentsPerProcess, "agents-per-process", 1, "nodes per agent process, for large clusters; nodes that share a process fail together")
+	f.IntVar(&o.CPUs, "cpus", 64, "CPUs per node")
+	f.IntVar(&o.Threads, "threads-per-core", 0, "hardware threads per core (default 1)")
+	f.StringVar(&o.Memory, "memory", "512G", "memory per node")
+	f.IntVar(&o.GPUs, "gpus", 8, "GPUs per node")
+	f.StringVar(&o.GPUType, "gpu-type", "h100", "GPU type")
+	f.StringVar(&o.Topology, "topology", "", "`BLOCKxSWITCH`: nodes per block and blocks per switch, such as 4x2; block and switch names become node features")
+	f.StringVar(&file, "config", "", "initial configuration, a JSON `file` (default: one partition, main, with all nodes)")
+	f.StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
+	f.StringVar(&o.Timing, "timing", "development", "controller timeout `profile`: development or production")
 	s.flags(c)
 	return c
 }
@@ -125,8 +127,8 @@ func (a *app) devReady(ctx context.Context, cluster *dev.Cluster) error {
 		return a.printValue(status)
 	}
 	fmt.Fprintf(a.out, "Cluster %s is ready in %s: %s\n\n", status.Cluster, status.Dir, count(status))
-	fmt.Fprintf(a.out, "    eval \"$(muster dev env --dir %s)\"     # then sbatch, srun, squeue and muster talk to it\n", quote(status.Dir))
-	fmt.Fprintf(a.out, "    muster dev kill leader                 # see what that does to your jobs\n")
+	fmt.Fprintf(a.out, "    eval \"$(muster dev env --dir %s)\"     # point sbatch, srun, squeue and muster at it\n", quote(status.Dir))
+	fmt.Fprintf(a.out, "    muster dev kill leader                 # try a controller failover\n")
 	fmt.Fprintf(a.out, "    muster dev down --dir %s\n", quote(status.Dir))
 	return nil
 }
@@ -199,9 +201,11 @@ func (a *app) printStatus(status *dev.Status) {
 func (a *app) devKill(dir *string) *cobra.Command {
 	var agentOnly bool
 	c := &cobra.Command{
-		Use: "kill NAME|leader", Short: "Kill a process with SIGKILL; a node with everything on it", Args: exactlyOne("a name, or leader"),
-		Long: `Kill a process with SIGKILL. A node dies with its agent, its supervisors and all tasks, as in a power loss: its next start is a new boot.
-With --agent-only just its agent dies, and its tasks go on. With --json: {"name","role","pid","others","at"}, like pause, resume, start.`,
+		Use: "kill NAME|leader", Short: "Kill a controller, or a node with all its processes (SIGKILL)", Args: exactlyOne("a process name, or \"leader\""),
+		Long: `Kill a process with SIGKILL. For a node, kill its agent, its supervisors and all tasks, as in a power failure; its next start
+counts as a reboot. With --agent-only, kill only the agent and leave the tasks running.
+
+With --json, print {"name","role","pid","others","at"}, as pause, resume and start do.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := dev.Open(*dir)
 			if err != nil {
@@ -214,7 +218,7 @@ With --agent-only just its agent dies, and its tasks go on. With --json: {"name"
 			return a.report(action, "killed")
 		},
 	}
-	c.Flags().BoolVar(&agentOnly, "agent-only", false, "only the node's agent")
+	c.Flags().BoolVar(&agentOnly, "agent-only", false, "kill only the node's agent")
 	return c
 }
 
@@ -228,7 +232,7 @@ func (a *app) report(action dev.Action, verb string) error {
 		text += fmt.Sprintf(" (process %d)", action.Pid)
 	}
 	if action.Others > 0 {
-		text += fmt.Sprintf(" and %d processes of its jobs", action.Others)
+		text += fmt.Sprintf(" and %d job processes", action.Others)
 	}
 	_, err := fmt.Fprintln(a.out, text)
 	return err
@@ -240,7 +244,7 @@ type signalFunc func(c *dev.Cluster, ctx context.Context, name string, whole boo
 func (a *app) devSignal(dir *string, use, short, verb string, f signalFunc) *cobra.Command {
 	var whole bool
 	c := &cobra.Command{
-		Use: use + " NAME|leader", Short: short, Args: exactlyOne("a name, or leader"),
+		Use: use + " NAME|leader", Short: short, Args: exactlyOne("a process name, or \"leader\""),
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := dev.Open(*dir)
 			if err != nil {
@@ -253,14 +257,14 @@ func (a *app) devSignal(dir *string, use, short, verb string, f signalFunc) *cob
 			return a.report(action, verb)
 		},
 	}
-	c.Flags().BoolVar(&whole, "tree", false, "a node's supervisors and tasks, too")
+	c.Flags().BoolVar(&whole, "tree", false, "also signal the node's supervisors and tasks")
 	return c
 }
 
 func (a *app) devStart(dir *string) *cobra.Command {
 	var bin string
 	c := &cobra.Command{
-		Use: "start NAME", Short: "Start a process that does not run; return when it is ready", Args: exactlyOne("a name"),
+		Use: "start NAME", Short: "Start a stopped process and wait until it is ready", Args: exactlyOne("a name"),
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := dev.Open(*dir)
 			if err != nil {
@@ -278,13 +282,13 @@ func (a *app) devStart(dir *string) *cobra.Command {
 			return a.report(action, "started")
 		},
 	}
-	c.Flags().StringVar(&bin, "bin", "", "`directory` of another build, for this process from now on (an upgrade, or the way back)")
+	c.Flags().StringVar(&bin, "bin", "", "`directory` of another build to use for this process from now on (upgrade or rollback)")
 	return c
 }
 
 func (a *app) devStop(dir *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "stop NAME|leader", Short: "End a process in order (SIGTERM): leadership is handed over, work goes on", Args: exactlyOne("a name, or leader"),
+		Use: "stop NAME|leader", Short: "Stop a process gracefully (SIGTERM): leadership is transferred and jobs keep running", Args: exactlyOne("a process name, or \"leader\""),
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := dev.Open(*dir)
 			if err != nil {
@@ -301,7 +305,7 @@ func (a *app) devStop(dir *string) *cobra.Command {
 
 func (a *app) devRejoin(dir *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "rejoin NAME", Short: "Rebuild a dead controller: set its state aside, come back as a new member", Args: exactlyOne("a name"),
+		Use: "rejoin NAME", Short: "Rebuild a stopped controller: move its state aside and join as a new member", Args: exactlyOne("a name"),
 		RunE: func(c *cobra.Command, args []string) error {
 			cluster, err := dev.Open(*dir)
 			if err != nil {
@@ -319,7 +323,7 @@ func (a *app) devRejoin(dir *string) *cobra.Command {
 func (a *app) devEnv(dir *string) *cobra.Command {
 	var node string
 	c := &cobra.Command{
-		Use: "env", Short: "Print shell exports with which commands find the cluster", Args: noArguments,
+		Use: "env", Short: "Print the shell exports that point commands at the cluster", Args: noArguments,
 		Long: `Print shell exports: PATH with the commands, MUSTER_AGENT_SOCKET (of the first node, or of --node), MUSTER_CONTROLLERS and MUSTER_DEV_DIR.
 Use it as eval "$(muster dev env --dir DIR)".`,
 		RunE: func(*cobra.Command, []string) error {
@@ -348,7 +352,7 @@ Use it as eval "$(muster dev env --dir DIR)".`,
 			return nil
 		},
 	}
-	c.Flags().StringVar(&node, "node", "", "the `node` on which commands shall seem to run")
+	c.Flags().StringVar(&node, "node", "", "`node` whose agent the commands connect to")
 	return c
 }
 
@@ -387,8 +391,8 @@ func (a *app) devLogs(dir *string) *cobra.Command {
 func (a *app) devDown(dir *string) *cobra.Command {
 	var remove bool
 	c := &cobra.Command{
-		Use: "down", Short: "End the cluster and all its jobs; leave no process behind", Args: noArguments,
-		Long: "End the cluster and all its jobs; leave no process behind. Data and logs stay, and `muster dev up` goes on with them.",
+		Use: "down", Short: "Stop the cluster and all its jobs", Args: noArguments,
+		Long: "Stop the cluster and all its jobs, leaving no process behind. Data and logs are kept, and `muster dev up` reuses them.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := dev.Open(*dir)
 			if errors.Is(err, dev.ErrNoCluster) { // down already
@@ -402,7 +406,7 @@ func (a *app) devDown(dir *string) *cobra.Command {
 			}
 			if remove {
 				if err := os.RemoveAll(cluster.Dir()); err != nil {
-					return fmt.Errorf("the processes ended, but the directory stays: %w", err)
+					return fmt.Errorf("the processes stopped, but the directory could not be removed: %w", err)
 				}
 			}
 			return nil

@@ -22,7 +22,7 @@ func parseSome(args []string) (jobs []uint32, elements []*apiv1.ArrayElements, e
 		id, err := strconv.ParseUint(array, 10, 32)
 		set, err2 := indexes.Parse(strings.TrimSuffix(strings.TrimPrefix(list, "["), "]"))
 		if err != nil || err2 != nil || id == 0 {
-			return nil, nil, usagef("%q names no element of an array: write 17_3 or 17_[2-5,9]", arg)
+			return nil, nil, usagef("invalid array element %q: use 17_3 or 17_[2-5,9]", arg)
 		}
 		elements = append(elements, &apiv1.ArrayElements{JobId: uint32(id), Indexes: set.String()})
 	}
@@ -64,7 +64,7 @@ func (a *app) oneJob(ctx context.Context, word string) (uint32, error) {
 		return 0, err
 	}
 	if len(list.Jobs) == 0 {
-		return 0, fmt.Errorf("job %d has no element %d; sacct -j %d lists those that it has", id, *index, id)
+		return 0, fmt.Errorf("job %d has no element %d; list its elements with sacct -j %d", id, *index, id)
 	}
 	return list.Jobs[0].Id, nil
 }

@@ -20,10 +20,11 @@ func (a *app) eventsCommand() *cobra.Command {
 	var after string
 	var present bool
 	c := &cobra.Command{
-		Use: "events [flags] [JOB…]", Short: "Print changes of jobs and steps as they happen",
-		Long: `Print changes of jobs and steps, in order, until interrupted. Each line ends with its revision (with --json: field "revision"
-of the object): give it to --after, at any controller and at any time, and the changes go on from there without a gap. If the cluster
-no longer remembers that revision, a line says so and the present state follows.
+		Use: "events [flags] [JOB…]", Short: "Stream job and step state changes",
+		Long: `Print job and step state changes in order, until interrupted.
+
+Each line ends with its revision (with --json: the field "revision"). Pass a revision to --after, on any controller, to
+resume the stream without a gap. If that revision has been compacted, a warning is printed, followed by the current state.
 With --json each line is one WatchJobsResponse.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			filter, err := s.filter(args)
@@ -38,8 +39,8 @@ With --json each line is one WatchJobsResponse.`,
 		},
 	}
 	s.flags(c.Flags())
-	c.Flags().StringVar(&after, "after", "", "changes after this `revision`, as printed")
-	c.Flags().BoolVar(&present, "present", false, "first the present state of all jobs")
+	c.Flags().StringVar(&after, "after", "", "print changes after this `revision`")
+	c.Flags().BoolVar(&present, "present", false, "print the current state of all jobs first")
 	return c
 }
 
@@ -61,7 +62,7 @@ func parseRevision(text string) (*apiv1.Revision, error) {
 			return &apiv1.Revision{Incarnation: incarnation, Index: index, Ordinal: uint32(ordinal)}, nil
 		}
 	}
-	return nil, usagef("--after %q: write a revision as events prints it, for example 1.4711.0", text)
+	return nil, usagef("--after %q: use a revision as printed by muster events, for example 1.4711.0", text)
 }
 
 // events prints changes; a stream that breaks goes on at the next controller.
@@ -113,7 +114,7 @@ func (a *app) watchOnce(ctx context.Context, c *client.Client, filter *apiv1.Job
 			return after, nil // the controller ended or died, in the middle of a message perhaps
 		}
 		if change.Relist {
-			fmt.Fprintf(a.errOut, "muster: the cluster no longer remembers revision %s; the present state follows\n", formatRevision(after))
+			fmt.Fprintf(a.errOut, "muster: revision %s has been compacted; printing the current state\n", formatRevision(after))
 			return nil, nil
 		}
 		if change.Revision != nil {
@@ -158,6 +159,6 @@ func (a *app) printChange(change *apiv1.WatchJobsResponse) {
 		line("step %s %s  %s  attempt %d  %s %s", stepName(s), value.Safe(s.Spec.GetName()), colour(stepState(s)), s.Attempt, s.NodeList, value.Safe(stepEnd(s)))
 	}
 	for _, id := range change.Removed {
-		line("job %d  removed from the hot state", id)
+		line("job %d  purged from controller memory", id)
 	}
 }

@@ -44,5 +44,5 @@ func fragments(configuration *apiv1.Configuration, nodes []*apiv1.Node) string {
 		return ""
 	}
 	pieces := fabric.Fragmentation(uses)
-	return fmt.Sprintf("%d of %d %s; %d.%d %% of them in pieces", free, all, what, pieces/10, pieces%10)
+	return fmt.Sprintf("%d of %d %s; %d.%d %% of them fragmented", free, all, what, pieces/10, pieces%10)
 }

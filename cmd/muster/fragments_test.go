@@ -15,7 +15,7 @@ func TestWhatIsFreeAndInPieces(t *testing.T) {
 	drained.Drain = true
 	nodes := []*apiv1.Node{node("n1", "b1", 0b1111, 1<<32|1), node("n2", "b1", 0), node("n3", "b2", 0), node("n4", "b2", 0), drained}
 	// 4 on a node that is used in part, 8 on another of its block; the 16 of b2 are whole.
-	if got, want := fragments(&apiv1.Configuration{}, nodes), "28 of 32 GPUs; 42.8 % of them in pieces"; got != want {
+	if got, want := fragments(&apiv1.Configuration{}, nodes), "28 of 32 GPUs; 42.8 % of them fragmented"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if got := fragments(&apiv1.Configuration{}, []*apiv1.Node{drained}); got != "" {

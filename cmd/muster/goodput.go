@@ -15,20 +15,22 @@ func (a *app) goodputCommand() *cobra.Command {
 	var s selection
 	var cluster bool
 	c := &cobra.Command{
-		Use: "goodput [flags] [JOB…]", Short: "Tell where the time of jobs went",
-		Long: `Tell where the time of jobs went: what counted, what was lost to failures, and what would help. Within a job: that job.
-With --cluster, or a choice such as --account, there is a sum over all jobs that the cluster remembers, in hours of GPUs
-(of CPUs for jobs without GPUs).`,
+		Use: "goodput [flags] [JOB…]", Short: "Show how much job time was productive and how much was lost to failures",
+		Long: `Break down a job's time into useful training, time lost to failures and overhead, and suggest improvements.
+Inside a job, JOB defaults to the current job.
+
+With --cluster or a filter such as --account, print totals in GPU-hours (CPU-hours for jobs without GPUs) over all
+matching jobs that the controllers still hold.`,
 		Example: "  muster goodput 17\n  muster goodput --account research\n  muster goodput --cluster",
 		RunE: func(c *cobra.Command, args []string) error {
 			chosen := cluster || s.mine || len(s.users)+len(s.states)+len(s.partitions)+len(s.names)+len(s.accounts) > 0 || s.nodes != ""
 			if cluster && len(args) > 0 {
-				return usagef("--cluster means all jobs: leave out %s", strings.Join(args, " "))
+				return usagef("--cluster selects all jobs: omit %s", strings.Join(args, " "))
 			}
 			if len(args) == 0 && !chosen {
 				job, err := a.jobHere(c, nil)
 				if err != nil {
-					return usagef("goodput needs job ids or a choice (--account, --user, --cluster …): %s", c.UseLine())
+					return usagef("goodput needs job ids or a filter (--account, --user, --cluster …): %s", c.UseLine())
 				}
 				args = []string{strconv.Itoa(int(job))}
 			}
@@ -52,14 +54,14 @@ With --cluster, or a choice such as --account, there is a sum over all jobs that
 		},
 	}
 	s.flags(c.Flags())
-	c.Flags().BoolVar(&cluster, "cluster", false, "all jobs of the cluster")
+	c.Flags().BoolVar(&cluster, "cluster", false, "report on all jobs in the cluster")
 	return c
 }
 
 // printGoodput writes one job in full, several as a table, and a sum.
 func (a *app) printGoodput(answer *apiv1.GetGoodputResponse, named []uint32) error {
 	if len(named) == 1 && len(answer.Jobs) == 0 {
-		return fmt.Errorf("there is no job %d: it was never submitted, or it finished so long ago that it left the cluster's memory", named[0])
+		return fmt.Errorf("there is no job %d: it was never submitted, or it has been purged from controller memory", named[0])
 	}
 	if len(answer.Jobs) == 1 && len(named) == 1 {
 		a.printJobGoodput(answer.Jobs[0])
@@ -80,7 +82,7 @@ func (a *app) printGoodput(answer *apiv1.GetGoodputResponse, named []uint32) err
 	f := &fields{}
 	f.add("Effective training time", "%s", percent(sum.GetEttrPpm()))
 	f.add("Restarts", "%d", sum.GetRestarts())
-	f.add("Failures of hardware", "%d", sum.GetHardwareFailures())
+	f.add("Hardware failures", "%d", sum.GetHardwareFailures())
 	f.write(a.out)
 	fmt.Fprintln(a.out)
 	a.printSplit(sum.GetDeviceSeconds(), "GPU HOURS", func(seconds uint64) string { return fmt.Sprintf("%.1f", float64(seconds)/3600) })
@@ -92,15 +94,15 @@ func (a *app) printJobGoodput(g *apiv1.JobGoodput) {
 	f.add("Job", "%d", g.JobId)
 	f.add("Effective training time", "%s", percent(g.EttrPpm))
 	f.add("Restarts", "%d", g.Restarts)
-	f.add("Failures of hardware", "%d", g.HardwareFailures)
+	f.add("Hardware failures", "%d", g.HardwareFailures)
 	if g.SaveIntervalMs > 0 {
 		f.add("Saves", "every %s", spent(g.SaveIntervalMs))
 	}
 	if g.SaveMs > 0 {
-		f.add("A save takes", "%s", seconds(g.SaveMs))
+		f.add("Save duration", "%s", seconds(g.SaveMs))
 	}
 	if g.BestIntervalMs > 0 {
-		f.add("Least is lost by saving", "every %s, if something fails every %s", spent(g.BestIntervalMs), spent(g.MttfS*1000))
+		f.add("Optimal save interval", "%s, at a mean time to failure of %s", spent(g.BestIntervalMs), spent(g.MttfS*1000))
 	}
 	f.write(a.out)
 	fmt.Fprintln(a.out)
@@ -116,10 +118,10 @@ func (a *app) printSplit(s *apiv1.TimeSplit, unit string, form func(uint64) stri
 		name, means string
 		spent       uint64
 	}{
-		{"useful", "training that counted", s.GetUsefulMs()}, {"recomputed", "training that was lost since the last checkpoint", s.GetRecomputedMs()},
-		{"loading", "from the start to the first sign of progress", s.GetLoadingMs()}, {"preparing", "nodes got ready", s.GetPreparingMs()},
-		{"detecting", "from a failure to its discovery", s.GetDetectingMs()}, {"deciding", "from there to the next placement", s.GetDecidingMs()},
-		{"idle", "held, or nothing ran on the nodes", s.GetIdleMs()}, {"queued", "waited for nodes", s.GetQueuedMs()},
+		{"useful", "training that was kept", s.GetUsefulMs()}, {"recomputed", "training lost since the last checkpoint", s.GetRecomputedMs()},
+		{"loading", "from start to the first progress report", s.GetLoadingMs()}, {"preparing", "node preparation", s.GetPreparingMs()},
+		{"detecting", "from a failure to its detection", s.GetDetectingMs()}, {"deciding", "from detection to the next placement", s.GetDecidingMs()},
+		{"idle", "job held, or nothing running on its nodes", s.GetIdleMs()}, {"queued", "waiting for nodes", s.GetQueuedMs()},
 	}
 	var all uint64
 	for _, p := range parts {

@@ -27,13 +27,13 @@ type selection struct {
 }
 
 func (s *selection) flags(f *pflag.FlagSet) {
-	f.StringSliceVarP(&s.users, "user", "u", nil, "jobs of these `users` (names or ids)")
-	f.BoolVar(&s.mine, "me", false, "own jobs")
-	f.StringSliceVarP(&s.states, "state", "s", nil, "jobs in these `states`")
-	f.StringSliceVarP(&s.partitions, "partition", "p", nil, "jobs of these `partitions`")
-	f.StringSliceVarP(&s.names, "name", "J", nil, "jobs of these `names`")
-	f.StringSliceVarP(&s.accounts, "account", "A", nil, "jobs of these `accounts`")
-	f.StringVarP(&s.nodes, "node", "w", "", "jobs on these nodes, `n[1-2]`")
+	f.StringSliceVarP(&s.users, "user", "u", nil, "only jobs of these `users` (names or ids)")
+	f.BoolVar(&s.mine, "me", false, "only your own jobs")
+	f.StringSliceVarP(&s.states, "state", "s", nil, "only jobs in these `states`")
+	f.StringSliceVarP(&s.partitions, "partition", "p", nil, "only jobs in these `partitions`")
+	f.StringSliceVarP(&s.names, "name", "J", nil, "only jobs with these `names`")
+	f.StringSliceVarP(&s.accounts, "account", "A", nil, "only jobs of these `accounts`")
+	f.StringVarP(&s.nodes, "node", "w", "", "only jobs on these `nodes`, for example n[1-2]")
 }
 
 // filter makes the API's filter.
@@ -63,10 +63,10 @@ func (s *selection) filter(ids []string) (*apiv1.JobFilter, error) {
 		if err != nil {
 			user, err := nss.System.UserByName(name)
 			if errors.Is(err, nss.ErrNotFound) {
-				return nil, usagef("there is no user %q here: write a user id", name)
+				return nil, usagef("there is no user %q on this host: use a numeric user id", name)
 			}
 			if err != nil {
-				return nil, fmt.Errorf("%w; try again, or write a user id", err)
+				return nil, fmt.Errorf("%w; try again, or use a numeric user id", err)
 			}
 			uid = uint64(user.UID)
 		}
@@ -81,7 +81,7 @@ func (a *app) jobsCommand() *cobra.Command {
 	var limit int
 	c := &cobra.Command{
 		Use: "jobs [flags] [JOB…]", Short: "List jobs",
-		Long: "List jobs that have not ended; with --all, a --state of the end, or job ids, also others that the cluster remembers.",
+		Long: "List pending and running jobs. With --all, a terminal --state or job ids, also list finished jobs that the controllers still hold.",
 		RunE: func(c *cobra.Command, args []string) error {
 			filter, err := s.filter(args)
 			if err != nil {
@@ -92,8 +92,8 @@ func (a *app) jobsCommand() *cobra.Command {
 		},
 	}
 	s.flags(c.Flags())
-	c.Flags().BoolVarP(&all, "all", "a", false, "also jobs that have ended")
-	c.Flags().IntVar(&limit, "limit", 0, "at most `n` jobs, the newest (0: all)")
+	c.Flags().BoolVarP(&all, "all", "a", false, "include finished jobs")
+	c.Flags().IntVar(&limit, "limit", 0, "list only the newest `n` jobs (0: all)")
 	return c
 }
 
@@ -165,7 +165,7 @@ func (a *app) cancelCommand() *cobra.Command {
 	var batch, full bool
 	c := &cobra.Command{
 		Use: "cancel [flags] [JOB…]", Short: "Cancel jobs, or send them a signal",
-		Long:    "Cancel jobs by id or by what they are (--me, --state, …; at least one is needed), or send them a signal.",
+		Long:    "Cancel jobs or send them a signal. Select jobs by id or with at least one filter (--me, --state, …).",
 		Example: "  muster cancel 17 20-25\n  muster cancel --me --state pending\n  muster cancel --signal USR1 17",
 		RunE: func(c *cobra.Command, args []string) error {
 			filter, err := s.filter(args)
@@ -173,7 +173,7 @@ func (a *app) cancelCommand() *cobra.Command {
 				return err
 			}
 			if len(args) == 0 && !s.mine && len(s.users)+len(s.states)+len(s.partitions)+len(s.names)+len(s.accounts)+len(filter.Nodes) == 0 {
-				return usagef("cancel needs job ids or a choice (--me, --state …): %s", c.UseLine())
+				return usagef("cancel needs job ids or a filter (--me, --state …): %s", c.UseLine())
 			}
 			filter.Active = len(args) == 0
 			in := &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: filter, BatchOnly: batch, Full: full}
@@ -182,15 +182,15 @@ func (a *app) cancelCommand() *cobra.Command {
 					return err
 				}
 			} else if batch || full {
-				return usagef("--batch and --full go with --signal")
+				return usagef("--batch and --full require --signal")
 			}
 			return a.cancel(c.Context(), in)
 		},
 	}
 	s.flags(c.Flags())
-	c.Flags().StringVar(&signal, "signal", "", "send this `signal` (name or number) instead of ending the job")
-	c.Flags().BoolVar(&batch, "batch", false, "with --signal: only the batch script")
-	c.Flags().BoolVar(&full, "full", false, "with --signal: the batch script and all steps")
+	c.Flags().StringVar(&signal, "signal", "", "send this `signal` (name or number) instead of cancelling the job")
+	c.Flags().BoolVar(&batch, "batch", false, "with --signal: signal only the batch script")
+	c.Flags().BoolVar(&full, "full", false, "with --signal: signal the batch script and all steps")
 	return c
 }
 
@@ -237,19 +237,19 @@ func parseSignal(text string) (uint32, error) {
 	if s, ok := signals[strings.TrimPrefix(strings.ToUpper(text), "SIG")]; ok {
 		return uint32(s), nil
 	}
-	return 0, usagef("--signal %q: write a name such as USR1 or TERM, or a number from 1 to 64", text)
+	return 0, usagef("--signal %q: use a name such as USR1 or TERM, or a number from 1 to 64", text)
 }
 
 func (a *app) holdCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "hold JOB…", Short: "Keep waiting jobs from starting", Args: atLeastOne("job ids"),
+		Use: "hold JOB…", Short: "Prevent pending jobs from starting", Args: atLeastOne("job ids"),
 		RunE: func(c *cobra.Command, args []string) error { return a.hold(c.Context(), args, true) },
 	}
 }
 
 func (a *app) releaseCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "release JOB…", Short: "Let held jobs start", Args: atLeastOne("job ids"),
+		Use: "release JOB…", Short: "Release held jobs", Args: atLeastOne("job ids"),
 		RunE: func(c *cobra.Command, args []string) error { return a.hold(c.Context(), args, false) },
 	}
 }
@@ -265,8 +265,8 @@ func (a *app) hold(ctx context.Context, args []string, hold bool) error {
 func (a *app) requeueCommand() *cobra.Command {
 	var hold bool
 	c := &cobra.Command{
-		Use: "requeue [JOB…]", Short: "End the current attempt of jobs and queue them again",
-		Long: "End the current attempt of jobs and queue them again; within a job: that job.",
+		Use: "requeue [JOB…]", Short: "Stop the current attempt of jobs and requeue them",
+		Long: "Stop the current attempt of each job and requeue the job. Inside a job, JOB defaults to the current job.",
 		RunE: func(c *cobra.Command, args []string) error {
 			in := recovery.Find(os.Getenv)
 			if len(args) == 0 && in.Job != 0 {
@@ -287,7 +287,7 @@ func (a *app) requeueCommand() *cobra.Command {
 			})
 		},
 	}
-	c.Flags().BoolVar(&hold, "hold", false, "and hold them")
+	c.Flags().BoolVar(&hold, "hold", false, "hold the jobs after requeueing them")
 	return c
 }
 

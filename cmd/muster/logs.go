@@ -31,14 +31,15 @@ func (a *app) logsCommand() *cobra.Command {
 	r := logRequest{}
 	c := &cobra.Command{
 		Use: "logs [flags] JOB[.STEP]", Short: "Print the output of a job's tasks",
-		Long: `Print what the tasks of a step wrote, as it lies on their nodes (in the spool, or in the files of --output): stdout to stdout,
-stderr to stderr. Without a step: the batch script of a batch job, the command of others. With --follow it goes on until the job has ended, also over its
-restarts.`,
+		Long: `Print the output of a step's tasks, read from their nodes (from the spool or the --output files). The tasks' stdout goes to
+stdout and their stderr to stderr. Without STEP, print the batch script's output, or the command's for other jobs.
+
+--follow streams output until the job ends, across restarts.`,
 		Example: "  muster logs --follow 17\n  muster logs --rank 3 17.0",
 		Args:    exactlyOne("a job"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if r.rank < -1 || r.rank >= notation.MaxIndexes {
-				return usagef("--rank %d: write a rank from 0 to %d", r.rank, notation.MaxIndexes-1)
+				return usagef("--rank %d: use a rank from 0 to %d", r.rank, notation.MaxIndexes-1)
 			}
 			var err error
 			if strings.Contains(args[0], ".") {
@@ -55,10 +56,10 @@ restarts.`,
 			return a.logs(c.Context(), r)
 		},
 	}
-	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "wait for more, until the job has ended")
-	c.Flags().BoolVarP(&r.label, "label", "l", false, "put the task's rank in front of each line (with --follow)")
+	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "stream new output until the job ends")
+	c.Flags().BoolVarP(&r.label, "label", "l", false, "prefix each line with the task's rank (with --follow)")
 	c.Flags().Int64Var(&r.rank, "rank", -1, "only this `rank`")
-	c.Flags().Uint32Var(&r.attempt, "attempt", 0, "only this `attempt` (default: the latest; with --follow it and all later ones)")
+	c.Flags().Uint32Var(&r.attempt, "attempt", 0, "only this `attempt` (default: the latest); with --follow, also all later attempts")
 	return c
 }
 
@@ -74,7 +75,7 @@ func (a *app) logs(ctx context.Context, r logRequest) error {
 	}
 	job := answer.Job
 	if set, err := indexes.Read(job.Status.ArrayIndexes); r.element && err == nil && set.Count() > 1 {
-		return fmt.Errorf("the element has not begun: it is among %s; ask again when it runs", jobName(job))
+		return fmt.Errorf("the array element has not started: it is pending as part of %s; try again once it runs", jobName(job))
 	}
 	if !r.stepGiven && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
 		r.step = batchStep
@@ -88,7 +89,7 @@ func (a *app) logs(ctx context.Context, r logRequest) error {
 	}
 	for ; ; r.attempt++ {
 		job, err := awaitAttempt(ctx, c, r.job, r.attempt, func(j *apiv1.Job) {
-			fmt.Fprintf(a.errOut, "muster: job %d waits: %s\n", j.Id, why(j))
+			fmt.Fprintf(a.errOut, "muster: job %d is pending: %s\n", j.Id, why(j))
 		})
 		if err != nil {
 			return err
@@ -175,7 +176,7 @@ func (a *app) readNode(ctx context.Context, c *client.Client, r logRequest, atte
 		}
 		at := [2]uint32{piece.Rank, uint32(piece.Stream)}
 		if piece.Offset > have[at] {
-			fmt.Fprintf(a.errOut, "muster: task %d: %d bytes of output are missing: the spool keeps only the end of what was read\n", piece.Rank, piece.Offset-have[at])
+			fmt.Fprintf(a.errOut, "muster: task %d: %d bytes of output are missing: the spool keeps only the tail of output that was already read\n", piece.Rank, piece.Offset-have[at])
 		}
 		have[at] = max(have[at], piece.Offset+uint64(len(piece.Data)))
 		to := a.out

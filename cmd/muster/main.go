@@ -106,14 +106,14 @@ type exitError struct {
 
 func (e *exitError) Error() string { return fmt.Sprintf("exit code %d", e.code) }
 
-const rootHelp = `Muster runs AI training jobs on a cluster whose control plane survives the loss of machines.
+const rootHelp = `Muster is a Slurm-compatible workload manager for AI training. Its replicated control plane survives the loss of machines.
 
-Exit codes: 0 done, 1 refused or failed, 2 wrong usage, 3 nobody answered or the outcome is not known.
-With --json, results are the API's messages as JSON; streams (events) print one object a line.`
+Exit codes: 0 success, 1 refused or failed, 2 usage error, 3 cluster unreachable or outcome unknown.
+With --json, results are printed as the API's JSON messages; streams (events) print one object per line.`
 
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
-		Use: "muster", Short: "Run training jobs that outlive their controllers", Long: rootHelp,
+		Use: "muster", Short: "Submit and manage jobs on a Muster cluster", Long: rootHelp,
 		SilenceErrors: true, SilenceUsage: true, Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -123,11 +123,11 @@ func (a *app) root() *cobra.Command {
 	root.CompletionOptions.HiddenDefaultCmd = true
 	flags := root.PersistentFlags()
 	flags.BoolVar(&a.json, "json", false, "print JSON")
-	flags.StringVar(&a.socket, "socket", "", "local agent's `socket` (default: $MUSTER_AGENT_SOCKET, then /run/muster/agent.sock)")
-	flags.DurationVar(&a.timeout, "timeout", 0, "give up a call after this long (default: $MUSTER_TIMEOUT, then 30s)")
-	root.AddGroup(&cobra.Group{ID: "jobs", Title: "Jobs:"}, &cobra.Group{ID: "recovery", Title: "Surviving failures:"},
-		&cobra.Group{ID: "cluster", Title: "The cluster:"},
-		&cobra.Group{ID: "tools", Title: "Tools:"})
+	flags.StringVar(&a.socket, "socket", "", "path of the local agent's `socket` (default: $MUSTER_AGENT_SOCKET, then /run/muster/agent.sock)")
+	flags.DurationVar(&a.timeout, "timeout", 0, "timeout for each request (default: $MUSTER_TIMEOUT, then 30s)")
+	root.AddGroup(&cobra.Group{ID: "jobs", Title: "Jobs (for users):"}, &cobra.Group{ID: "recovery", Title: "Checkpoints and recovery (for users):"},
+		&cobra.Group{ID: "cluster", Title: "Cluster administration (for operators):"},
+		&cobra.Group{ID: "tools", Title: "Development and testing:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
 			c.GroupID = group
@@ -144,7 +144,7 @@ func (a *app) root() *cobra.Command {
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version of this program", Args: noArguments,
+		Use: "version", Short: "Print the version", Args: noArguments,
 		RunE: func(*cobra.Command, []string) error {
 			if a.json {
 				return a.printValue(map[string]string{"version": version.Version, "slurm": version.Slurm})
@@ -163,11 +163,11 @@ func noArguments(c *cobra.Command, args []string) error {
 	if c.HasSubCommands() {
 		c.SuggestionsMinimumDistance = 2
 		if near := c.SuggestionsFor(args[0]); len(near) > 0 {
-			return usagef("%q is no command of %s: did you mean %s?", args[0], c.CommandPath(), strings.Join(near, " or "))
+			return usagef("%q is not a command of %s: did you mean %s?", args[0], c.CommandPath(), strings.Join(near, " or "))
 		}
-		return usagef("%q is no command of %s: see `%s --help`", args[0], c.CommandPath(), c.CommandPath())
+		return usagef("%q is not a command of %s: see `%s --help`", args[0], c.CommandPath(), c.CommandPath())
 	}
-	return usagef("%s takes no argument, but there is %q", c.CommandPath(), args[0])
+	return usagef("%s takes no arguments, but got %q", c.CommandPath(), args[0])
 }
 
 func atLeastOne(what string) cobra.PositionalArgs {
@@ -182,7 +182,7 @@ func atLeastOne(what string) cobra.PositionalArgs {
 func exactlyOne(what string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return usagef("%s needs %s, but there are %d arguments: %s", c.CommandPath(), what, len(args), c.UseLine())
+			return usagef("%s needs %s, but got %d arguments: %s", c.CommandPath(), what, len(args), c.UseLine())
 		}
 		return nil
 	}

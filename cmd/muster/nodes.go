@@ -24,7 +24,7 @@ type nodesRequest = apiv1.UpdateNodesRequest
 
 func (a *app) nodesCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "nodes [NODE…]", Short: "List nodes, or drain and resume them",
+		Use: "nodes [NODE…]", Short: "List, drain and resume nodes",
 		RunE: func(c *cobra.Command, args []string) error {
 			names, err := parseNames(args)
 			if err != nil {
@@ -43,7 +43,7 @@ func (a *app) nodesCommand() *cobra.Command {
 					return err
 				}
 				if needsReason && reason == "" {
-					return usagef("nodes %s needs --reason: whoever finds the node like that will ask why", use)
+					return usagef("nodes %s needs --reason, which is shown in node listings", use)
 				}
 				in := &apiv1.UpdateNodesRequest{RequestId: client.NewRequestID(), Names: names, Reason: reason}
 				set(in)
@@ -56,28 +56,28 @@ func (a *app) nodesCommand() *cobra.Command {
 			},
 		}
 		if needsReason {
-			sub.Flags().StringVarP(&reason, "reason", "r", "", "why; one `sentence`")
+			sub.Flags().StringVarP(&reason, "reason", "r", "", "`reason` to show in node listings")
 		}
 		return sub
 	}
-	drain := change("drain", "Place no new work on nodes; running work goes on, or ends within a time", "Drained", true, func(r *nodesRequest) {
+	drain := change("drain", "Stop scheduling jobs on nodes; running jobs continue unless --within is given", "Drained", true, func(r *nodesRequest) {
 		r.Change = &apiv1.UpdateNodesRequest_Drain{Drain: true}
 	})
-	drain.Flags().StringVar(&within, "within", "", "end what runs there within this `TIME` (10m, 1:30:00); jobs are told at once, so that they can save")
+	drain.Flags().StringVar(&within, "within", "", "stop running jobs after this `TIME` (10m, 1:30:00); they are notified immediately so that they can checkpoint")
 	drain.Example = "  muster nodes drain n7 --reason 'fan is loud'\n  muster nodes drain n[1-8] --within 10m --reason 'maintenance'"
 	c.AddCommand(
 		drain,
 		&cobra.Command{
-			Use: "show NODE", Short: "Show a node with its devices and what checks found", Args: exactlyOne("a node name"),
+			Use: "show NODE", Short: "Show a node with its devices and health conditions", Args: exactlyOne("a node name"),
 			RunE: func(c *cobra.Command, args []string) error { return a.showNode(c.Context(), args[0]) },
 		},
-		change("resume", "Place work on nodes again", "Resumed", false, func(r *nodesRequest) {
+		change("resume", "Return nodes to service", "Resumed", false, func(r *nodesRequest) {
 			r.Change = &apiv1.UpdateNodesRequest_Resume{Resume: true}
 		}),
-		change("down", "Declare nodes dead: their work ends now, and waits until it is accounted for", "Declared dead:", true, func(r *nodesRequest) {
+		change("down", "Mark nodes down: their jobs are stopped, and restart only after cleanup is confirmed", "Marked down:", true, func(r *nodesRequest) {
 			r.Change = &apiv1.UpdateNodesRequest_Down{Down: true}
 		}),
-		change("fenced", "Declare nodes dead and powered off: their work may start elsewhere at once", "Declared powered off:", true, func(r *nodesRequest) {
+		change("fenced", "Mark nodes down and powered off: their jobs may restart elsewhere immediately", "Marked fenced (powered off):", true, func(r *nodesRequest) {
 			r.Change = &apiv1.UpdateNodesRequest_Fenced{Fenced: true}
 		}),
 	)
@@ -114,7 +114,7 @@ func stateIn(n *apiv1.Node, answer *apiv1.ListNodesResponse) string {
 	i := slices.IndexFunc(answer.Silent, func(s *apiv1.SilentNode) bool { return s.Node == n.Number })
 	about := marks(n)
 	if i >= 0 {
-		about = append(about, fmt.Sprintf("not responding, last heard %d s ago", answer.Silent[i].SilentMs/1000))
+		about = append(about, fmt.Sprintf("not responding, last seen %d s ago", answer.Silent[i].SilentMs/1000))
 	}
 	if len(about) == 0 {
 		return nodeState(n)
@@ -167,7 +167,7 @@ func (a *app) updateNodes(ctx context.Context, in *apiv1.UpdateNodesRequest, ver
 	} else if len(answer.Refusals) == 0 {
 		last := ""
 		if in.EndWorkAfterS > 0 {
-			last = "; what runs there is told, and ended in " + config.FormatTime(in.EndWorkAfterS)
+			last = "; running jobs are notified and will be stopped in " + config.FormatTime(in.EndWorkAfterS)
 		}
 		fmt.Fprintf(a.out, "%s %s%s\n", verb, notation.Fold(in.Names), last)
 	}
@@ -183,12 +183,12 @@ func (a *app) warnOfShortLead(ctx context.Context, c *client.Client, in *apiv1.U
 		Nodes: in.Names, States: []apiv1.JobState{apiv1.JobState_JOB_STATE_RUNNING},
 	}})
 	if err != nil {
-		fmt.Fprintf(a.errOut, "muster: whether the jobs there can save in that time is not known: %s\n", rpc.Sentence(err))
+		fmt.Fprintf(a.errOut, "muster: cannot check whether running jobs can checkpoint in that time: %s\n", rpc.Sentence(err))
 		return
 	}
 	for _, g := range answer.Jobs {
 		if short := checkpoint.ShortLead(g, time.Duration(in.EndWorkAfterS)*time.Second); short != "" {
-			fmt.Fprintf(a.errOut, "muster: job %d may lose work: %s Drain with a longer --within to give it more\n", g.JobId, short)
+			fmt.Fprintf(a.errOut, "muster: job %d may lose work: %s Drain with a longer --within to give it more time\n", g.JobId, short)
 		}
 	}
 }

@@ -18,10 +18,11 @@ import (
 
 func (a *app) outputCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "output", Short: "Hand results of a job to the jobs that depend on it", Args: noArguments,
-		Long: `A job publishes small results, 1 MiB at most; jobs of the same user that depend on it find them in the file that $MUSTER_OUTPUTS names, by
-job id, and single values in variables: "loss" in $MUSTER_OUTPUT_LOSS. They are handed over when the job ends well. What an attempt published that
-failed, or was queued again, is forgotten.`,
+		Use: "output", Short: "Pass a job's results to the jobs that depend on it", Args: noArguments,
+		Long: `A job can publish up to 1 MiB of results. Dependent jobs of the same user read them from the file named by $MUSTER_OUTPUTS,
+keyed by job id. Scalar values are also exported as variables: "loss" becomes $MUSTER_OUTPUT_LOSS.
+
+Results are passed on when the job completes successfully. Results of a failed or requeued attempt are discarded.`,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.outputSet(), a.outputGet())
@@ -31,10 +32,11 @@ failed, or was queued again, is forgotten.`,
 func (a *app) outputSet() *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "set KEY=VALUE… | --json FILE", Short: "Publish results of the job in which this is called",
-		Long: `Publish results of the job in which this is called. They are added to those published before; those of the same name are replaced.
-A VALUE that is a number, true or false in JSON is published as that, everything else as text. Lists and objects come by --json FILE, which has an
-object; "-" reads it from stdin. A member that is null there is taken back.`,
+		Use: "set KEY=VALUE… | --json FILE", Short: "Publish results from inside a job",
+		Long: `Publish results of the current job. New keys are added to the results published so far; existing keys are replaced.
+
+A VALUE that is a JSON number, true or false keeps that type; any other VALUE is a string. To publish lists or objects,
+pass a JSON object with --json FILE ("-" reads stdin). A null value in that object deletes the key.`,
 		Example: "  muster output set checkpoint=/data/run7/final loss=0.25\n  echo '{\"layers\": [1, 2]}' | muster output set --json -",
 		RunE: func(c *cobra.Command, args []string) error {
 			if (len(args) == 0) == (file == "") {
@@ -42,7 +44,7 @@ object; "-" reads it from stdin. A member that is null there is taken back.`,
 			}
 			in := recovery.Find(os.Getenv)
 			if in.Attempt == 0 {
-				return usagef("output set is for processes of jobs: there is no MUSTER_JOB_ID and MUSTER_ATTEMPT in the environment")
+				return usagef("output set must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
 			}
 			object, err := outputsOf(args)
 			if file != "" {
@@ -73,7 +75,7 @@ func outputsOf(words []string) ([]byte, error) {
 	for _, word := range words {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok || key == "" {
-			return nil, usagef("%q is no KEY=VALUE", word)
+			return nil, usagef("%q is not of the form KEY=VALUE", word)
 		}
 		raw := json.RawMessage(value)
 		if _, err := strconv.ParseFloat(value, 64); value != "true" && value != "false" && (err != nil || !json.Valid(raw)) {
@@ -111,10 +113,10 @@ const maxOutputsRead = 4 << 20
 func (a *app) outputGet() *cobra.Command {
 	var unfinished bool
 	c := &cobra.Command{
-		Use: "get JOB [KEY]", Short: "Print what a job published, or one value of it",
+		Use: "get JOB [KEY]", Short: "Print a job's published results, or one value",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 2 {
-				return usagef("output get needs a job id, and takes the name of one value: %s", c.UseLine())
+				return usagef("output get needs a job id and an optional key: %s", c.UseLine())
 			}
 			id, element, err := parseElement(args[0])
 			if err != nil {
@@ -132,7 +134,7 @@ func (a *app) outputGet() *cobra.Command {
 			return a.printOutputs(args, answer.Json)
 		},
 	}
-	c.Flags().BoolVar(&unfinished, "unfinished", false, "also what a job published that still runs: it counts only if the job ends well")
+	c.Flags().BoolVar(&unfinished, "unfinished", false, "include results of a running job, which are final only if the job succeeds")
 	return c
 }
 
@@ -142,14 +144,14 @@ func parseElement(word string) (id uint32, element *uint32, err error) {
 	if found {
 		n, err := strconv.ParseUint(index, 10, 32)
 		if err != nil {
-			return 0, nil, usagef("%q names no job: write a job id, or 17_4 for an element of an array", word)
+			return 0, nil, usagef("invalid job id %q: use 17, or 17_4 for an array element", word)
 		}
 		i := uint32(n)
 		element = &i
 	}
 	ids, err := parseJobs([]string{job})
 	if err == nil && len(ids) != 1 {
-		err = usagef("%q names %d jobs; write one", word, len(ids))
+		err = usagef("%q names %d jobs; give exactly one", word, len(ids))
 	}
 	if err != nil {
 		return 0, nil, err

@@ -18,9 +18,9 @@ import (
 
 func (a *app) whyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "why JOB", Short: "Tell why a job waits, when it is expected to begin, and what would make it begin sooner",
-		Long: `Tell why a job waits: what is missing on each group of nodes that it could use, which jobs would have to end there, and when it is
-expected to begin. Then what would make it begin sooner: each change was tried on the present plan, alone.`,
+		Use: "why JOB", Short: "Explain why a job is pending, when it should start, and what would start it sooner",
+		Long: `Explain why a job is pending: what each group of eligible nodes lacks, which jobs must finish there, and the expected
+start time. Then list changes that would start the job sooner. Each change is tested separately against the current schedule.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.atJob(c, args, func(ctx context.Context, api *client.Client, job uint32) error {
 				answer, err := api.Plan().ExplainJob(ctx, &apiv1.ExplainJobRequest{JobId: job})
@@ -45,23 +45,23 @@ func writeWhy(w io.Writer, job uint32, answer *apiv1.ExplainJobResponse, now tim
 	}
 	fmt.Fprintf(w, "Job %d: %s.\n", job, strings.TrimSuffix(sentence, "."))
 	if answer.Ahead > 0 {
-		fmt.Fprintf(w, "%s before it.\n", jobsWait(answer.Ahead))
+		fmt.Fprintf(w, "%s ahead of it in the queue.\n", jobsWait(answer.Ahead))
 	}
 	if e := answer.Expected; e != nil {
 		if e.StartTime == nil {
-			fmt.Fprintln(w, "Nobody can say when it begins.")
+			fmt.Fprintln(w, "Expected start: unknown.")
 		} else {
-			fmt.Fprintf(w, "It is expected to begin %s on %s in partition %s.\n", when(e.StartTime, now), e.NodeList, e.Partition)
+			fmt.Fprintf(w, "Expected start: %s on %s in partition %s.\n", when(e.StartTime, now), e.NodeList, e.Partition)
 		}
 	}
 	if len(answer.Groups) > 0 {
-		fmt.Fprintln(w, "\nNodes that it could use:")
+		fmt.Fprintln(w, "\nEligible nodes:")
 		for _, g := range answer.Groups {
 			fmt.Fprintf(w, "  %s: %s\n", g.NodeList, obstacle(g, now))
 		}
 	}
 	if len(answer.Remedies) > 0 {
-		fmt.Fprintln(w, "\nIt would begin sooner with:")
+		fmt.Fprintln(w, "\nIt would start sooner with:")
 		for _, r := range answer.Remedies {
 			options := ""
 			if r.Options != "" {
@@ -74,9 +74,9 @@ func writeWhy(w io.Writer, job uint32, answer *apiv1.ExplainJobResponse, now tim
 
 func jobsWait(n uint32) string {
 	if n == 1 {
-		return "1 job waits"
+		return "1 job is"
 	}
-	return strconv.Itoa(int(n)) + " jobs wait"
+	return strconv.Itoa(int(n)) + " jobs are"
 }
 
 // obstacle says what is missing on a group of nodes, whose it is, and until when.
@@ -117,18 +117,21 @@ func when(t *timestamppb.Timestamp, now time.Time) string {
 
 func (a *app) planCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "plan", Short: "Ask what would happen", Args: noArguments,
+		Use: "plan", Short: "Preview the effect of an operation without performing it", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	var at string
 	drain := &cobra.Command{
-		Use: "drain NODES|SWITCH|BLOCK", Short: "Tell what it would cost to take nodes out of service",
-		Long: `Tell what it would cost to take nodes out of service: which running jobs would be ended, and what they would lose since their last
-checkpoint; which waiting jobs would begin later; and for how long GPUs would be idle if one waited until the nodes are empty. Nothing is changed.`,
+		Use: "drain NODES|SWITCH|BLOCK", Short: "Estimate the cost of taking nodes out of service",
+		Long: `Estimate the cost of taking nodes out of service. Nothing is changed. The report shows:
+
+  - the running jobs that would be stopped, and the work each would lose since its last checkpoint
+  - the pending jobs that would start later
+  - the GPU time that would be idle if the running jobs were left to finish`,
 		Example: "  muster plan drain rack12\n  muster plan drain n[1-8] --at +2h",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usagef("plan drain needs the names of nodes in one word, or a switch or block: %s", c.UseLine())
+				return usagef("plan drain needs one node list, switch or block: %s", c.UseLine())
 			}
 			t, err := parseTime("--at", at, time.Now())
 			if err != nil {
@@ -150,7 +153,7 @@ checkpoint; which waiting jobs would begin later; and for how long GPUs would be
 			return nil
 		},
 	}
-	drain.Flags().StringVar(&at, "at", "", "`time` at which they are emptied, for example 2026-11-30T18:00 or +2h (default: now)")
+	drain.Flags().StringVar(&at, "at", "", "`time` at which the nodes must be empty, for example 2026-11-30T18:00 or +2h (default: now)")
 	c.AddCommand(drain)
 	return c
 }
@@ -163,11 +166,11 @@ func (a *app) writeDrain(d *apiv1.PlanDrainResponse, now time.Time) {
 	if n := len(d.Running); n != 1 {
 		ends = strconv.Itoa(n) + " running jobs"
 	}
-	fmt.Fprintf(a.out, "Emptying %s ends %s and loses %s GPU-hours.\n", d.NodeList, ends, gpuHours(d.LostGpuS))
+	fmt.Fprintf(a.out, "Draining %s stops %s and loses %s GPU-hours.\n", d.NodeList, ends, gpuHours(d.LostGpuS))
 	if d.FreeTime != nil {
-		fmt.Fprintf(a.out, "Without ending any they are empty %s, and GPUs there are idle for %s GPU-hours until then.\n", when(d.FreeTime, now), gpuHours(d.IdleGpuS))
+		fmt.Fprintf(a.out, "If the jobs are left to finish, the nodes are empty %s, at a cost of %s idle GPU-hours.\n", when(d.FreeTime, now), gpuHours(d.IdleGpuS))
 	} else {
-		fmt.Fprintln(a.out, "Nobody can say when they would be empty: a job there has no time limit, or has not been cleaned up.")
+		fmt.Fprintln(a.out, "It is unknown when the nodes would be empty: a job on them has no time limit, or its cleanup is unconfirmed.")
 	}
 	if len(d.Running) > 0 {
 		fmt.Fprintln(a.out)
@@ -178,7 +181,7 @@ func (a *app) writeDrain(d *apiv1.PlanDrainResponse, now time.Time) {
 			case j.NeverAgain:
 				again = "never"
 			case j.Moves:
-				again = "elsewhere at once"
+				again = "immediately, on other nodes"
 			}
 			t.add(strconv.Itoa(int(j.JobId)), gpuHours(j.LostGpuS), moment(j.EndTime), again, j.NodeList)
 		}
@@ -190,7 +193,7 @@ func (a *app) writeDrain(d *apiv1.PlanDrainResponse, now time.Time) {
 		for _, j := range d.Waiting {
 			later := value.Elapsed(int64(j.DelayS))
 			if j.Stuck {
-				later = "nobody can say"
+				later = "unknown"
 			}
 			t.add(strconv.Itoa(int(j.JobId)), later)
 		}

@@ -24,7 +24,7 @@ func TestWhyAndDrainSayWhatTheyWereTold(t *testing.T) {
 		Remedies: []*apiv1.Remedy{{Sentence: "a time limit of 00:59:00 or less", Options: "--time=00:59:00", StartTime: in(0)}},
 	}, now)
 	for _, want := range []string{
-		`waits behind job 2\x1b[2J.`, "2 jobs wait before it.", "(in 1:00:00) on n[1-2] in partition main", "n3: free now\n",
+		`waits behind job 2\x1b[2J.`, "2 jobs are ahead of it in the queue.", "(in 1:00:00) on n[1-2] in partition main", "n3: free now\n",
 		"needs 8; jobs 1, 2, 3, 4, 5, 6, 7, 8 and 2 more; free at ", "a time limit of 00:59:00 or less (--time=00:59:00): now\n",
 	} {
 		if !strings.Contains(out.String(), want) {
@@ -37,7 +37,7 @@ func TestWhyAndDrainSayWhatTheyWereTold(t *testing.T) {
 		NodeList: "n[1-2]", LostGpuS: 3600 * 8, Running: []*apiv1.DisturbedJob{{JobId: 1, LostGpuS: 3600 * 8, NodeList: "n1"}},
 		Waiting: []*apiv1.DisturbedJob{{JobId: 2, Stuck: true}, {JobId: 3, DelayS: 90}},
 	}, now)
-	for _, want := range []string{"ends 1 running job and loses 8.0 GPU-hours", "Nobody can say when they would be empty", "nobody can say\n", "1:30\n"} {
+	for _, want := range []string{"stops 1 running job and loses 8.0 GPU-hours", "It is unknown when the nodes would be empty", "unknown\n", "1:30\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, out.String())
 		}

@@ -23,16 +23,16 @@ import (
 func (a *app) postmortemCommand() *cobra.Command {
 	var attempt uint32
 	c := &cobra.Command{
-		Use: "postmortem [JOB]", Short: "Tell why attempts of a job failed, what it cost and what follows",
-		Long: `Tell of each failed attempt of a job what failed first, the last lines that it wrote, what was lost, and what follows. Within a
-job: that job. Attempts that a person ended are shown only by --attempt.`,
+		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
+		Long: `For each failed attempt of a job, show what failed first, its last lines of output, the work lost and what happens next.
+Attempts that a user cancelled or requeued are shown only with --attempt. Inside a job, JOB defaults to the current job.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.atJob(c, args, func(ctx context.Context, api *client.Client, job uint32) error {
 				return a.postmortem(ctx, api, job, attempt)
 			})
 		},
 	}
-	c.Flags().Uint32Var(&attempt, "attempt", 0, "only this attempt (`number` from 1), however it ended")
+	c.Flags().Uint32Var(&attempt, "attempt", 0, "show only the attempt with this `number` (from 1), even if it did not fail")
 	return c
 }
 
@@ -150,7 +150,7 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 		}
 	}
 	if only != 0 && len(found) == 0 {
-		return nil, fmt.Errorf("job %d has no attempt %d that is remembered: it has had %d", q.job.Id, only, q.job.Status.Attempt)
+		return nil, fmt.Errorf("job %d has no record of attempt %d: its latest attempt is %d", q.job.Id, only, q.job.Status.Attempt)
 	}
 	return found, nil
 }
@@ -242,29 +242,29 @@ func (q *inquest) next(at, next *apiv1.Attempt, resume *apiv1.ResumePoint) strin
 	}
 	switch job := q.job; {
 	case next != nil && next.StartTime != nil:
-		return fmt.Sprintf("attempt %d began at %s, %s", next.Number, moment(next.StartTime), from)
+		return fmt.Sprintf("attempt %d started at %s, %s", next.Number, moment(next.StartTime), from)
 	case next != nil && next.EndTime == nil:
-		return fmt.Sprintf("attempt %d gets its nodes ready", next.Number)
+		return fmt.Sprintf("attempt %d is preparing its nodes", next.Number)
 	case next != nil:
-		return fmt.Sprintf("attempt %d ended before it began", next.Number)
+		return fmt.Sprintf("attempt %d ended before it started", next.Number)
 	case ended(job):
-		return "nothing: the job ended as " + jobState(job) + remedies[at.Failure]
+		return "no restart: the job ended as " + jobState(job) + remedies[at.Failure]
 	case job.Status.Held != 0:
-		return fmt.Sprintf("the job is held (%s); `muster release %d` lets it go on, %s", why(job), job.Id, from)
+		return fmt.Sprintf("the job is held (%s); after `muster release %d` it restarts %s", why(job), job.Id, from)
 	case at.EndTime == nil:
-		return "the attempt goes on"
+		return "the attempt is still running"
 	}
-	return fmt.Sprintf("the job waits (%s), and will begin %s", why(q.job), from)
+	return fmt.Sprintf("the job is pending (%s) and will restart %s", why(q.job), from)
 }
 
 // remedies are what a user can do about a job that ended by a failure of a class.
 var remedies = map[apiv1.FailureClass]string{
-	apiv1.FailureClass_FAILURE_CLASS_USER_CODE:     "; the lines above say why, and --on-failure=user-code:requeue:3 would start it again",
-	apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY: "; ask for more memory, or give each task less to hold",
-	apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:    "; ask for more time, or let it go on in a new attempt with --on-failure=time-limit:requeue",
-	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      "; without --no-requeue it would have begun again on other nodes",
-	apiv1.FailureClass_FAILURE_CLASS_HANG:          "; --on-failure=hang:in-place would start it again",
-	apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:    "; without --no-requeue it would have been queued again",
+	apiv1.FailureClass_FAILURE_CLASS_USER_CODE:     "; see its last output, or use --on-failure=user-code:requeue:3 to restart it automatically",
+	apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY: "; request more memory, or reduce the memory use of each task",
+	apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:    "; request more time, or use --on-failure=time-limit:requeue to continue in a new attempt",
+	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      "; without --no-requeue it would have restarted on other nodes",
+	apiv1.FailureClass_FAILURE_CLASS_HANG:          "; use --on-failure=hang:in-place to restart it automatically",
+	apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:    "; without --no-requeue it would have been requeued",
 }
 
 // write prints a page.
@@ -275,22 +275,22 @@ func (f *failure) write(a *app, q *inquest) {
 	}
 	fmt.Fprintf(a.out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &fields{}
-	p.add("  Why", "%s", f.Sentence)
-	p.add("  Node at fault", "%s", f.Node)
+	p.add("  Cause", "%s", f.Sentence)
+	p.add("  Faulty node", "%s", f.Node)
 	for _, finding := range f.Findings {
-		p.add("  Found there", "%s", finding)
+		p.add("  Node condition", "%s", finding)
 	}
 	if t := f.Task; t != nil {
 		how := fmt.Sprintf("exit code %d", t.Code)
 		if t.Signal != 0 {
 			how = fmt.Sprintf("signal %d (%s)", t.Signal, strings.ReplaceAll(value.SignalWord(int(t.Signal)), "_", " "))
 		}
-		p.add("  First task", "rank %d of step %s on %s: %s", t.Rank, t.Step, t.Node, how)
+		p.add("  First failed task", "rank %d of step %s on %s: %s", t.Rank, t.Step, t.Node, how)
 	}
 	if f.Ended != nil {
 		p.add("  Ended", "%s", f.Ended.Local().Format(time.DateTime))
 		if f.Failed != nil && f.Ended.After(*f.Failed) {
-			p.add("  Noticed", "%.0f s after it had failed", f.Ended.Sub(*f.Failed).Seconds())
+			p.add("  Detected", "%.0f s after the failure", f.Ended.Sub(*f.Failed).Seconds())
 		}
 	}
 	switch lost := clock(time.Duration(f.LostSeconds) * time.Second); {
@@ -299,11 +299,11 @@ func (f *failure) write(a *app, q *inquest) {
 	case f.LostSeconds > 0:
 		p.add("  Lost", "%s of training", lost)
 	}
-	p.add("  What was done", "%s", done[f.Action])
-	p.add("  What follows", "%s", f.Next)
+	p.add("  Action", "%s", done[f.Action])
+	p.add("  Next", "%s", f.Next)
 	p.write(a.out)
 	if f.Task != nil && f.Task.LastLines != "" {
-		fmt.Fprintf(a.out, "  Its last lines:\n")
+		fmt.Fprintf(a.out, "  Last output:\n")
 		for line := range strings.Lines(f.Task.LastLines) {
 			fmt.Fprintf(a.out, "    %s\n", value.Safe(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
 		}
@@ -312,8 +312,8 @@ func (f *failure) write(a *app, q *inquest) {
 
 // done says what an action means, by its word.
 var done = map[string]string{
-	"in-place": "the job kept its nodes, and lost ones are replaced", "requeue": "it was queued again", "requeue-front": "it was queued again, ahead of others",
-	"hold": "it was queued again and held", "fail": "the job was ended",
+	"in-place": "restarted in place; lost nodes are replaced", "requeue": "requeued", "requeue-front": "requeued at the front of the queue",
+	"hold": "requeued and held", "fail": "job terminated",
 }
 
 // instant is a time of the cluster for JSON; nil for none.

@@ -36,10 +36,10 @@ func (a *app) jobHere(c *cobra.Command, args []string) (uint32, error) {
 		if in := recovery.Find(os.Getenv); in.Job != 0 {
 			return in.Job, nil
 		}
-		return 0, usagef("%s needs a job id outside of a job: %s", c.CommandPath(), c.UseLine())
+		return 0, usagef("%s needs a job id when run outside a job: %s", c.CommandPath(), c.UseLine())
 	}
 	if len(args) > 1 {
-		return 0, usagef("%s takes one job id, and there are %d", c.CommandPath(), len(args))
+		return 0, usagef("%s takes one job id, but got %d", c.CommandPath(), len(args))
 	}
 	return a.oneJob(c.Context(), args[0])
 }
@@ -62,16 +62,17 @@ func (a *app) heartbeatCommand() *cobra.Command {
 	var step uint64
 	var rank uint32
 	c := &cobra.Command{
-		Use: "heartbeat [--step N] [--rank R]", Short: "Tell that the job in which this is called makes progress", Args: noArguments,
-		Long: `Tell that the job in which this is called makes progress, for example after each training step. A job that asked for it
-(--hang-timeout) is started again when its heartbeats stop. It asks the agent of the node alone, so that it is cheap.
-If the job is about to be ended the command says so on stdout; otherwise it prints nothing.
-If no agent answers it warns and succeeds: time without an agent does not count as a hang.`,
+		Use: "heartbeat [--step N] [--rank R]", Short: "Report progress from inside a job (resets the hang timer)", Args: noArguments,
+		Long: `Report progress from inside a job, for example after each training step. A job submitted with --hang-timeout is restarted
+when its heartbeats stop. The call is cheap: it contacts only the local agent.
+
+If the job has a termination notice, the command prints it on stdout; otherwise it prints nothing.
+If the agent is unreachable, the command warns and exits 0: agent downtime does not count as a hang.`,
 		Example: "  muster heartbeat --step $step",
 		RunE: func(c *cobra.Command, _ []string) error {
 			in := recovery.Find(os.Getenv)
 			if in.Attempt == 0 {
-				return usagef("heartbeat is for processes of jobs: there is no MUSTER_JOB_ID and MUSTER_ATTEMPT in the environment")
+				return usagef("heartbeat must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
 			}
 			request := &nodev1.HeartbeatRequest{JobId: in.Job, Attempt: in.Attempt, Rank: in.Rank, Step: step}
 			if c.Flags().Changed("rank") {
@@ -95,16 +96,18 @@ If no agent answers it warns and succeeds: time without an agent does not count 
 		},
 	}
 	c.Flags().Uint64Var(&step, "step", 0, "training `step` that was reached")
-	c.Flags().Uint32Var(&rank, "rank", 0, "`rank` that tells (default: that of the task in which this is called)")
+	c.Flags().Uint32Var(&rank, "rank", 0, "`rank` to report for (default: the rank of the calling task)")
 	return c
 }
 
 func (a *app) noticeCommand() *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
-		Use: "notice [JOB]", Short: "Tell whether a job is about to be ended, why and when",
-		Long: `Tell whether a job is about to be ended, because a node of it is drained or other work takes its place; within a job: that job.
-Exit codes: 0 it is; 4 it is not; 1, 2 and 3 as of every command.`,
+		Use: "notice [JOB]", Short: "Show whether a job is about to be stopped, why and when",
+		Long: `Show a job's termination notice. A job gets one when it is about to be preempted or one of its nodes is being drained.
+Inside a job, JOB defaults to the current job.
+
+Exit codes: 0 there is a notice, 4 there is none; 1, 2 and 3 as for every command.`,
 		Example: "  if muster notice; then save_now; muster checkpoint commit --final; fi\n  muster notice --wait && kill -USR1 $trainer &",
 		RunE: func(c *cobra.Command, args []string) error {
 			job, err := a.jobHere(c, args)
@@ -122,7 +125,7 @@ Exit codes: 0 it is; 4 it is not; 1, 2 and 3 as of every command.`,
 			return a.sayNotice(job, notice)
 		},
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "return when there is a notice, or the job has ended")
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the job has a notice or has ended")
 	return c
 }
 
@@ -178,7 +181,7 @@ func readNotice(path string) (*apiv1.Notice, error) {
 		Time, End       time.Time
 	}
 	if err := json.Unmarshal(text, &n); err != nil {
-		return nil, fmt.Errorf("%s is no notice: %w", path, err)
+		return nil, fmt.Errorf("%s is not a valid notice file: %w", path, err)
 	}
 	return &apiv1.Notice{
 		Cause:    apiv1.NoticeCause(apiv1.NoticeCause_value["NOTICE_CAUSE_"+strings.ToUpper(n.Cause)]),
@@ -203,7 +206,7 @@ func (a *app) sayNotice(job uint32, notice *apiv1.Notice) error {
 			return err
 		}
 	case notice == nil:
-		fmt.Fprintf(a.out, "Job %d is not about to be ended\n", job)
+		fmt.Fprintf(a.out, "Job %d has no termination notice\n", job)
 	default:
 		fmt.Fprintln(a.out, noticeText(job, notice, now))
 	}
@@ -219,9 +222,9 @@ func noticeLeft(n *apiv1.Notice, now time.Time) time.Duration {
 }
 
 func noticeText(job uint32, n *apiv1.Notice, now time.Time) string {
-	text := fmt.Sprintf("Job %d is ended in %d s", job, int(noticeLeft(n, now)/time.Second))
+	text := fmt.Sprintf("Job %d will be stopped in %d s", job, int(noticeLeft(n, now)/time.Second))
 	if n.Saved {
-		text = fmt.Sprintf("Job %d is ended now: it has said that everything is saved", job)
+		text = fmt.Sprintf("Job %d is being stopped: it has committed its final checkpoint", job)
 	}
 	return text + ": " + value.Safe(n.Sentence)
 }

@@ -24,13 +24,13 @@ func TestTheNoticeIsReadAsTheAgentWritesIt(t *testing.T) {
 		t.Fatalf("%v, %v", n, err)
 	}
 	now := time.Date(2026, 12, 24, 18, 9, 0, 0, time.UTC)
-	if got := noticeText(7, n, now); got != "Job 7 is ended in 60 s: node n1 is drained: new fans" {
+	if got := noticeText(7, n, now); got != "Job 7 will be stopped in 60 s: node n1 is drained: new fans" {
 		t.Errorf("it says %q", got)
 	}
 	if err := os.WriteFile(path, []byte("torn"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readNotice(path); err == nil || !strings.Contains(err.Error(), "is no notice") {
+	if _, err := readNotice(path); err == nil || !strings.Contains(err.Error(), "is not a valid notice") {
 		t.Errorf("a damaged file gives %v", err)
 	}
 }

@@ -23,17 +23,22 @@ func (a *app) checkpointPrune() *cobra.Command {
 	var keep uint32
 	var dry bool
 	c := &cobra.Command{
-		Use: "prune [JOB] [--keep N] | prune [JOB] PATH|STEP", Short: "Remove old checkpoints by the retention rules, or one that you name",
-		Long: `Remove a job's old checkpoints by the rules of --checkpoint-keep: the newest N steps of each series stay, and so does the only copy of
-anything, what another job wrote, and what a link or a framework's record names. N is --keep, or else the job's --checkpoint-keep.
-With --dry-run nothing is removed, and every checkpoint is listed with the reason why it would go or stay.
+		Use: "prune [JOB] [--keep N] | prune [JOB] PATH|STEP", Short: "Remove old checkpoints by the retention rules, or one named checkpoint",
+		Long: `Remove a job's old checkpoints by the retention rules. N is --keep, or else the job's --checkpoint-keep. These are kept:
 
-A checkpoint that you name is removed unless it is pinned, or is the one that an unfinished job would resume from. If another job wrote it
-or uses it, it is only taken out of this job's choice.`,
+  - the newest N steps of each series
+  - the only copy of any data
+  - checkpoints that another job wrote
+  - checkpoints that a symbolic link or a framework's metadata refers to
+
+--dry-run removes nothing and lists every checkpoint with the reason why it would be removed or kept.
+
+A named checkpoint is removed unless it is pinned or an unfinished job would resume from it. If another job wrote or uses
+it, its files are kept and this job stops considering it for resuming.`,
 		Example: "  muster checkpoint prune 17 --dry-run\n  muster checkpoint prune 17 --keep 3\n  muster checkpoint prune 17 12000",
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.Flags().Changed("keep") && keep == 0 {
-				return usagef("--keep needs at least 1: what a job can resume from stays; name a checkpoint to remove that one")
+				return usagef("--keep must be at least 1 so that the job can resume; to remove a specific checkpoint, name it")
 			}
 			if keep > 0 || namesOnlyJob(args) {
 				return a.atLedger(c, args, func(ctx context.Context, api *client.Client, of *chosen) error {
@@ -49,8 +54,8 @@ or uses it, it is only taken out of this job's choice.`,
 			})
 		},
 	}
-	c.Flags().Uint32Var(&keep, "keep", 0, "`number` of steps to keep of each series (default: the job's --checkpoint-keep)")
-	c.Flags().BoolVar(&dry, "dry-run", false, "remove nothing; list what would go and what would stay, and why")
+	c.Flags().Uint32Var(&keep, "keep", 0, "`number` of steps to keep in each series (default: the job's --checkpoint-keep)")
+	c.Flags().BoolVar(&dry, "dry-run", false, "remove nothing; list what would be removed or kept, and why")
 	return c
 }
 
@@ -64,11 +69,11 @@ func namesOnlyJob(args []string) bool {
 
 func (a *app) pruneByRules(ctx context.Context, api *client.Client, of *chosen, keep uint32, dry bool) error {
 	if keep == 0 && !dry {
-		return usagef("job %d has no --checkpoint-keep: say with --keep N how many steps to keep, or name the path or the step of a checkpoint", of.job.Id)
+		return usagef("job %d has no --checkpoint-keep: give --keep N, or the path or step of a checkpoint", of.job.Id)
 	}
 	decisions, err := of.plan(ctx, keep)
 	if err != nil {
-		return fmt.Errorf("nothing is removed, because the files cannot be looked at from this host: %w", err)
+		return fmt.Errorf("nothing was removed, because the files cannot be read from this host: %w", err)
 	}
 	return a.carryOutPrune(ctx, api, of, decisions, dry)
 }
@@ -80,10 +85,10 @@ func (c *chosen) plan(ctx context.Context, keep uint32) ([]*apiv1.RetentionDecis
 	for i, isShared := range checkpoint.MayBeShared(c.job, live) {
 		isUnattributed := live[i].Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_UNSPECIFIED && !checkpoint.IsCommitted(live[i])
 		if isShared && isUnattributed {
-			policy.Hold[live[i].Path] = "another job may have written it, and the controllers are too old to tell"
+			policy.Hold[live[i].Path] = "another job may have written it, and the controllers' version does not record that"
 		}
 		if checkpoint.IsDeclared(c.job, live[i].Path) {
-			policy.Hold[live[i].Path] = "it is a directory that the job declared, or above one"
+			policy.Hold[live[i].Path] = "it is, or contains, a --checkpoint-dir of the job"
 		}
 	}
 	decisions := checkpoint.Plan(live, policy)
@@ -128,12 +133,12 @@ func (a *app) pruneNamed(ctx context.Context, api *client.Client, of *chosen, na
 		}
 	}
 	if checkpoint.IsDeclared(of.job, entry.Path) {
-		return fmt.Errorf("%s is a directory that job %d declared for its checkpoints, or above one, and is not removed: name a checkpoint in it", entry.Path, of.job.Id)
+		return fmt.Errorf("%s is, or contains, a --checkpoint-dir of job %d and is not removed: name a checkpoint inside it", entry.Path, of.job.Id)
 	}
 	if entry.Pinned {
-		return fmt.Errorf("%s is pinned: `muster checkpoint unpin %d %s` lets it go", entry.Path, of.job.Id, name)
+		return fmt.Errorf("%s is pinned: run `muster checkpoint unpin %d %s` first", entry.Path, of.job.Id, name)
 	}
-	decision := &apiv1.RetentionDecision{Checkpoint: entry, Remove: true, Message: "you named it"}
+	decision := &apiv1.RetentionDecision{Checkpoint: entry, Remove: true, Message: "named on the command line"}
 	if entry.OtherJobId != 0 {
 		decision.Remove = false
 		decision.Message = fmt.Sprintf("job %d may need its files; job %d does not resume from it", entry.OtherJobId, of.job.Id)
@@ -167,7 +172,7 @@ func (a *app) carryOutPrune(ctx context.Context, api *client.Client, of *chosen,
 				return err
 			}
 			if err := store.Remove(ctx, of.files(filepath.Dir(entry.Path)), []*apiv1.Checkpoint{entry}); err != nil {
-				return fmt.Errorf("no attempt resumes from %s any more, but its files could not be removed: %w", entry.Path, err)
+				return fmt.Errorf("%s is excluded from resuming, but its files could not be removed: %w", entry.Path, err)
 			}
 		}
 		if !a.json {
@@ -179,7 +184,7 @@ func (a *app) carryOutPrune(ctx context.Context, api *client.Client, of *chosen,
 		return a.printJSON(&apiv1.RetentionReport{Checkpoints: removed, Decisions: decisions})
 	}
 	if len(removed) == 0 {
-		fmt.Fprintln(a.out, "There is nothing to remove")
+		fmt.Fprintln(a.out, "Nothing to remove")
 	}
 	return nil
 }

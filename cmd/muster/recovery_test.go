@@ -58,36 +58,36 @@ func TestAPostmortemNamesWhatFailedFirstWhatItCostAndWhatFollows(t *testing.T) {
 		f.write(&app{out: &out}, q)
 	}
 	want := `Job 17 gpt, attempt 1 of 2: hardware
-  Why            node n7 fell silent
-  Node at fault  n7
-  Found there    gpu: GPU 3 fell off the bus (XID 79)
-  Ended          1970-01-01 00:03:32
-  Noticed        12 s after it had failed
-  Lost           10 training steps, 0:10
-  What was done  the job kept its nodes, and lost ones are replaced
-  What follows   attempt 2 began at 1970-01-01 00:03:34, from step 90 (/data/s90)
+  Cause           node n7 fell silent
+  Faulty node     n7
+  Node condition  gpu: GPU 3 fell off the bus (XID 79)
+  Ended           1970-01-01 00:03:32
+  Detected        12 s after the failure
+  Lost            10 training steps, 0:10
+  Action          restarted in place; lost nodes are replaced
+  Next            attempt 2 started at 1970-01-01 00:03:34, from step 90 (/data/s90)
 Job 17 gpt, attempt 2 of 2: user-code
-  First task     rank 9 of step 17.0 on n8: signal 6 (Aborted)
-  Ended          1970-01-01 00:04:34
-  Lost           10 training steps, 0:14
-  What was done  it was queued again
-  What follows   the job waits (Resources: waits for 2 nodes), and will begin from step 120 (/data/s120)
-  Its last lines:
+  First failed task  rank 9 of step 17.0 on n8: signal 6 (Aborted)
+  Ended              1970-01-01 00:04:34
+  Lost               10 training steps, 0:14
+  Action             requeued
+  Next               the job is pending (Resources: waits for 2 nodes) and will restart from step 120 (/data/s120)
+  Last output:
     loss nan
         abort
 `
 	if out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
-	if _, err := q.attempts(3); err == nil || !strings.Contains(err.Error(), "no attempt 3") {
+	if _, err := q.attempts(3); err == nil || !strings.Contains(err.Error(), "no record of attempt 3") {
 		t.Errorf("an attempt that never was: %v", err)
 	}
 }
 
 func TestWhatFollowsOnTheLastAttemptDependsOnTheJob(t *testing.T) {
 	for want, change := range map[string]func(*apiv1.JobStatus){
-		"`muster release 17` lets it go on, from step 120": func(s *apiv1.JobStatus) { s.Held = 1 },
-		"nothing: the job ended as FAILED; the lines":      func(s *apiv1.JobStatus) { s.State, s.EndTime = apiv1.JobState_JOB_STATE_FAILED, second(274) },
+		"`muster release 17` it restarts from step 120":            func(s *apiv1.JobStatus) { s.Held = 1 },
+		"no restart: the job ended as FAILED; see its last output": func(s *apiv1.JobStatus) { s.State, s.EndTime = apiv1.JobState_JOB_STATE_FAILED, second(274) },
 	} {
 		q := tragedy()
 		change(q.job.Status)
@@ -103,7 +103,7 @@ func TestANoticeIsReadWithoutAskingAnybodyInTheJob(t *testing.T) {
 	for name, text := range map[string]string{"SLURM_JOB_ID": "17", "MUSTER_JOB_ID": "17", "MUSTER_ATTEMPT": "2", noticeVariable: file} {
 		t.Setenv(name, text)
 	}
-	if code, stdout, stderr := call(t, "notice"); code != exitNoNotice || !strings.Contains(stdout, "not about to be ended") || stderr != "" {
+	if code, stdout, stderr := call(t, "notice"); code != exitNoNotice || !strings.Contains(stdout, "no termination notice") || stderr != "" {
 		t.Errorf("without a notice: exit %d, %q, %q", code, stdout, stderr)
 	}
 	go func() {
@@ -117,7 +117,7 @@ func TestANoticeIsReadWithoutAskingAnybodyInTheJob(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	if code, stdout, _ := call(t, "notice", "--wait"); code != 0 || !strings.HasPrefix(stdout, "Job 17 is ended in 59") || !strings.Contains(stdout, "n7 is drained: fan") {
+	if code, stdout, _ := call(t, "notice", "--wait"); code != 0 || !strings.HasPrefix(stdout, "Job 17 will be stopped in 59") || !strings.Contains(stdout, "n7 is drained: fan") {
 		t.Errorf("with a notice: exit %d, %q", code, stdout)
 	}
 	code, stdout, _ := call(t, "notice", "--json")
@@ -158,7 +158,7 @@ func TestGoodputOfOneJobIsToldInFullAndOfManyInATable(t *testing.T) {
 	if err := a.printGoodput(&apiv1.GetGoodputResponse{Jobs: []*apiv1.JobGoodput{one}}, []uint32{17}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"91.2 %", "every 42:00", "every 20:00, if something fails every 10:00:00", "useful      2:30:00  90.0 %", "recomputed    16:40  10.0 %", "Save more often."} {
+	for _, want := range []string{"91.2 %", "every 42:00", "20:00, at a mean time to failure of 10:00:00", "useful      2:30:00  90.0 %", "recomputed    16:40  10.0 %", "Save more often."} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, out.String())
 		}
@@ -181,13 +181,13 @@ func TestAJobThatIsHeldSaysHowOftenItBeganAgainAndDoesNotRun(t *testing.T) {
 		StartTime: second(100)}}
 	var out bytes.Buffer
 	jobFields(job, time.Unix(5000, 0)).write(&out)
-	if text := out.String(); strings.Contains(text, "Run time") || !strings.Contains(text, "3 (started again 2 times, waits for the next start)") {
+	if text := out.String(); strings.Contains(text, "Run time") || !strings.Contains(text, "3 (restarted 2 times, restart pending)") {
 		t.Errorf("%s", text)
 	}
 	job.Status.State, job.Status.Attempt = apiv1.JobState_JOB_STATE_RUNNING, 4
 	out.Reset()
 	jobFields(job, time.Unix(5000, 0)).write(&out)
-	if text := out.String(); !strings.Contains(text, "Run time") || !strings.Contains(text, "4 (started again 3 times)") {
+	if text := out.String(); !strings.Contains(text, "Run time") || !strings.Contains(text, "4 (restarted 3 times)") {
 		t.Errorf("%s", text)
 	}
 }

@@ -19,18 +19,18 @@ import (
 )
 
 func (a *app) showCommand() *cobra.Command {
-	c := &cobra.Command{Use: "show job|step|node|partition NAME", Short: "Show everything about one thing", Args: noArguments,
+	c := &cobra.Command{Use: "show job|step|node|partition NAME", Short: "Show details of a job, step, node or partition", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return usagef("show what? %s", c.UseLine())
+			return usagef("show needs the kind of object: %s", c.UseLine())
 		}}
 	c.AddCommand(
 		&cobra.Command{Use: "job JOB", Short: "Show a job with its attempts and steps", Args: exactlyOne("a job id"),
 			RunE: func(c *cobra.Command, args []string) error { return a.showJob(c.Context(), args[0]) }},
-		&cobra.Command{Use: "step JOB.STEP", Short: "Show a step (JOB.batch: the batch script)", Args: exactlyOne("a step as in 17.0"),
+		&cobra.Command{Use: "step JOB.STEP", Short: "Show a step (JOB.batch: the batch script)", Args: exactlyOne("a step id such as 17.0"),
 			RunE: func(c *cobra.Command, args []string) error { return a.showStep(c.Context(), args[0]) }},
-		&cobra.Command{Use: "node NODE", Short: "Show a node", Args: exactlyOne("a node's name"),
+		&cobra.Command{Use: "node NODE", Short: "Show a node", Args: exactlyOne("a node name"),
 			RunE: func(c *cobra.Command, args []string) error { return a.showNode(c.Context(), args[0]) }},
-		&cobra.Command{Use: "partition NAME", Short: "Show a partition", Args: exactlyOne("a partition's name"),
+		&cobra.Command{Use: "partition NAME", Short: "Show a partition", Args: exactlyOne("a partition name"),
 			RunE: func(c *cobra.Command, args []string) error { return a.showPartition(c.Context(), args[0]) }},
 	)
 	return c
@@ -197,7 +197,7 @@ func jobFields(j *apiv1.Job, now time.Time) *fields {
 	f := &fields{}
 	sp, st, q := j.Spec, j.Status, j.Spec.GetResources()
 	f.add("Job", "%s %s", jobName(j), sp.Name)
-	f.add("Waits for", "%s", st.Dependency)
+	f.add("Dependency", "%s", st.Dependency)
 	f.add("State", "%s", jobState(j))
 	f.add("Reason", "%s", why(j))
 	f.add("User", "%s (%d)", j.Owner.GetUser(), j.Owner.GetUid())
@@ -210,7 +210,7 @@ func jobFields(j *apiv1.Job, now time.Time) *fields {
 	if st.State != apiv1.JobState_JOB_STATE_PENDING { // It has the start of the attempt before.
 		f.add("Run time", "%s", ran(st, now))
 		if st.Suspension != nil {
-			f.add("Suspended", "%s of that", clock(suspension.Total(st.Suspension, now)))
+			f.add("Suspended", "%s in total", clock(suspension.Total(st.Suspension, now)))
 		}
 	}
 	if st.TimeLimitS > 0 {
@@ -223,7 +223,7 @@ func jobFields(j *apiv1.Job, now time.Time) *fields {
 		f.add("Attempt", "%d (%s)", st.Attempt, restarts(st))
 	}
 	f.add("Nodes", "%s", st.NodeList)
-	f.add("Asks for", "%s", asked(q))
+	f.add("Requested", "%s", asked(q))
 	f.add("Recovery", "%s", recovers(sp))
 	f.add("Checkpoints", "%s", strings.Join(sp.Checkpoint.GetDirectories(), ", "))
 	f.add("Command", "%s", strings.TrimSpace(strings.TrimPrefix(sp.CommandLine, "(null)")))
@@ -236,18 +236,18 @@ func jobFields(j *apiv1.Job, now time.Time) *fields {
 // restarts says how often a job was started again, and why. One that waits to be has that counted already: it is said apart.
 func restarts(st *apiv1.JobStatus) string {
 	if st.Restarts == 0 {
-		return "never started again"
+		return "never restarted"
 	}
 	done := min(st.Restarts, max(st.Attempt, 1)-1)
-	text := fmt.Sprintf("started again %d times", done)
+	text := fmt.Sprintf("restarted %d times", done)
 	switch done {
 	case 0:
-		text = "not started again yet"
+		text = "not restarted yet"
 	case 1:
-		text = "started again once"
+		text = "restarted once"
 	}
 	if done < st.Restarts {
-		text += ", waits for the next start"
+		text += ", restart pending"
 	}
 	var classes []string
 	for _, c := range st.RestartsByClass {
@@ -264,12 +264,12 @@ func restarts(st *apiv1.JobStatus) string {
 
 // recovers says how a job survives failures.
 func recovers(sp *apiv1.JobSpec) string {
-	text := "never starts again"
+	text := "never restarts"
 	switch {
 	case sp.AutomaticRecovery && sp.Requeue:
-		text = "automatic: stops itself where a node loses contact, starts again elsewhere"
+		text = "automatic: self-fences on a node that loses contact, restarts elsewhere"
 	case sp.Requeue:
-		text = "starts again after a failure that was not its own"
+		text = "requeued after a node failure or preemption"
 	}
 	p := sp.Recovery
 	for _, r := range p.GetRules() {
@@ -285,9 +285,9 @@ func recovers(sp *apiv1.JobSpec) string {
 		text += fmt.Sprintf("; spare nodes: %d %%", p.SparePercent)
 	}
 	if h := p.GetHang(); h != nil && h.TimeoutS > 0 {
-		text += "; hangs after " + config.FormatTime(h.TimeoutS) + " without progress"
+		text += "; hang timeout: " + config.FormatTime(h.TimeoutS) + " without progress"
 	} else if h != nil {
-		text += "; hangs are found by its own rhythm"
+		text += "; hang timeout: auto"
 	}
 	return text
 }
@@ -329,7 +329,7 @@ func (a *app) oneStep(ctx context.Context, text string) (job, step uint32, err e
 		number, err = batchStep, nil
 	}
 	if err != nil {
-		return 0, 0, usagef("%q names no step: write JOB.STEP, for example 17.0 or 17.batch", text)
+		return 0, 0, usagef("invalid step id %q: use JOB.STEP, for example 17.0 or 17.batch", text)
 	}
 	job, err = a.oneJob(ctx, first)
 	return job, uint32(number), err
@@ -413,13 +413,13 @@ func (a *app) showNode(ctx context.Context, name string) error {
 	}
 	f.add("Limitations", "%s", strings.Join(n.Spec.Limitations, "; "))
 	if n.Suspect {
-		f.add("Suspect", "nothing was heard of it for a lease: it gets no new work, and its jobs' other nodes are asked whether they reach it")
+		f.add("Suspect", "its lease expired: it gets no new jobs, and the other nodes of its jobs are probing it")
 	}
 	if n.Untested {
-		f.add("Untested", "a failure was charged to it: it gets no new work until its checks have passed")
+		f.add("Untested", "a job failure was attributed to it: it gets no new jobs until its health checks pass")
 	}
 	if n.HealthDrainWithheld {
-		f.add("Drain", "withheld: checks have drained as many nodes within the hour as they may (setting health_drain_percent)")
+		f.add("Drain", "withheld: the hourly cap on automatic drains is reached (setting health_drain_percent)")
 	}
 	f.write(a.out)
 	a.writeDevices(n)
@@ -458,14 +458,14 @@ func (a *app) showPartition(ctx context.Context, name string) error {
 			}
 			return config.FormatTime(seconds)
 		}
-		f.add("Longest time", "%s", limit(p.MaxTimeS))
-		f.add("Default time", "%s", map[bool]string{true: "the longest", false: config.FormatTime(p.DefaultTimeS)}[p.DefaultTimeS == 0])
+		f.add("Max time", "%s", limit(p.MaxTimeS))
+		f.add("Default time", "%s", map[bool]string{true: "same as max time", false: config.FormatTime(p.DefaultTimeS)}[p.DefaultTimeS == 0])
 		if p.MaxNodes > 0 {
-			f.add("Most nodes", "%d", p.MaxNodes)
+			f.add("Max nodes", "%d", p.MaxNodes)
 		}
 		f.add("Tier", "%d", p.PriorityTier)
 		if p.Exclusive {
-			f.add("Whole nodes", "always")
+			f.add("Exclusive", "always")
 		}
 		f.write(a.out)
 		return nil

@@ -38,7 +38,7 @@ func parseState(text string) (apiv1.JobState, error) {
 		for i := int32(1); apiv1.JobState_name[i] != ""; i++ {
 			known = append(known, strings.TrimPrefix(apiv1.JobState_name[i], "JOB_STATE_"))
 		}
-		return 0, usagef("%q is no job state: there are %s", text, strings.Join(known, ", "))
+		return 0, usagef("invalid job state %q: valid states are %s", text, strings.Join(known, ", "))
 	}
 	return apiv1.JobState(value), nil
 }

@@ -39,7 +39,7 @@ func TestAStoppedAgentIsShownAsNotRespondingAndItsWorkGoesOn(t *testing.T) {
 	}
 	for _, line := range []string{"muster nodes n2", "muster show node n2"} {
 		words := strings.Fields(line)
-		if text := c.Must(c.Dir, words[0], words[1:]...); !strings.Contains(text, "UP (not responding, last heard ") {
+		if text := c.Must(c.Dir, words[0], words[1:]...); !strings.Contains(text, "UP (not responding, last seen ") {
 			t.Errorf("%s:\n%s", line, text)
 		}
 	}

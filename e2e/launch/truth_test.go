@@ -137,7 +137,7 @@ func TestElementsAreNamedByTheirIndex(t *testing.T) {
 	}
 	c.Must(c.Dir, "sbatch", "-H", "-a", "1-2", "--wrap", "true")
 	c.Must(c.Dir, "muster", "why", "4_1")
-	if out := c.Run(c.Dir, "muster", "logs", "-f", "4_1"); !strings.Contains(out.Stderr, "has not begun") {
+	if out := c.Run(c.Dir, "muster", "logs", "-f", "4_1"); !strings.Contains(out.Stderr, "has not started") {
 		t.Errorf("it would follow another element: %+v", out)
 	}
 }

@@ -74,7 +74,7 @@ srun sh -c 'echo loss is nan >&2; exit 3'
 	muster(0, "Intact: "+twenty, "verify", id)
 	muster(0, "Intact: "+ten, "verify", id, "10")
 	muster(0, "Pinned step 10", "pin", id, "10")
-	muster(0, "nothing to remove", "prune", id, "--keep", "1")
+	muster(0, "Nothing to remove", "prune", id, "--keep", "1")
 	muster(1, "pinned", "prune", id, "10")
 	muster(0, "Unpinned step 10", "unpin", id, ten)
 	muster(0, "Would remove step 10", "prune", id, "--keep", "1", "--dry-run")

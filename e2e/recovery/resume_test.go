@@ -135,7 +135,7 @@ muster notice && muster checkpoint commit --final && sleep 600
 	if first := r.attempt(1); !first.Notice.GetSaved() {
 		t.Errorf("the first attempt did not answer the notice %v", first.Notice)
 	}
-	r.says(fmt.Sprintf("Job %d is ended in 59", r.id), ": node "+name+" is drained: new fans", "Entered step")
+	r.says(fmt.Sprintf("Job %d will be stopped in 59", r.id), ": node "+name+" is drained: new fans", "Recorded step")
 	return r
 }
 

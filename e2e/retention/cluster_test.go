@@ -149,7 +149,7 @@ var cases = map[string]func(s *scenario) (check func()){
 		return func() {
 			s.entered(first, 4)
 			s.entered(second, 4)
-			s.prune([]string{"large/step400.pt (job " + second + " may have written it", "nothing to remove"}, first)
+			s.prune([]string{"large/step400.pt (job " + second + " may have written it", "Nothing to remove"}, first)
 			s.resumes(first, small, "")
 			s.left("large/step400.pt large/step500.pt small/step100.pt small/step200.pt", "*/*")
 		}

@@ -45,7 +45,7 @@ func Up(ctx context.Context, o Options) (c *Cluster, resumed bool, err error) {
 		return nil, false, err
 	}
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
-		return nil, false, fmt.Errorf("make the cluster's directory: %w", err)
+		return nil, false, fmt.Errorf("create the cluster directory: %w", err)
 	}
 	if o.Dir, err = absolute(o.Dir); err != nil {
 		return nil, false, err
@@ -109,7 +109,7 @@ func (c *Cluster) plan(o Options) (*state, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(filepath.Join(c.dir, "logs"), 0o755); err != nil {
-		return nil, fmt.Errorf("make the directory of logs: %w", err)
+		return nil, fmt.Errorf("create the log directory: %w", err)
 	}
 	c.progress(fmt.Sprintf("certificates for %d controllers and %d nodes", o.Controllers, o.Nodes))
 	return s, c.certify(s)

@@ -123,7 +123,7 @@ func TestKillingANodeIsAPowerLossAndKillingItsAgentIsNot(t *testing.T) {
 	if tasks, err := c.JobProcesses(1); err != nil || len(tasks) != 2 {
 		t.Errorf("after the agent's end there are the tasks %v, %v", tasks, err)
 	}
-	if _, err := c.Kill(ctx, "n1", true); err == nil || !strings.Contains(err.Error(), "does not run") {
+	if _, err := c.Kill(ctx, "n1", true); err == nil || !strings.Contains(err.Error(), "is not running") {
 		t.Errorf("killing a dead agent: %v", err)
 	}
 	if _, err := c.Start(ctx, "n1", ""); err != nil {
@@ -145,7 +145,7 @@ func TestKillingANodeIsAPowerLossAndKillingItsAgentIsNot(t *testing.T) {
 	if boot := bootOf(t, c, "n1"); boot != "n1-boot-2" {
 		t.Errorf("after the power loss the node has the boot id %s", boot)
 	}
-	if _, err := c.Start(ctx, "n1", ""); err == nil || !strings.Contains(err.Error(), "runs already") {
+	if _, err := c.Start(ctx, "n1", ""); err == nil || !strings.Contains(err.Error(), "is already running") {
 		t.Errorf("starting what runs: %v", err)
 	}
 }

@@ -61,7 +61,7 @@ func (c *Cluster) Kill(ctx context.Context, name string, agentOnly bool) (a Acti
 		a = Action{Name: p.Name, Role: p.Role, Pid: p.Pid}
 		if !running(p.Pid, p.Start) {
 			if p.Role == RoleController || agentOnly {
-				return fmt.Errorf("%s does not run", p.Name)
+				return fmt.Errorf("%s is not running", p.Name)
 			}
 			a.Pid = 0 // its jobs may still be there
 		}
@@ -111,7 +111,7 @@ func (c *Cluster) signal(ctx context.Context, name string, whole bool, signal sy
 			return err
 		}
 		if !hit {
-			return fmt.Errorf("%s does not run: start it with `muster dev start --dir %s %s`", p.Name, c.dir, p.Name)
+			return fmt.Errorf("%s is not running: start it with `muster dev start --dir %s %s`", p.Name, c.dir, p.Name)
 		}
 		if signal == syscall.SIGSTOP {
 			if err := awaitStop(p.Pid, p.Start); err != nil {
@@ -120,7 +120,7 @@ func (c *Cluster) signal(ctx context.Context, name string, whole bool, signal sy
 		}
 		if whole {
 			if a.Others, err = signalTree(c.places(s, p), signal); err != nil {
-				return fmt.Errorf("signal the tree of %s: %w", p.Name, err)
+				return fmt.Errorf("signal the process tree of %s: %w", p.Name, err)
 			}
 		}
 		return nil
@@ -138,7 +138,7 @@ func (c *Cluster) Stop(ctx context.Context, name string) (a Action, err error) {
 			return err
 		}
 		if !hit {
-			return fmt.Errorf("%s does not run", p.Name)
+			return fmt.Errorf("%s is not running", p.Name)
 		}
 		return awaitEnd(p.Pid, p.Start, endWait)
 	})
@@ -150,7 +150,7 @@ func (c *Cluster) Stop(ctx context.Context, name string) (a Action, err error) {
 func (c *Cluster) Start(ctx context.Context, name, bin string) (a Action, err error) {
 	err = c.change(ctx, name, func(s *state, p *process) error {
 		if running(p.Pid, p.Start) {
-			return fmt.Errorf("%s runs already (process %d)", p.Name, p.Pid)
+			return fmt.Errorf("%s is already running (process %d)", p.Name, p.Pid)
 		}
 		if bin != "" {
 			p.Bin = bin

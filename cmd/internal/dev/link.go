@@ -27,16 +27,16 @@ func shortLink(dir string) (string, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if err := os.Symlink(dir, link); err != nil {
-			return "", fmt.Errorf("make a short name for %s, which is too long for sockets: %w", dir, err)
+			return "", fmt.Errorf("create a short link to %s, whose path is too long for sockets: %w", dir, err)
 		}
 		return link, nil
 	case err != nil:
-		return "", fmt.Errorf("make a short name for %s: %w", dir, err)
+		return "", fmt.Errorf("create a short link to %s: %w", dir, err)
 	}
 	target, err := os.Readlink(link)
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if err != nil || target != dir || !ok || int(owner.Uid) != os.Getuid() {
-		return "", fmt.Errorf("%s is too long for sockets, and its short name %s is something else: remove that, or choose a --dir of at most %d bytes",
+		return "", fmt.Errorf("%s is too long for sockets, and its short link %s is taken by another file: remove that file, or choose a --dir of at most %d bytes",
 			dir, link, longestDir)
 	}
 	return link, nil
@@ -51,7 +51,7 @@ func removeLink(link, dir string) error {
 		return nil
 	}
 	if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove the short name of %s: %w", dir, err)
+		return fmt.Errorf("remove the short link to %s: %w", dir, err)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (o *Options) complete() error {
 	}
 	for _, program := range []string{"muster-controller", "muster-agent", "muster-supervisor"} {
 		if _, err := os.Stat(filepath.Join(o.Bin, program)); err != nil {
-			return fmt.Errorf("%s is not beside muster in %s: build all programs with `make build`", program, o.Bin)
+			return fmt.Errorf("%s is missing from %s: build all programs with `make build`", program, o.Bin)
 		}
 	}
 	for _, n := range []struct {
@@ -127,7 +127,7 @@ func (o *Options) complete() error {
 		o.Timing = "development"
 	case "development", "production":
 	default:
-		return fmt.Errorf("--timing %q is no profile: there are development and production", o.Timing)
+		return fmt.Errorf("invalid --timing %q: use development or production", o.Timing)
 	}
 	if o.GPUType == "" {
 		o.GPUType = defaultGPUType
@@ -147,7 +147,7 @@ func topology(text string) (block, blocks int, err error) {
 	block, _ = strconv.Atoi(a)
 	blocks, _ = strconv.Atoi(b)
 	if !ok || block < 1 || blocks < 1 || block > mostNodes || blocks > mostNodes {
-		return 0, 0, fmt.Errorf("--topology %q is not BLOCKxSWITCH, the nodes of a block and the blocks at a switch: 4x2", text)
+		return 0, 0, fmt.Errorf("invalid --topology %q: use BLOCKxSWITCH (nodes per block, blocks per switch), for example 4x2", text)
 	}
 	return block, blocks, nil
 }

@@ -97,7 +97,7 @@ func send(pid int, start uint64, signal syscall.Signal) (bool, error) {
 func awaitEnd(pid int, start uint64, limit time.Duration) error {
 	for deadline := time.Now().Add(limit); running(pid, start); time.Sleep(pollInterval / 4) {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("process %d still runs %v after it was told to end", pid, limit)
+			return fmt.Errorf("process %d is still running %v after it was signalled to stop", pid, limit)
 		}
 	}
 	if pid > 0 {
@@ -162,7 +162,7 @@ func launch(program string, args []string, logPath, dir string) (pid int, start 
 	s, err := statOf(pid)
 	if err != nil {
 		_ = command.Process.Kill()
-		return 0, 0, 0, fmt.Errorf("look at process %d, which was just started: %w", pid, err)
+		return 0, 0, 0, fmt.Errorf("inspect process %d, which was just started: %w", pid, err)
 	}
 	return pid, s.start, offset, command.Process.Release()
 }
@@ -201,11 +201,11 @@ func awaitReady(ctx context.Context, p *process, logPath string, offset int64) e
 			return nil
 		}
 		if !alive {
-			return fmt.Errorf("%s ended before it was ready; the end of %s:\n%s", p.Name, logPath, lastLines(text, 8))
+			return fmt.Errorf("%s exited before it was ready; last lines of %s:\n%s", p.Name, logPath, lastLines(text, 8))
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not ready (%w); the end of %s:\n%s", p.Name, context.Cause(ctx), logPath, lastLines(text, 8))
+			return fmt.Errorf("%s is not ready (%w); last lines of %s:\n%s", p.Name, context.Cause(ctx), logPath, lastLines(text, 8))
 		case <-ticker.C:
 		}
 	}

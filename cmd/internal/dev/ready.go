@@ -83,7 +83,7 @@ func (c *Cluster) startControllers(ctx context.Context, s *state) error {
 			}
 		}
 	}
-	c.progress("waiting until all controllers vote")
+	c.progress("waiting until all controllers are voters")
 	return c.awaitVoters(ctx, s)
 }
 
@@ -103,7 +103,7 @@ func (c *Cluster) startProcess(s *state, p *process) (offset int64, err error) {
 
 // admit waits until a process that was just started is ready, and records that it has been.
 func (c *Cluster) admit(ctx context.Context, s *state, p *process, offset int64) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("not within %v", readyTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("timed out after %v", readyTimeout))
 	defer cancel()
 	if err := awaitReady(ctx, p, c.logPath(p), offset); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (c *Cluster) awaitVoters(ctx context.Context, s *state) error {
 			last = err
 		}
 		if err := pause(ctx); err != nil {
-			return fmt.Errorf("not all controllers vote within %v: %w", readyTimeout, errors.Join(err, last))
+			return fmt.Errorf("not all controllers became voters within %v: %w", readyTimeout, errors.Join(err, last))
 		}
 	}
 }
@@ -162,7 +162,7 @@ func promoteLearners(ctx context.Context, api *client.Client, names []string) (d
 	defer cancel()
 	answer, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
-		return false, fmt.Errorf("ask for the members: %w", err)
+		return false, fmt.Errorf("list the members: %w", err)
 	}
 	votes, leads := map[string]bool{}, false
 	for _, m := range answer.Members {
@@ -178,7 +178,7 @@ func promoteLearners(ctx context.Context, api *client.Client, names []string) (d
 	}
 	for _, name := range names {
 		if !votes[name] {
-			return false, fmt.Errorf("%s does not vote yet", name)
+			return false, fmt.Errorf("%s is not a voter yet", name)
 		}
 	}
 	return leads, nil

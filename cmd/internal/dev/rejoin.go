@@ -27,9 +27,9 @@ func (c *Cluster) Rejoin(ctx context.Context, name string) (a Action, err error)
 		case p.Role != RoleController:
 			return fmt.Errorf("%s is a node: only controllers rejoin; start it with `muster dev start %s`", p.Name, p.Name)
 		case running(p.Pid, p.Start):
-			return fmt.Errorf("%s runs (process %d): kill it first with `muster dev kill %s`", p.Name, p.Pid, p.Name)
+			return fmt.Errorf("%s is running (process %d): kill it first with `muster dev kill %s`", p.Name, p.Pid, p.Name)
 		case len(s.controllers()) == 1:
-			return fmt.Errorf("%s is the only controller: nobody could tell it the state", p.Name)
+			return fmt.Errorf("%s is the only controller: there is no other member to copy the state from", p.Name)
 		}
 		out, err := exec.CommandContext(ctx, filepath.Join(s.binOf(p), "muster-controller"), "rejoin", "--dir", filepath.Join(c.root(s), p.Name)).CombinedOutput()
 		if err != nil {

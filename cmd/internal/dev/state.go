@@ -77,7 +77,7 @@ func loadState(dir string) (*state, error) {
 	}
 	s := &state{}
 	if err := json.Unmarshal(text, s); err != nil {
-		return nil, fmt.Errorf("%s is damaged (%w): end the processes that `ps` shows for this directory, then remove it", statePath(dir), err)
+		return nil, fmt.Errorf("%s is damaged (%w): stop the processes that `ps` shows for this directory, then remove it", statePath(dir), err)
 	}
 	return s, nil
 }
@@ -145,7 +145,7 @@ func (s *state) find(name string) (*process, error) {
 		}
 		names = append(names, p.Name)
 	}
-	return nil, fmt.Errorf("no process is called %q: this cluster has %s", name, strings.Join(names, ", "))
+	return nil, fmt.Errorf("no process is named %q: this cluster has %s", name, strings.Join(names, ", "))
 }
 
 // controllerAddresses returns the API addresses of all controllers.

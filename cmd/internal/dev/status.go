@@ -164,7 +164,7 @@ func (c *Cluster) Leader(ctx context.Context) (string, error) {
 					dead = append(dead, p.Name)
 				}
 			}
-			return "", fmt.Errorf("no controller leads; no answer from %s: start what is down with `muster dev start --dir %s NAME`",
+			return "", fmt.Errorf("there is no leader; no response from %s: start the stopped controllers with `muster dev start --dir %s NAME`",
 				strings.Join(dead, ", "), c.dir)
 		}
 	}
@@ -188,7 +188,7 @@ func (c *Cluster) Env(nodeName string) ([]Variable, error) {
 		return nil, err
 	}
 	if p.Role != RoleNode {
-		return nil, fmt.Errorf("%s is a controller: users are vouched for by nodes", nodeName)
+		return nil, fmt.Errorf("%s is a controller: name a node, because node agents authenticate users", nodeName)
 	}
 	return []Variable{
 		{"PATH", filepath.Join(s.Bin, "slurm") + ":" + s.Bin},

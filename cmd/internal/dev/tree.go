@@ -178,7 +178,7 @@ func killTree(places []place) (count int, err error) {
 		}
 		clean = 0
 		if time.Now().After(deadline) {
-			return count, fmt.Errorf("processes of the node are still there %v after SIGKILL", killWait)
+			return count, fmt.Errorf("processes of the node are still running %v after SIGKILL", killWait)
 		}
 		time.Sleep(pollInterval / 4)
 	}
