@@ -30,43 +30,49 @@ build: ## build every program into bin/
 	@for c in $(SLURM); do ln -sfn ../muster-slurm bin/slurm/$$c; done
 
 .PHONY: demo
-demo: build ## a training job outlives its controllers, on a real local cluster (under 2 minutes)
+demo: build ## kill controllers under a training job on a local cluster (under 2 minutes)
 	bin/muster dev demo
 
-# Most tests wait for processes and clocks rather than for a processor: two packages for each, and two suites of whole clusters, run side by side.
-# The longest begin first.
+# Tests use the flags of the build, so that both share compiled packages.
+TEST := CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
+# Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
-.PHONY: test
-test: build ## every test that needs no other program, as any user
-	$(GO) test -p $(SIDE) ./node ./fsm/replica ./node/run/supervise $(PKGS)
-	$(GO) test -p 2 -timeout 45m ./e2e/recovery ./e2e/launch ./e2e/...
+# The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
+QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house)
+SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster,$(patsubst %/,%,$(wildcard ./e2e/*/)))
+# Packages outside e2e with tests that need other programs.
+TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
-INTEGRATION = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^//go:build .*integration' ./e2e)))
+.PHONY: test
+test: build ## unit tests and quick cluster tests; needs only Go, runs as any user (under 10 minutes)
+	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
+	CGO_ENABLED=$(CC_FOUND) $(GO) test -trimpath ./cmd/muster-gpu
+
 .PHONY: test-integration
-test-integration: build ## tests that need other programs, such as PyTorch (.ci/install-frameworks installs it)
-	$(GO) test -tags integration -count 1 -p 1 -timeout 30m -v $(INTEGRATION)
+test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
+	$(TEST) -tags integration -p 2 -timeout 45m ./e2e/recovery ./e2e/failover ./e2e/launch $(SLOW_SUITES) $(TAGGED)
 
 .PHONY: test-race
 test-race: ## unit tests under the race detector
 	$(GO) test -race $(PKGS)
 
 .PHONY: test-gpu
-test-gpu: ## the tests of accelerators, also on this machine's own GPUs (needs a C compiler; says what it skips)
+test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)
 	@mkdir -p bin
 	CGO_ENABLED=1 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/muster-gpu
 	CGO_ENABLED=1 MUSTER_GPU_PROBE=$(CURDIR)/bin/muster-gpu $(GO) test -count 1 -tags gpu -v -run Hardware ./cmd/muster-gpu
 	CGO_ENABLED=1 $(GO) test -count 1 ./node/gpu/... ./cmd/muster-gpu
 
 .PHONY: campaign
-campaign: build ## the long fault campaign (50 leader kills, 2,000 virtual days, …)
-	MUSTER_CAMPAIGN=1 $(GO) test -p 1 -timeout 3h -count 1 -v ./e2e/... ./node/run/supervise
+campaign: build ## every test at full length: 50 leader kills, 2,000 simulated days, upgrades from every release (hours)
+	MUSTER_CAMPAIGN=1 $(TEST) -tags integration -p 1 -timeout 3h -count 1 -v ./...
 
 .PHONY: bench
-bench: build ## the benchmarks that the claims stand on
+bench: build ## measure the figures of docs/benchmarks.md
 	bin/muster bench all
 
 .PHONY: generate
-generate: ## write the generated code again
+generate: ## regenerate the protobuf and Connect code
 	$(TOOL) buf generate
 
 .PHONY: lint

@@ -1,4 +1,6 @@
-// Package upgrade replaces the processes of a running cluster by another build, one at a time and under load, and goes back, for
-// every release that Muster ever had. The file "releases" names them: name, commit, and feature level, one a line. Each is
-// built from its commit into .cache; a release that cannot be built any more fails the test.
+// Package upgrade replaces the processes of a running cluster with another build, one at a time and under load, and rolls back.
+//
+// The file "releases" lists the builds to start from: name, commit and feature level. The tests start from the newest; with
+// MUSTER_CAMPAIGN=1 from each. A release is built from git history into .cache, and one that does not build fails the test.
+// The stored data of every release is also covered by the fixtures in fsm/testdata.
 package upgrade

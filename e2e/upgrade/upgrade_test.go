@@ -86,7 +86,11 @@ func (r release) build(t *testing.T) string {
 }
 
 func TestEveryProcessIsUpgradedUnderLoadAndThereIsAWayBack(t *testing.T) {
-	for _, r := range releases(t) {
+	from := releases(t)
+	if !cluster.Campaign() {
+		from = from[len(from)-1:]
+	}
+	for _, r := range from {
 		t.Run(r.name, func(t *testing.T) {
 			old, new := r.build(t), cluster.Bin(t)
 			c := cluster.Up(t, "--nodes", "2", "--bin", old)

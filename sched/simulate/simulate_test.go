@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"reflect"
 	"testing"
 	"time"
@@ -95,10 +96,13 @@ func TestTheTextbookDoesWhatItSays(t *testing.T) {
 // archive reads one of the traces that are too large to be part of the source.
 func archive(t *testing.T, name string) *trace.Workload {
 	t.Helper()
-	path := "../../../shared/traces/" + name
-	file, err := os.Open(path)
+	dir := os.Getenv("MUSTER_TRACES")
+	if dir == "" {
+		t.Skipf("set MUSTER_TRACES to a directory with %s from the Parallel Workloads Archive", name)
+	}
+	file, err := os.Open(filepath.Join(dir, name))
 	if err != nil {
-		t.Skipf("the trace %s is not here: get it from the Parallel Workloads Archive", name)
+		t.Fatal(err)
 	}
 	defer file.Close()
 	plain, err := gzip.NewReader(file)
