@@ -40,13 +40,13 @@ func TestAFileOfSbatchLinesIsReplayed(t *testing.T) {
 	if err := json.Unmarshal(text, &fields); err != nil {
 		t.Fatal(err)
 	}
-	documented, err := os.ReadFile("../../../docs/simulator.md")
+	documented, err := os.ReadFile("../../../docs/operator/simulator.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name := range fields {
 		if !strings.Contains(string(documented), "`"+name+"`") {
-			t.Errorf("docs/simulator.md does not say what %s is", name)
+			t.Errorf("docs/operator/simulator.md does not say what %s is", name)
 		}
 	}
 }
