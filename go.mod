@@ -8,6 +8,7 @@ godebug multipathtcp=0
 require (
 	connectrpc.com/connect/v2 v2.0.2
 	github.com/NVIDIA/go-nvml v0.13.4-1
+	github.com/anishathalye/porcupine v1.3.1
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/google/btree v1.1.3
 	github.com/google/renameio/v2 v2.0.2

@@ -90,27 +90,6 @@ func (w *world) close() {
 	}
 }
 
-// history is what clients were told. A read must see every write that was acknowledged before the read began.
-type history struct {
-	mu    sync.Mutex
-	acked []string
-	last  uint64 // highest index of an acknowledged write
-	reads int
-}
-
-func (h *history) acknowledge(id string, index uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.acked = append(h.acked, id)
-	h.last = max(h.last, index)
-}
-
-func (h *history) floor() uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.last
-}
-
 // client writes and reads at a random member until stop is closed. It never asks twice with the same id.
 func (w *world) client(name string, rng *rand.Rand, h *history, stop <-chan struct{}) {
 	for i := 0; ; i++ {
@@ -132,33 +111,25 @@ func (w *world) client(name string, rng *rand.Rand, h *history, stop <-chan stru
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(50+rng.IntN(1000))*time.Millisecond)
 		if rng.IntN(2) == 0 {
 			id := fmt.Sprint(name, "-", i)
-			if r, err := m.Propose(ctx, tick(id)); err == nil && r.Refusal == nil {
-				h.acknowledge(id, r.Revision.Index)
-			}
+			h.recordWrite(id, func() bool {
+				r, err := m.Propose(ctx, tick(id))
+				return err == nil && r.Refusal == nil
+			})
 		} else {
-			w.read(ctx, m, up[rng.IntN(len(up))], h)
+			at := up[rng.IntN(len(up))]
+			_ = h.recordRead(func() (*listView, error) { return readAt(ctx, m, at) }) // fails during faults
 		}
 		cancel()
 	}
 }
 
-// read asks one member for an index and reads at another.
-func (w *world) read(ctx context.Context, leader, at *member, h *history) {
-	floor := h.floor()
+// readAt asks one member for an index and reads at another.
+func readAt(ctx context.Context, leader, at *member) (*listView, error) {
 	index, err := leader.ReadIndex(ctx)
 	if err != nil {
-		return
+		return nil, err
 	}
-	v, err := at.WaitIndex(ctx, index)
-	if err != nil {
-		return
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.reads++
-	if v.Index < floor {
-		w.t.Errorf("stale read: entry %d had been acknowledged before, the view is at %d", floor, v.Index)
-	}
+	return at.WaitIndex(ctx, index)
 }
 
 // nemesis makes one fault, waits, and repairs it.
@@ -206,7 +177,8 @@ func (w *world) nemesis(rng *rand.Rand) {
 }
 
 func runWorld(t *testing.T, seed uint64, rounds int, change func(*Config)) *history {
-	h := &history{}
+	h := newHistory()
+	var final []string
 	synctest.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(t, change)
@@ -224,17 +196,21 @@ func runWorld(t *testing.T, seed uint64, rounds int, change func(*Config)) *hist
 		w.net.Heal()
 		propose(t, "end", w.up()...)
 		agree(t, w.up()...)
+		final = w.up()[0].View().Ids
 		seen := map[string]int{}
-		for _, id := range w.up()[0].View().Ids {
+		for _, id := range final {
 			seen[id]++
 		}
-		for _, id := range h.acked {
+		for _, id := range h.acknowledged() {
 			if seen[id] != 1 {
 				t.Errorf("%s was acknowledged and is there %d times", id, seen[id])
 			}
 		}
 		w.close()
 	})
+	if !h.isLinearizable(final) {
+		t.Error("the history is not linearizable")
+	}
 	return h
 }
 
@@ -248,8 +224,8 @@ func TestNothingAcknowledgedIsLostAndReadsAreLinearizableInVirtualTime(t *testin
 			h := runWorld(t, seed, rounds, func(c *Config) {
 				c.Profile.SnapshotThreshold, c.Profile.TrailingLogs, c.Profile.SnapshotInterval = 100, 20, time.Second
 			})
-			t.Logf("%d writes acknowledged, %d linearizable reads", len(h.acked), h.reads)
-			if len(h.acked) < 10*rounds || h.reads < 10*rounds {
+			t.Logf("%d writes acknowledged, %d linearizable reads", len(h.acknowledged()), len(h.reads))
+			if len(h.acknowledged()) < 10*rounds || len(h.reads) < 10*rounds {
 				t.Error("that is too little to mean anything")
 			}
 		})
@@ -257,8 +233,10 @@ func TestNothingAcknowledgedIsLostAndReadsAreLinearizableInVirtualTime(t *testin
 }
 
 // staleRead deposes a leader that has not read the answers to its heartbeats yet, writes on its successor, asks the old leader for a
-// read index, and only then delivers the answers. It reports what the read returned.
-func staleRead(t *testing.T, faults Faults) (missing bool, err error) {
+// read index, and only then delivers the answers. It returns the verdict on that history and the error of the read.
+func staleRead(t *testing.T, faults Faults) (linearizable bool, err error) {
+	h := newHistory()
+	var final []string
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, func(c *Config) { c.Faults = faults })
 		defer w.close()
@@ -290,38 +268,30 @@ func staleRead(t *testing.T, faults Faults) (missing bool, err error) {
 				t.Fatal("the successor was not elected in time")
 			}
 		}
-		if _, e := next.Propose(t.Context(), tick("second")); e != nil {
-			t.Fatal(e)
-		}
+		h.recordWrite("second", func() bool {
+			if _, e := next.Propose(t.Context(), tick("second")); e != nil {
+				t.Fatal(e)
+			}
+			return true
+		})
 		if !old.Leader().IsSelf {
 			t.Fatal("the old leader knows already: the schedule is not the one that is wanted")
 		}
-		type read struct {
-			view *listView
-			err  error
-		}
-		done := make(chan read, 1)
+		done := make(chan error, 1)
 		go func() {
-			index, err := old.ReadIndex(t.Context())
-			if err != nil {
-				done <- read{nil, err}
-				return
-			}
-			v, err := old.WaitIndex(t.Context(), index)
-			done <- read{v, err}
+			done <- h.recordRead(func() (*listView, error) { return readAt(t.Context(), old, old) })
 		}()
 		synctest.Wait()
 		w.net.Heal()
-		r := <-done
-		err = r.err
-		missing = err == nil && r.view.has("second") == 0
+		err = <-done
+		final = next.View().Ids
 	})
-	return missing, err
+	return h.isLinearizable(final), err
 }
 
 func TestADeposedLeaderAnswersNoRead(t *testing.T) {
-	missing, err := staleRead(t, Faults{})
-	if missing {
+	linearizable, err := staleRead(t, Faults{})
+	if !linearizable {
 		t.Fatal("the read does not see a write that was acknowledged before it")
 	}
 	if !errors.Is(err, ErrNotLeader) {
@@ -330,8 +300,8 @@ func TestADeposedLeaderAnswersNoRead(t *testing.T) {
 }
 
 func TestThePlantedBugOfReadingThroughVerifyLeaderIsCaught(t *testing.T) {
-	missing, err := staleRead(t, Faults{ReadThroughVerifyLeader: true})
-	if !missing {
+	linearizable, err := staleRead(t, Faults{ReadThroughVerifyLeader: true})
+	if linearizable {
 		t.Fatalf("the schedule that makes VerifyLeader confirm a deposed leader no longer does (%v): the test above proves nothing", err)
 	}
 }
