@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write. Rows of docs/limits.md.
@@ -49,23 +51,7 @@ func writeMarker(dir string, m marker) error {
 	if err != nil {
 		return err
 	}
-	path := markerPath(dir)
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(data, '\n'))
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	parent, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(parent.Sync(), parent.Close())
+	return atomicfile.WriteDurable(markerPath(dir), append(data, '\n'), 0o600)
 }
 
 // updateMarker writes the marker if the state says something else; false if that failed.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/node/gpu"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -41,10 +42,7 @@ func asked[M proto.Message](t *testing.T, verb, machine, faults string, answer M
 // faultFile writes faults so that no reader sees half of them.
 func faultFile(t *testing.T, path, faults string) string {
 	t.Helper()
-	if err := os.WriteFile(path+".new", []byte(faults), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
+	if err := atomicfile.Write(path, []byte(faults), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return path

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -56,10 +57,7 @@ func newSite(t *testing.T, nodes int, settings *apiv1.Settings) *site {
 func (s *site) write(name, text string, mode os.FileMode) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, name)
-	if err := os.WriteFile(path+".new", []byte(text), mode); err != nil {
-		s.t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
+	if err := atomicfile.Write(path, []byte(text), mode); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // Names in the data directory.
@@ -72,29 +74,13 @@ func makeID(dir string) (string, error) {
 	if err := os.Rename(temp, dbPath(dir)); err != nil {
 		return "", fmt.Errorf("make the log: %w", err)
 	}
-	if err := syncDir(filepath.Join(dir, raftDir)); err != nil {
+	if err := atomicfile.SyncDir(filepath.Join(dir, raftDir)); err != nil {
 		return "", fmt.Errorf("make the log: %w", err)
 	}
-	if err := writeDurably(filepath.Join(dir, idFile), id+"\n"); err != nil {
+	if err := atomicfile.WriteDurable(filepath.Join(dir, idFile), []byte(id+"\n"), 0o600); err != nil {
 		return "", fmt.Errorf("make the member's id: %w", err)
 	}
 	return id, nil
-}
-
-// writeDurably replaces a small file.
-func writeDurably(path, content string) error {
-	f, err := os.OpenFile(path+snapTemp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(path+snapTemp, path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
 }
 
 // readQuarantine returns why the directory must not be used; empty if it may.
@@ -135,7 +121,7 @@ func SetAside(dir string) error {
 			return fmt.Errorf("set the state of %s aside: %w", dir, err)
 		}
 	}
-	if err := errors.Join(syncDir(aside), syncDir(dir)); err != nil {
+	if err := errors.Join(atomicfile.SyncDir(aside), atomicfile.SyncDir(dir)); err != nil {
 		return fmt.Errorf("set the state of %s aside: %w", dir, err)
 	}
 	if _, err := makeID(dir); err != nil {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // quarantine is why the member must not serve.
@@ -44,7 +46,7 @@ func (m *Member[V]) setAside(reason string, keep bool) {
 	close(m.quar.set)
 	m.log.Error("this member must not serve any more", "reason", reason)
 	if keep && m.cfg.Dir != "" {
-		if err := writeDurably(filepath.Join(m.cfg.Dir, quarantineFile), reason+"\n"); err != nil {
+		if err := atomicfile.WriteDurable(filepath.Join(m.cfg.Dir, quarantineFile), []byte(reason+"\n"), 0o600); err != nil {
 			m.log.Error("the quarantine could not be written down; it is forgotten at the next start", "dir", m.cfg.Dir, "err", err)
 		}
 	}

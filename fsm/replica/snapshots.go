@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // A snapshot is one file, so that its description can't be separated from its state:
@@ -299,7 +301,7 @@ func (k *snapSink) Close() error {
 	if err := os.Rename(k.f.Name(), path); err != nil {
 		return fmt.Errorf("finish snapshot %s: %w", k.ID(), err)
 	}
-	if err := syncDir(k.store.dir); err != nil {
+	if err := atomicfile.SyncDir(k.store.dir); err != nil {
 		return fmt.Errorf("finish snapshot %s: %w", k.ID(), err)
 	}
 	all, err := listSnapshots(k.store.dir)
@@ -334,13 +336,4 @@ func (k *snapSink) finish() error {
 		return err
 	}
 	return k.f.Close()
-}
-
-// syncDir makes the names in a directory durable.
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

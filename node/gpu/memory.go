@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -51,22 +51,7 @@ func save(path string, m *nodev1.GpuMemory) error {
 	if err != nil {
 		return fmt.Errorf("remember the GPUs: %w", err)
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
-	if err != nil {
-		return fmt.Errorf("remember the GPUs: %w", err)
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(text)
-	if err == nil {
-		err = f.Sync()
-	}
-	if errClose := f.Close(); err == nil {
-		err = errClose
-	}
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
+	if err := atomicfile.WriteDurable(path, text, 0o600); err != nil {
 		return fmt.Errorf("remember the GPUs: %w", err)
 	}
 	return nil

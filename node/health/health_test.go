@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/procstat"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -151,10 +152,7 @@ func TestWhatTakesTooLongIsKilledWithItsGroupAndMeansUnknown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.await("the child is gone", func() bool {
-		data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", child))
-		return err != nil || strings.Contains(string(data), ") Z ")
-	})
+	p.await("the child is gone", func() bool { return !procstat.IsAlive(child) })
 }
 
 func TestChildrenThatHoldTheOutputOpenDelayNobody(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -116,7 +117,7 @@ func (j *Journal) begin(good int64, cut bool) error {
 		if err := j.f.Sync(); err != nil {
 			return err
 		}
-		return syncDir(filepath.Dir(j.path))
+		return atomicfile.SyncDir(filepath.Dir(j.path))
 	}
 	return nil
 }
@@ -327,7 +328,7 @@ func (j *Journal) replace(content []byte) error {
 	}
 	old := j.f
 	j.f, j.size, j.broken = f, int64(len(content)), nil
-	return errors.Join(syncDir(filepath.Dir(j.path)), old.Close())
+	return errors.Join(atomicfile.SyncDir(filepath.Dir(j.path)), old.Close())
 }
 
 // Reserve sets space aside on the disk for reports of so many bytes beyond those written, so that work which begins
@@ -361,12 +362,4 @@ func noSpace(err error) error {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return err
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -48,12 +49,8 @@ func (k *Keeper) save(a Attempt, known map[string]*nodev1.KnownCheckpoint) {
 	if err == nil {
 		err = os.MkdirAll(k.cfg.Dir, 0o700)
 	}
-	temporary := k.file("new")
 	if err == nil {
-		err = os.WriteFile(temporary, data, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(temporary, k.file(a.Name))
+		err = atomicfile.Write(k.file(a.Name), data, 0o600)
 	}
 	if err != nil {
 		k.cfg.Log.Warn("it could not be written which checkpoints were told", "job", a.job(), "err", err)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -52,31 +53,22 @@ func Write(path string, uid, gid uint32, n *apiv1.Notice) error {
 	if err := os.Chmod(filepath.Dir(path), 0o711); err != nil { // whatever umask the agent was started with
 		return fmt.Errorf("let users through the directory of notices: %w", err)
 	}
-	temporary := path + ".new"
-	err = os.WriteFile(temporary, append(data, '\n'), 0o400)
-	if err == nil && os.Geteuid() == 0 {
-		err = os.Chown(temporary, int(uid), int(gid))
-	}
-	if err == nil {
-		err = os.Rename(temporary, path)
+	data = append(data, '\n')
+	if os.Geteuid() == 0 {
+		err = atomicfile.WriteOwned(path, data, 0o400, int(uid), int(gid))
+	} else {
+		err = atomicfile.Write(path, data, 0o400)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("write a notice: %w", err), removed(temporary))
+		return fmt.Errorf("write a notice: %w", err)
 	}
 	return nil
 }
 
 // Withdraw removes a notice; it is no error if there is none.
 func Withdraw(path string) error {
-	if err := removed(path); err != nil {
-		return fmt.Errorf("withdraw a notice: %w", err)
-	}
-	return nil
-}
-
-func removed(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return fmt.Errorf("withdraw a notice: %w", err)
 	}
 	return nil
 }

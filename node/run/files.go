@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -123,13 +124,7 @@ func writePlan(dir string, plan *supervisorv1.StepPlan) error {
 	if err != nil {
 		return fmt.Errorf("encoding %s: %w", path, err)
 	}
-	if err := os.WriteFile(temporary(path), b, 0o600); err != nil {
-		return fmt.Errorf("writing %s: %w", path, err)
-	}
-	if err := os.Rename(temporary(path), path); err != nil {
-		return fmt.Errorf("writing %s: %w", path, err)
-	}
-	return nil
+	return atomicfile.Write(path, b, 0o600)
 }
 
 func readMessage(path string, m proto.Message) error {
@@ -159,7 +154,7 @@ func temporary(path string) string {
 
 // writeDurable replaces a file: contents to a temporary file, fsync, rename, fsync of the directory. The file is
 // readable by its owner only whatever the umask. Space that the temporary file has already is used: it is cut to size at
-// the end.
+// the end. atomicfile.WriteDurable cannot do this: it makes a new file, which fails on a full disk.
 func writeDurable(path string, b []byte) (err error) {
 	f, err := os.OpenFile(temporary(path), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -184,16 +179,7 @@ func writeAll(f *os.File, b []byte) error {
 }
 
 // SyncDir makes the names in a directory durable.
-func SyncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return fmt.Errorf("making names in %s durable: %w", dir, err)
-	}
-	if err := errors.Join(d.Sync(), d.Close()); err != nil {
-		return fmt.Errorf("making names in %s durable: %w", dir, err)
-	}
-	return nil
-}
+func SyncDir(dir string) error { return atomicfile.SyncDir(dir) }
 
 // Started is the content of the file "started".
 type Started struct {

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -123,10 +124,10 @@ func (c *CA) Save(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the CA's directory: %w", err)
 	}
-	if err := writeFile(dir, caKeyFile, keyPEM, 0o600); err != nil {
+	if err := atomicfile.WriteDurable(filepath.Join(dir, caKeyFile), keyPEM, 0o600); err != nil {
 		return err
 	}
-	return writeFile(dir, caFile, c.certPEM, 0o644)
+	return atomicfile.WriteDurable(filepath.Join(dir, caFile), c.certPEM, 0o644)
 }
 
 // PEM returns the authority's certificate.
@@ -230,13 +231,13 @@ func (i *Identity) Save(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make the directory of the certificates: %w", err)
 	}
-	if err := writeFile(dir, keyFile, i.KeyPEM, 0o600); err != nil {
+	if err := atomicfile.WriteDurable(filepath.Join(dir, keyFile), i.KeyPEM, 0o600); err != nil {
 		return err
 	}
-	if err := writeFile(dir, certFile, i.CertPEM, 0o644); err != nil {
+	if err := atomicfile.WriteDurable(filepath.Join(dir, certFile), i.CertPEM, 0o644); err != nil {
 		return err
 	}
-	return writeFile(dir, caFile, i.CAPEM, 0o644)
+	return atomicfile.WriteDurable(filepath.Join(dir, caFile), i.CAPEM, 0o644)
 }
 
 // Name returns the common name of the certificate.
@@ -293,29 +294,4 @@ func parseKey(data []byte) (*ecdsa.PrivateKey, error) {
 		return nil, fmt.Errorf("the key is a %T; an ECDSA key is needed", key)
 	}
 	return ecKey, nil
-}
-
-// writeFile replaces a file so that a crash leaves either the old or the new one.
-func writeFile(dir, name string, data []byte, mode os.FileMode) error {
-	path := filepath.Join(dir, name)
-	f, err := os.CreateTemp(dir, "."+name+".*")
-	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	defer os.Remove(f.Name()) // fails once it is renamed
-	if _, err := f.Write(data); err != nil {
-		f.Close()
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	if err := errors.Join(f.Chmod(mode), f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return fmt.Errorf("sync %s: %w", dir, err)
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // usage is what a process has used so far.
@@ -20,9 +22,6 @@ type usage struct {
 	// peakMB is the most memory that was resident; presentMB is what is.
 	peakMB, presentMB float64
 }
-
-// clockTicks is the unit of /proc/PID/stat, a second's part: the kernel gives programs always 100.
-const clockTicks = 100
 
 // usages reads the usage of every process of the cluster.
 func (r *run) usages(ctx context.Context) ([]usage, error) {
@@ -48,21 +47,12 @@ func (r *run) usages(ctx context.Context) ([]usage, error) {
 // usageOf reads the usage of one process.
 func usageOf(pid int) (usage, error) {
 	u := usage{pid: pid}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	stat, err := procstat.Read(pid)
 	if err != nil {
 		return u, err
 	}
-	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(fields) < 15 {
-		return u, fmt.Errorf("/proc/%d/stat has %d fields after the name", pid, len(fields))
-	}
-	var ticks [4]float64
-	for i := range ticks { // utime stime cutime cstime
-		if ticks[i], err = strconv.ParseFloat(fields[11+i], 64); err != nil {
-			return u, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
-		}
-	}
-	u.cpu, u.children = (ticks[0]+ticks[1])/clockTicks, (ticks[2]+ticks[3])/clockTicks
+	u.cpu = float64(stat.UserTicks+stat.SystemTicks) / procstat.TicksPerSecond
+	u.children = float64(stat.ChildUserTicks+stat.ChildSystemTicks) / procstat.TicksPerSecond
 	if u.peakMB, err = memoryMB(pid, "VmHWM"); err != nil {
 		return u, err
 	}

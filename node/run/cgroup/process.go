@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // Process is one that is in the way.
@@ -30,22 +32,12 @@ func (p Process) String() string {
 
 // Look describes a process; false if it is gone.
 func Look(pid int) (Process, bool) {
-	dir := "/proc/" + strconv.Itoa(pid)
-	stat := read(dir, "stat")
-	// The name in parentheses may contain anything.
-	from, to := strings.IndexByte(stat, '('), strings.LastIndexByte(stat, ')')
-	if from < 0 || to < from {
-		return Process{}, false
-	}
-	rest := strings.Fields(stat[to+1:])
-	if len(rest) < 20 {
-		return Process{}, false
-	}
-	start, err := strconv.ParseUint(rest[19], 10, 64)
+	stat, err := procstat.Read(pid)
 	if err != nil {
 		return Process{}, false
 	}
-	p := Process{PID: pid, Name: stat[from+1 : to], State: rest[0], Where: read(dir, "wchan"), Start: start}
+	where := read("/proc/"+strconv.Itoa(pid), "wchan")
+	p := Process{PID: pid, Name: stat.Name, State: string(stat.State), Where: where, Start: stat.StartTicks}
 	if p.Where == "0" {
 		p.Where = ""
 	}

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 const (
@@ -109,12 +110,8 @@ func (w *watchdog) agentIsAway(timing Timing) bool {
 
 // canRun reports whether a process exists and is neither stopped nor a zombie.
 func canRun(pid int) bool {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return false
-	}
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // the name in parentheses may contain anything
-	return len(fields) > 0 && !bytes.ContainsAny(fields[0], "TtZX")
+	stat, err := procstat.Read(pid)
+	return err == nil && !stat.Stopped() && !stat.Exited()
 }
 
 func (w *watchdog) startKeeper() {

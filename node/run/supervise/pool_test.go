@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/procstat"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -45,10 +46,7 @@ func children(t *testing.T, of int) []int {
 }
 
 // alive reports whether a process exists and is no zombie.
-func alive(pid int) bool {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	return err == nil && !strings.HasPrefix(string(b[bytes.LastIndexByte(b, ')')+1:]), " Z")
-}
+func alive(pid int) bool { return procstat.IsAlive(pid) }
 
 // idle are the supervisors among the children that wait for a step.
 func idle(t *testing.T, of int) []int {

@@ -1,14 +1,12 @@
 package supervise
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
-	"strings"
 	"syscall"
 
+	"github.com/muster-hpc/muster/ops/procstat"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 )
@@ -152,18 +150,12 @@ func tellPID(pid int) error {
 
 // environmentOf returns the address at which the strings of a process's environment begin.
 func environmentOf(pid int) (uintptr, error) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	stat, err := procstat.Read(pid)
 	if err != nil {
 		return 0, fmt.Errorf("looking for the environment of process %d: %w", pid, err)
 	}
-	// The name in parentheses may contain anything; the state behind it is field 3, the address field 50.
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 48 {
+	if stat.EnvironmentStart == 0 {
 		return 0, fmt.Errorf("the kernel does not say where the environment of process %d is", pid)
 	}
-	at, err := strconv.ParseUint(fields[47], 10, 64)
-	if err != nil || at == 0 {
-		return 0, fmt.Errorf("the kernel does not say where the environment of process %d is", pid)
-	}
-	return uintptr(at), nil
+	return uintptr(stat.EnvironmentStart), nil
 }

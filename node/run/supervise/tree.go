@@ -6,11 +6,11 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/ops/procstat"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
@@ -71,35 +71,14 @@ func threadChildren(pid int) []int {
 // scanParents reads the parents of all processes once.
 func scanParents() func(pid int) []int {
 	children := make(map[int][]int)
-	entries, err := os.ReadDir("/proc")
+	all, err := procstat.All()
 	if err != nil {
 		return func(int) []int { return nil }
 	}
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if parent, _, ok := status(pid); ok {
-			children[parent] = append(children[parent], pid)
-		}
+	for _, stat := range all {
+		children[stat.Parent] = append(children[stat.Parent], stat.PID)
 	}
 	return func(pid int) []int { return children[pid] }
-}
-
-// status returns the parent of a process and its state letter.
-func status(pid int) (parent int, state string, ok bool) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
-		return 0, "", false
-	}
-	// The name in parentheses may contain anything.
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 2 {
-		return 0, "", false
-	}
-	parent, err = strconv.Atoi(fields[1])
-	return parent, fields[0], err == nil
 }
 
 // signal sends a signal once to every process. groups are process groups that exist for certain (their leaders are not
