@@ -1,5 +1,5 @@
 // Package layout knows how training frameworks lay out checkpoints, and finds those below a directory: where each is, of which step, and
-// whether it is complete. docs/checkpoints.md says for users what counts as complete.
+// whether it is complete. docs/reference/checkpoint-layouts.md says for users what counts as complete.
 //
 // Rules. A checkpoint is complete if its layout's own mark says so, the pointer beside it agrees, and every file that it needs is there and
 // whole as far as sizes, headers and ends tell. Something that is missing or torn makes it partial; what nobody can tell makes it unknown.

@@ -8,8 +8,8 @@
 #SBATCH --time=00:10:00
 #SBATCH --output=%x-%j.out
 
-# PyTorch DDP, one process for each task, as it is started on Slurm. Where the launcher has set what PyTorch reads (Muster does), that
-# is used; otherwise it comes from Slurm's variables.
+# PyTorch DDP with one process per task. Muster sets the rendezvous variables; the fallbacks below derive them
+# from Slurm's variables, so the script runs on Slurm too.
 #
 # sbatch copies this script, so EXAMPLES says where train.py is.
 set -eu

@@ -8,8 +8,8 @@
 #SBATCH --time=00:10:00
 #SBATCH --output=%x-%j.out
 
-# The same training, started by torchrun: one task on each node, which starts two processes and sets their RANK and LOCAL_RANK itself.
-# (-r 1 -t 1: PyTorch 1.13 of Debian fails without its output files.)
+# The same training under torchrun: one task per node starts two processes and sets their RANK and LOCAL_RANK.
+# Debian's PyTorch 1.13 fails without the log files that "-r 1 -t 1" creates.
 set -eu
 
 export EXAMPLES=${EXAMPLES:-$SLURM_SUBMIT_DIR}

@@ -8,8 +8,8 @@
 #SBATCH --time=00:10:00
 #SBATCH --output=%x-%j.out
 
-# A data-parallel training on 4 nodes, 2 processes each. TRAIN is the program (bin/examples/train of this repository);
-# TRAIN_ARGS are its flags. Checkpoints lie beside the output: a job that is started again goes on from the newest.
+# Data-parallel training on 4 nodes with 2 processes each. TRAIN is the program and TRAIN_ARGS are its flags.
+# Checkpoints are saved beside the output file, and a restarted job resumes from the newest one.
 set -eu
 
 TRAIN=${TRAIN:-bin/examples/train}
