@@ -105,12 +105,12 @@ func advise(g *apiv1.JobGoodput, ledger []*apiv1.Checkpoint) []string {
 	save, mttf := float64(g.GetSaveMs()), float64(g.GetMttfS())*1000
 	if now > 0 && best > 0 && mttf > 0 {
 		if less := lostShare(now, save, mttf) - lostShare(best, save, mttf); less >= worthSaying {
-			advice = append(advice, fmt.Sprintf("Checkpoints come every %s and take %s; every %s would lose least.", spell(now), spell(save), spell(best)))
+			advice = append(advice, fmt.Sprintf("Checkpoints are saved every %s and take %s; saving every %s would minimize lost time.", spell(now), spell(save), spell(best)))
 		}
 	}
 	if lost := g.GetSplit().GetRecomputedMs(); lost > 0 && g.GetRestarts() > 0 && len(newestFirst(ledger, complete)) == 0 {
-		advice = append(advice, fmt.Sprintf("There was no complete checkpoint to resume from, so that %s were lost; "+
-			"save more often, or declare the directory in which the job saves.", spell(float64(lost))))
+		advice = append(advice, fmt.Sprintf("There was no complete checkpoint to resume from, so %s of training was lost; save more often, or set "+
+			"--checkpoint-dir to the directory in which the job saves.", spell(float64(lost))))
 	}
 	return advice
 }

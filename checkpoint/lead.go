@@ -14,7 +14,7 @@ func ShortLead(g *apiv1.JobGoodput, lead time.Duration) string {
 	if save == 0 || lead >= save {
 		return ""
 	}
-	return fmt.Sprintf("A save takes %s, and the job is told %s before its end.", spell(float64(save.Milliseconds())), spell(float64(lead.Milliseconds())))
+	return fmt.Sprintf("A save takes %s, and the job is notified %s before it is stopped.", spell(float64(save.Milliseconds())), spell(float64(lead.Milliseconds())))
 }
 
 // adviseLead says that the signal before the time limit comes too late to save.

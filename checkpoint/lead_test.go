@@ -15,7 +15,7 @@ func TestAJobIsToldThatItsSignalComesTooLateToSave(t *testing.T) {
 	}
 	job.Status.EndTime = nil
 	for lead, want := range map[uint32]string{
-		60: "A save takes 2 min, and the job is told 60 s before its end. Give --signal a longer time: at least 182 s.", 90: "", 600: "",
+		60: "A save takes 2 min, and the job is notified 60 s before it is stopped. Give --signal a longer time: at least 182 s.", 90: "", 600: "",
 	} {
 		job.Spec = &apiv1.JobSpec{WarnSignal: &apiv1.WarnSignal{Signal: 10, LeadS: lead}}
 		got := strings.Join(Goodput(job, attempts, ledger, at(500).AsTime(), 0).Advice, " ")

@@ -115,17 +115,17 @@ func (s *save) protection(policy Policy) string {
 	case c.GetVerdict() != complete:
 		return "it is not known to be complete, and only complete checkpoints are removed"
 	case originOf(c) == originUncertain && !s.own:
-		return fmt.Sprintf("job %d may have written it; give each job a --checkpoint-dir of its own", c.GetOtherJobId())
+		return fmt.Sprintf("job %d may have written it; give each job its own --checkpoint-dir", c.GetOtherJobId())
 	case !s.own && c.GetOtherJobId() != 0:
 		return fmt.Sprintf("job %d wrote it", c.GetOtherJobId())
 	case !s.own:
 		return "this job did not write it"
 	case c.GetShared():
-		return fmt.Sprintf("job %d has entered it too", c.GetOtherJobId())
+		return fmt.Sprintf("job %d has also recorded it", c.GetOtherJobId())
 	case policy.Hold[c.GetPath()] != "":
 		return policy.Hold[c.GetPath()]
 	case policy.Keep == 0:
-		return "no number of checkpoints to keep is set"
+		return "--checkpoint-keep is not set"
 	}
 	return ""
 }
@@ -255,6 +255,6 @@ func keepTogether(parts []*save) {
 		return
 	}
 	for _, s := range parts {
-		s.kept = cmp.Or(s.kept, fmt.Sprintf("it was saved at the same step as %s, which stays", parts[i].entry.GetPath()))
+		s.kept = cmp.Or(s.kept, fmt.Sprintf("it was saved at the same step as %s, which is kept", parts[i].entry.GetPath()))
 	}
 }

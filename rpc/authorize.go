@@ -132,18 +132,18 @@ func authorize(procedure string, p *apiv1.Principal, operator, admin bool) error
 	rule, ok := table[procedure]
 	if !ok {
 		return Refuse(connect.CodePermissionDenied, ReasonNotAllowed, procedure,
-			fmt.Sprintf("nobody may call %s: it has no row in the authorisation table", procedure))
+			fmt.Sprintf("permission denied for %s: the procedure is missing from the authorization table", procedure))
 	}
 	if rule.Public {
 		return nil
 	}
 	if rule.Local {
 		return Refuse(connect.CodePermissionDenied, ReasonNotAllowed, procedure,
-			fmt.Sprintf("%s is answered on the agent's local socket only", procedure))
+			fmt.Sprintf("%s is served only on the agent's local socket", procedure))
 	}
 	if p.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_UNSPECIFIED {
 		return Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, procedure,
-			"who you are is not known: use a Muster command on a node of the cluster, or send a token of its agent")
+			"the request is not authenticated: run a Muster command on a cluster node, or send a token issued by a node's agent")
 	}
 	if !slices.Contains(rule.Kinds, p.Kind) {
 		return Refuse(connect.CodePermissionDenied, ReasonNotAllowed, Caller(p),
@@ -151,12 +151,12 @@ func authorize(procedure string, p *apiv1.Principal, operator, admin bool) error
 	}
 	if rule.Admin && !admin {
 		return Refuse(connect.CodePermissionDenied, ReasonNotAllowed, Caller(p),
-			fmt.Sprintf("only an operator may do this, and only one who is an admin (root, or a uid in operator_uids); %s is none: ask an admin",
+			fmt.Sprintf("only an operator with admin rights (root, or a uid in operator_uids) may do this, and %s is not one: ask an admin",
 				Caller(p)))
 	}
 	if rule.Operator && !operator {
 		return Refuse(connect.CodePermissionDenied, ReasonNotAllowed, Caller(p),
-			fmt.Sprintf("only an operator may do this, and %s is none: ask one, or have uid %d added to operator_uids in the cluster's settings",
+			fmt.Sprintf("only an operator may do this, and %s is not one: ask an operator, or have uid %d added to operator_uids in the cluster's settings",
 				Caller(p), p.Uid))
 	}
 	return nil

@@ -69,11 +69,11 @@ func CheckingTLS(roots *x509.CertPool, role Role, name string) *tls.Config {
 }
 
 // ErrWrongPeer is wrapped by the errors of CheckingTLS: another try at the same address will not help.
-var ErrWrongPeer = errors.New("the other side is not who it should be")
+var ErrWrongPeer = errors.New("peer identity mismatch")
 
 func checkPeer(chain []*x509.Certificate, roots *x509.CertPool, role Role, name string) error {
 	if len(chain) == 0 {
-		return fmt.Errorf("%w: it showed no certificate", ErrWrongPeer)
+		return fmt.Errorf("%w: it presented no certificate", ErrWrongPeer)
 	}
 	if _, err := chain[0].Verify(x509.VerifyOptions{
 		Roots:     roots,

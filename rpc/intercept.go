@@ -44,7 +44,7 @@ func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool, limit
 	if g.userCalls.Add(1) > limit {
 		g.userCalls.Add(-1)
 		return nil, Refuse(connect.CodeResourceExhausted, ReasonBusy, procedure,
-			fmt.Sprintf("%d calls of users are being answered here; try again in a moment", limit))
+			fmt.Sprintf("this server is already handling %d user requests; try again in a moment", limit))
 	}
 	if operator {
 		return func() { g.userCalls.Add(-1) }, nil
@@ -55,7 +55,7 @@ func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool, limit
 	if g.each[p.Uid] >= share {
 		g.userCalls.Add(-1)
 		return nil, Refuse(connect.CodeResourceExhausted, ReasonBusy, procedure,
-			fmt.Sprintf("%d calls of %s are being answered here, which is the most for one user; try again when some have ended", share, Caller(p)))
+			fmt.Sprintf("this server is already handling %d requests from %s, the limit for one user; try again when some have finished", share, Caller(p)))
 	}
 	if g.each == nil {
 		g.each = make(map[uint32]int64)
@@ -84,7 +84,7 @@ func (g *Guard) Interceptor() connect.ServerInterceptor {
 				if cause := recover(); cause != nil {
 					g.Log.Error("a handler panicked", "procedure", spec.Procedure, "panic", cause, "stack", string(debug.Stack()))
 					err = Refuse(connect.CodeInternal, ReasonInternal, spec.Procedure,
-						"the call met a bug; the log of the controller or agent that answered has the details")
+						"internal error; see the log of the controller or agent that handled the request")
 				}
 			}()
 			if g.Refuse != nil {
@@ -176,7 +176,7 @@ func (g *Guard) wire(spec connect.Spec, err error) error {
 			fmt.Sprintf("the request has more than %d bytes, which is the limit: split it, or upload scripts and environments in pieces", MaxRequestBytes))
 	case code == connect.CodeInvalidArgument && strings.Contains(text, "unmarshal message"):
 		return Refuse(connect.CodeInvalidArgument, ReasonRequestMalformed, spec.Procedure,
-			"the body of the request is no message for "+strings.TrimPrefix(spec.Procedure, "/")+": it must be encoded as its Content-Type says, with the fields of the API's schema ("+text+")")
+			"the request body is not a valid message for "+strings.TrimPrefix(spec.Procedure, "/")+": it must be encoded as its Content-Type says, with the fields of the API's schema ("+text+")")
 	}
 	reason := ReasonInternal
 	if code != connect.CodeInternal {

@@ -126,7 +126,7 @@ func verifySignature(encoded string, roots *x509.CertPool, now time.Time) (*node
 		return nil, err
 	}
 	if role != RoleNode {
-		return nil, fmt.Errorf("the token is signed by %s %q; only nodes vouch for users", role, name)
+		return nil, fmt.Errorf("the token is signed by %s %q; only nodes issue user tokens", role, name)
 	}
 	key, ok := cert.PublicKey.(*ecdsa.PublicKey)
 	if !ok {
@@ -141,7 +141,7 @@ func verifySignature(encoded string, roots *x509.CertPool, now time.Time) (*node
 		return nil, errors.New("the token's content cannot be decoded")
 	}
 	if token.Node != name {
-		return nil, fmt.Errorf("the token is signed by node %q but speaks for node %q", name, token.Node)
+		return nil, fmt.Errorf("the token is signed by node %q but names node %q as its issuer", name, token.Node)
 	}
 	if err := checkUser(token.User); err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func checkUser(name string) error {
 	}
 	for _, r := range name {
 		if !unicode.IsPrint(r) || r == ' ' {
-			return fmt.Errorf("the token's login name %q contains a blank or a character that cannot be printed", name)
+			return fmt.Errorf("the token's login name %q contains a space or an unprintable character", name)
 		}
 	}
 	return nil
@@ -170,9 +170,9 @@ func audienceName(audience nodev1.TokenAudience) (string, error) {
 	case nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS:
 		return "agents", nil
 	case nodev1.TokenAudience_TOKEN_AUDIENCE_UNSPECIFIED:
-		return "", errors.New("the token does not say for whom it is")
+		return "", errors.New("the token has no audience")
 	}
-	return "", fmt.Errorf("the token is for an audience of kind %d, which is not known here", audience)
+	return "", fmt.Errorf("the token has the unknown audience kind %d", audience)
 }
 
 // checkAudience keeps a token that was shown to the one from being good at the other: an agent that was taken over sees
@@ -184,7 +184,7 @@ func checkAudience(token *nodev1.UserToken, wanted nodev1.TokenAudience) error {
 	}
 	here, err := audienceName(wanted)
 	if err != nil {
-		return fmt.Errorf("check for whom a token is: %w", err)
+		return fmt.Errorf("check the token's audience: %w", err)
 	}
 	if token.GetAudience() != wanted {
 		return fmt.Errorf("the token is for %s; this call needs one for %s", meant, here)
@@ -198,14 +198,14 @@ func checkTimes(token *nodev1.UserToken, now time.Time) error {
 	}
 	issued, expires := token.Issued.AsTime(), token.Expires.AsTime()
 	if expires.Sub(issued) > MaxTokenLifetime {
-		return fmt.Errorf("the token claims a lifetime of %s; the limit is %s", expires.Sub(issued), MaxTokenLifetime)
+		return fmt.Errorf("the token has a lifetime of %s; the limit is %s", expires.Sub(issued), MaxTokenLifetime)
 	}
 	if now.Before(issued.Add(-TokenLeeway)) {
 		return fmt.Errorf("the token was issued %s in the future: the clock of node %s is wrong",
 			issued.Sub(now).Round(time.Second), token.Node)
 	}
 	if now.After(expires.Add(TokenLeeway)) {
-		return fmt.Errorf("%w: %s ago, by the clock here", ErrTokenExpired, now.Sub(expires).Round(time.Second))
+		return fmt.Errorf("%w: %s ago, by this host's clock", ErrTokenExpired, now.Sub(expires).Round(time.Second))
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ type Torn string
 
 func (t Torn) Error() string { return string(t) }
 
-const cutOff = Torn("its end is missing")
+const cutOff = Torn("it is truncated")
 
 // ErrUnknown says that a file is of another kind or too large, so that nothing can be told.
-var ErrUnknown = errors.New("it can't be told whether it is whole")
+var ErrUnknown = errors.New("its completeness cannot be determined")

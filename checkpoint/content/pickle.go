@@ -35,7 +35,7 @@ func ReadShards(from io.Reader, found func(shard string, size uint64)) (int64, e
 			return p.read, err
 		case stop:
 			if _, err := p.r.ReadByte(); err == nil {
-				return p.read, Torn("something follows its end")
+				return p.read, Torn("it has trailing data")
 			} else if !errors.Is(err, io.EOF) {
 				return p.read, err
 			}

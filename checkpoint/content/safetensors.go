@@ -11,7 +11,7 @@ import (
 // maxHeader is the largest header that the format's own library accepts, in bytes.
 const maxHeader = 100_000_000
 
-const noHeader = Torn("its header is no list of tensors")
+const noHeader = Torn("its header is not a list of tensors")
 
 // CheckSafetensors checks that a safetensors file is exactly as long as its header says: eight bytes with the header's length, the header, and the
 // tensors. The error is Torn, or that of the reader.
@@ -25,7 +25,7 @@ func CheckSafetensors(r io.ReaderAt, size int64) error {
 	}
 	n := binary.LittleEndian.Uint64(length)
 	if n < 2 || n > maxHeader || int64(n)+8 > size {
-		return Torn("its header is not whole")
+		return Torn("its header is truncated")
 	}
 	header := &failing{r: io.NewSectionReader(r, 8, int64(n))}
 	tensors, err := tensorBytes(header)

@@ -39,7 +39,7 @@ func OpenArchive(r io.ReaderAt, size int64) (*Archive, error) {
 	}
 	switch {
 	case len(bytes.Trim(head, "\x00")) == 0:
-		return nil, Torn("it begins with zeros, as files do after a power failure")
+		return nil, Torn("it starts with zeros, which is typical after a power failure")
 	case !bytes.HasPrefix(head, []byte(zipEntry)):
 		return nil, ErrUnknown
 	}
@@ -60,7 +60,7 @@ func OpenArchive(r io.ReaderAt, size int64) (*Archive, error) {
 			return nil, err
 		}
 		if string(first) != zipListed {
-			return nil, Torn("its list of contents is not where its end says")
+			return nil, Torn("its central directory is not at the recorded offset")
 		}
 		return a, nil
 	}

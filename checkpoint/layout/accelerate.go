@@ -21,7 +21,7 @@ func (c *candidate) accelerate() *doubt {
 	ranks := c.matching("", randomFile)
 	for i, f := range ranks {
 		if c.find(fmt.Sprintf("random_states_%d.pkl", i)) == nil {
-			return torn("random_states_%d.pkl is missing, and %s is there", i, f.path)
+			return torn("random_states_%d.pkl is missing, although %s exists", i, f.path)
 		}
 	}
 	if n := c.look.o.Ranks; len(ranks) > 0 && n > len(ranks) {
@@ -64,7 +64,7 @@ func (c *candidate) checkPartNumbers() *doubt {
 		// A larger number is more likely a step in the name of a file of the user's.
 		plausible := p.number > 0 && p.number <= len(files)
 		if plausible && p.kind != "sampler" && !present[part{p.kind, p.number - 1}] {
-			return torn("%s is there, and the file of %s number %d is missing", files[i].path, p.kind, p.number-1)
+			return torn("%s exists, but the file of %s number %d is missing", files[i].path, p.kind, p.number-1)
 		}
 	}
 	return nil

@@ -110,24 +110,24 @@ func (c *candidate) doubt(err error) *doubt {
 		return unreadable(path.Base(c.path), err)
 	}
 	if temporary.MatchString(c.name) {
-		return torn("it has the name that a save gives up when it has ended")
+		return torn("it still has the temporary name of an unfinished save")
 	}
 	if mark := c.unfinished(); mark != "" {
-		return torn("%s marks it as unfinished; remove the mark if you know that it is whole", mark)
+		return torn("%s marks it as unfinished; remove the marker if you know that the checkpoint is complete", mark)
 	}
 	if c.outside != "" {
 		return unsure("%s is a link that leads out of the declared directory, and is not followed", c.outside)
 	}
 	if len(c.files) == 0 && c.layout == declared {
-		return torn("there is no file in it")
+		return torn("it contains no files")
 	}
 	if len(c.files) == 0 {
-		return torn("it has none of the files of a checkpoint")
+		return torn("it contains no checkpoint files")
 	}
 	allEmpty := !slices.ContainsFunc(c.files, func(f file) bool { return f.size > 0 })
 	for _, f := range c.files {
 		if f.size == 0 && (allEmpty || !c.mayBeEmpty(f.path)) {
-			return torn("%s is empty, as files are after a power failure", f.path)
+			return torn("%s is empty, which is typical after a power failure", f.path)
 		}
 	}
 	return c.layout.judge(c)
@@ -272,7 +272,7 @@ func (c *candidate) parseFile(f file, v any) *doubt {
 		return unreadable(name, err)
 	}
 	if content.UnmarshalJSON(data, v) != nil {
-		return torn("%s is torn: it is no valid JSON", name)
+		return torn("%s is torn: it is not valid JSON", name)
 	}
 	return nil
 }
@@ -281,11 +281,11 @@ func (c *candidate) parseFile(f file, v any) *doubt {
 func (c *candidate) older(mark string, files []file) *doubt {
 	m := c.find(mark)
 	if m == nil {
-		return torn("%s is missing: the save did not end", mark)
+		return torn("%s is missing: the save did not finish", mark)
 	}
 	for _, f := range files {
 		if f.changed.Sub(m.changed) > lateAfter {
-			return torn("%s is newer than %s: a save over this checkpoint did not end (if you copied it, touch %s)", f.path, mark, path.Base(mark))
+			return torn("%s is newer than %s: a save over this checkpoint did not finish (if you copied it, touch %s)", f.path, mark, path.Base(mark))
 		}
 	}
 	return nil

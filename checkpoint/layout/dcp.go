@@ -37,10 +37,10 @@ func (c *candidate) distributed(prefix string) *doubt {
 		if len(shards) == 0 {
 			return torn("%s has no shards", strings.TrimSuffix(path.Join(c.name, prefix), "/"))
 		}
-		return torn("%s.metadata is missing: the save did not end", prefix)
+		return torn("%s.metadata is missing: the save did not finish", prefix)
 	}
 	if leftovers := c.matching(prefix, temporaryMetadata); len(leftovers) > 0 {
-		return torn("%s is left over: a save over this checkpoint did not end", leftovers[0].path)
+		return torn("%s is left over: a save over this checkpoint did not finish", leftovers[0].path)
 	}
 	if global == nil { // PyTorch reads the ranks' metadata only then
 		return c.distributedPerRank(prefix, shards, len(perRank))
@@ -66,7 +66,7 @@ func (c *candidate) distributedPerRank(prefix string, shards []file, ranks int) 
 		name := fmt.Sprintf("%s__%d.metadata", prefix, rank)
 		metadata := c.find(name)
 		if metadata == nil {
-			return torn("%s is missing: rank %d did not end its save", name, rank)
+			return torn("%s is missing: rank %d did not finish its save", name, rank)
 		}
 		if d := c.readShardSizes(*metadata, shardsOfRank[rank], sizes); d != nil {
 			return d
@@ -105,7 +105,7 @@ func (c *candidate) confirmRanks(prefix string, ranks int) *doubt {
 	if before == ranks || after == ranks || wasFollowed {
 		return nil
 	}
-	return c.unconfirmed("%d ranks saved without collectives, and no checkpoint beside it confirms that these are all", ranks)
+	return c.unconfirmed("%d ranks saved without collectives, and no neighboring checkpoint confirms the number of ranks", ranks)
 }
 
 // readShardSizes adds the sizes that a metadata file expects of shards, by name; 0 where it does not say. The file must be whole
@@ -128,7 +128,7 @@ func (c *candidate) checkShards(prefix string, sizes map[string]uint64) *doubt {
 	for _, name := range slices.Sorted(maps.Keys(sizes)) {
 		f := c.find(prefix + name)
 		if f == nil {
-			return torn("%s is missing, which .metadata names", prefix+name)
+			return torn("%s is missing, although .metadata lists it", prefix+name)
 		}
 		if uint64(f.size) < sizes[name] {
 			return torn("%s is torn: it has %d bytes and should have %d", f.path, f.size, sizes[name])

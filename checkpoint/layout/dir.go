@@ -68,7 +68,7 @@ func (l *look) readDir(name string) ([]fs.DirEntry, error) {
 	defer f.Close()
 	d, ok := f.(fs.ReadDirFile)
 	if !ok {
-		return nil, &fs.PathError{Op: "list", Path: name, Err: errors.New("it is no directory")}
+		return nil, &fs.PathError{Op: "list", Path: name, Err: errors.New("it is not a directory")}
 	}
 	left := maxFiles - l.listed
 	var entries []fs.DirEntry

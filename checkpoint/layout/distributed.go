@@ -27,7 +27,7 @@ func (c *candidate) megatronDist(prefix string) *doubt {
 	}
 	if d := c.parse(prefix+"metadata.json", &about); d != nil {
 		if c.find(prefix+"metadata.json") == nil {
-			return torn("%smetadata.json is missing: the save did not end", prefix)
+			return torn("%smetadata.json is missing: the save did not finish", prefix)
 		}
 		return d
 	}
@@ -43,7 +43,7 @@ func (c *candidate) megatronDist(prefix string) *doubt {
 		}
 	}
 	if about.Backend == "zarr" {
-		return unsure("its tensors are in Zarr's format, whose parts can't be counted")
+		return unsure("its tensors are in Zarr format, whose parts cannot be counted")
 	}
 	if d := c.distributed(prefix); d != nil {
 		return d
@@ -91,17 +91,17 @@ var rankDir = regexp.MustCompile(`^mp_rank_(\d+)(?:_(\d+))?(?:_(\d+))?$`)
 
 func (c *candidate) megatron() *doubt {
 	if c.name == "release" {
-		return unsure("it is a model from which training begins, by its name")
+		return unsure("its name marks it as an initial model, not a training checkpoint")
 	}
 	if d := c.megatronFormat(); d != nil {
 		return d
 	}
 	text, ok := c.parent.pointer(tracker)
 	if c.parent == nil {
-		return unsure("%s is in the directory above; declare that", tracker)
+		return unsure("%s is in the parent directory; declare that directory", tracker)
 	}
 	if !ok {
-		return unsure("%s is missing beside it, without which Megatron-LM resumes from nothing", tracker)
+		return unsure("%s is missing next to it, and Megatron-LM cannot resume without that file", tracker)
 	}
 	own, _ := stepInName(c.name)
 	newest, err := strconv.ParseUint(text, 10, 64)
@@ -109,7 +109,7 @@ func (c *candidate) megatron() *doubt {
 	case err == nil && newest >= own:
 		return nil
 	case text == "release" && c.parent.has(text) || err == nil && c.parent.hasStep(newest):
-		return torn("%s says %s: the save did not end", tracker, text)
+		return torn("%s says %s: the save did not finish", tracker, text)
 	}
 	return c.lostPointer(tracker, strconv.FormatUint(own, 10))
 }
@@ -149,7 +149,7 @@ func (c *candidate) ranksOfModel(files []file) *doubt {
 	for name := range dirs {
 		m := rankDir.FindStringSubmatch(name)
 		if m == nil {
-			return unsure("%s is no directory of a rank", name)
+			return unsure("%s is not a rank directory", name)
 		}
 		for i, number := range m[1:] {
 			if n, err := strconv.Atoi(number); err == nil {
@@ -176,7 +176,7 @@ func (c *candidate) ranksOfModel(files []file) *doubt {
 	}
 	want = max(want, modelParallelRanks(arguments))
 	if want != len(dirs) {
-		return torn("there are %d directories of ranks (mp_rank_…), and should be %d", len(dirs), want)
+		return torn("there are %d rank directories (mp_rank_…) instead of %d", len(dirs), want)
 	}
 	return c.allWhole(files)
 }
@@ -231,13 +231,13 @@ func (c *candidate) tag() *doubt {
 	newest, named := stepInName(text)
 	switch {
 	case c.parent == nil:
-		return unsure("the file latest is in the directory above; declare that")
+		return unsure("the file latest is in the parent directory; declare that directory")
 	case !ok:
-		return unsure("the file latest is missing beside it, without which DeepSpeed resumes from nothing")
+		return unsure("the file latest is missing next to it, and DeepSpeed cannot resume without that file")
 	case text == c.name || numbered && named && newest > own:
 		return nil
 	case c.parent.has(text):
-		return torn("the file latest says %s: the save did not end", text)
+		return torn("the file latest says %s: the save did not finish", text)
 	}
 	return c.lostPointer("latest", c.name)
 }

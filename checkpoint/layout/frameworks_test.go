@@ -115,7 +115,7 @@ func TestVerdictsFollowTheFrameworksLoaders(t *testing.T) {
 		{shape: "Megatron-LM", name: "one rank", verdict: complete, change: func(t *tree, dir string) {
 			legacyMegatron(t, dir, pair{"tensor_model_parallel_size", 1}, pair{"use_distributed_optimizer", false})
 		}},
-		{shape: "Megatron-LM", name: "the last rank is lost", verdict: partial, reason: "should be 2", change: func(t *tree, dir string) {
+		{shape: "Megatron-LM", name: "the last rank is lost", verdict: partial, reason: "instead of 2", change: func(t *tree, dir string) {
 			legacyMegatron(t, dir, pair{"tensor_model_parallel_size", 2})
 		}},
 		{shape: "Megatron-LM", name: "the distributed optimizer is lost", verdict: partial, reason: "distrib_optim.pt is missing", change: func(t *tree, dir string) {
@@ -216,7 +216,7 @@ func TestRanksThatSaveWithoutCollectivesAreCounted(t *testing.T) {
 	tree.wantVerdict(t, Options{LikelyRanks: 3}, "run/100", complete, "")
 	tree.wantVerdict(t, Options{LikelyRanks: 4}, "run/100", unknown, "3 ranks")
 	tree.wantVerdict(t, Options{Ranks: 3}, "run/100", complete, "")
-	tree.wantVerdict(t, Options{Ranks: 4}, "run/100", partial, "rank 3 did not end")
+	tree.wantVerdict(t, Options{Ranks: 4}, "run/100", partial, "rank 3 did not finish")
 	tree.wantVerdict(t, Options{Entered: tree.look(Options{})[0].Manifest}, "run/100", complete, "")
 
 	tree.perRank("run/200", 2) // the last rank's files are missing
@@ -230,7 +230,7 @@ func TestRanksThatSaveWithoutCollectivesAreCounted(t *testing.T) {
 	for _, rank := range []string{"0", "1", "2"} {
 		tree.perRank("run/200", 3)
 		tree.remove("run/200/__" + rank + ".metadata")
-		tree.wantVerdict(t, Options{}, "run/200", partial, "rank "+rank+" did not end")
+		tree.wantVerdict(t, Options{}, "run/200", partial, "rank "+rank+" did not finish")
 	}
 }
 
@@ -242,7 +242,7 @@ func TestATrainerStateWithAHugeHistoryIsRead(t *testing.T) {
 	tree.text(name, "{\n  \"global_step\": 100,\n  \"log_history\": [\n"+strings.Repeat(entry, maxMarker/len(entry)+9)+"    {}\n  ]\n}\n")
 	tree.wantVerdict(t, Options{}, dir, complete, "")
 	tree.truncate(name, len(tree.MapFS[name].Data)-len(entry))
-	tree.wantVerdict(t, Options{}, dir, partial, "no valid JSON")
+	tree.wantVerdict(t, Options{}, dir, partial, "not valid JSON")
 }
 
 func TestADeclaredCheckpointMayHaveEmptyFiles(t *testing.T) {

@@ -141,7 +141,7 @@ var broken = []struct {
 	{"Megatron-LM", "a rank has not begun", func(t *tree, dir string) {
 		delete(t.MapFS, dir+"/mp_rank_01_000/model_optim_rng.pt")
 		delete(t.MapFS, dir+"/mp_rank_01_000/distrib_optim.pt")
-	}, partial, "should be 4"},
+	}, partial, "instead of 4"},
 	{"DeepSpeed", "newer than latest", func(t *tree, dir string) { t.text("latest", "global_step100") }, partial, "says global_step100"},
 	{"DeepSpeed", "latest names it, and other ranks still write", func(t *tree, dir string) {
 		delete(t.MapFS, dir+"/bf16_zero_pp_rank_1_mp_rank_00_optim_states.pt")
@@ -149,7 +149,7 @@ var broken = []struct {
 	}, partial, "2 of 4 parts"},
 	{"DeepSpeed", "no latest", func(t *tree, dir string) { delete(t.MapFS, "latest") }, unknown, "latest is missing"},
 	{"DeepSpeed", "latest is empty", func(t *tree, dir string) { t.text("latest", "") }, unknown, "write global_step200 into it"},
-	{"Trainer", "no state", func(t *tree, dir string) { delete(t.MapFS, dir+"/trainer_state.json") }, partial, "did not end"},
+	{"Trainer", "no optimizer state", func(t *tree, dir string) { delete(t.MapFS, dir+"/trainer_state.json") }, partial, "did not finish"},
 	{"Trainer", "the state of another step", func(t *tree, dir string) { t.text(dir+"/trainer_state.json", `{"global_step": 100}`) }, partial, "step 100"},
 	{"Trainer", "only the model was saved", func(t *tree, dir string) { delete(t.MapFS, dir+"/optimizer.pt") }, partial, "optimizer"},
 	{"Trainer", "an index without its files", func(t *tree, dir string) { delete(t.MapFS, dir+"/model-00002-of-00002.safetensors") }, partial, "index.json names"},
@@ -160,10 +160,10 @@ var broken = []struct {
 		for _, f := range t.within(dir + "/weights") {
 			delete(t.MapFS, f)
 		}
-	}, partial, "none of the files"},
+	}, partial, "no checkpoint files"},
 	{"NeMo AutoModel", "marked as unfinished", func(t *tree, dir string) { t.text(dir+"/.incomplete", "") }, partial, "unfinished"},
-	{"torch.save", "an older form without an end", func(t *tree, dir string) { t.text(dir, "\x80\x02\x8a\nl\xfc\x9cF\xf9 j\xa8P\x19.") }, unknown, "end can't be told"},
-	{"safetensors in parts", "files without an index", func(t *tree, dir string) { delete(t.MapFS, dir+"/model.safetensors.index.json") }, partial, "did not end"},
+	{"torch.save", "an older form without an end", func(t *tree, dir string) { t.text(dir, "\x80\x02\x8a\nl\xfc\x9cF\xf9 j\xa8P\x19.") }, unknown, "cannot be checked for truncation"},
+	{"safetensors in parts", "files without an index", func(t *tree, dir string) { delete(t.MapFS, dir+"/model.safetensors.index.json") }, partial, "did not finish"},
 	{"Orbax", "one beside it has a mark", func(t *tree, dir string) { t.text("100/commit_success.txt", "") }, partial, "commit_success.txt is missing"},
 }
 
@@ -424,7 +424,7 @@ func TestADeclaredCheckpointIsNotJudged(t *testing.T) {
 		t.Error("a file is gone, and the manifest is the same")
 	}
 	tree.MapFS["none/below"] = &fstest.MapFile{Mode: fs.ModeDir | 0o755}
-	if empty := tree.look(Options{Only: "none", Format: format}); len(empty) != 1 || empty[0].Verdict != partial || empty[0].Reason != "there is no file in it" {
+	if empty := tree.look(Options{Only: "none", Format: format}); len(empty) != 1 || empty[0].Verdict != partial || empty[0].Reason != "it contains no files" {
 		t.Errorf("an empty directory:%s", describe(empty))
 	}
 	if gone := tree.look(Options{Only: "yours", Format: format}); len(gone) != 0 {

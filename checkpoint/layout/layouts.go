@@ -214,5 +214,5 @@ func (c *candidate) custom() *doubt {
 	if d := c.allWhole(c.files); d != nil {
 		return d
 	}
-	return unsure("its layout is not known, so that files may be missing; let the training code say that it is complete (muster checkpoint commit)")
+	return unsure("its layout is unknown, so files may be missing; confirm it from the training code with muster checkpoint commit")
 }

@@ -17,7 +17,7 @@ func (c *candidate) unconfirmed(format string, args ...any) *doubt {
 	if c.manifest == c.look.o.Entered {
 		return nil
 	}
-	const remedy = "; if it is complete, let the training code say so (muster checkpoint commit)"
+	const remedy = "; if it is complete, confirm it from the training code with muster checkpoint commit"
 	return &doubt{verdict: unknown, reason: fmt.Sprintf(format, args...) + remedy, unconfirmed: true}
 }
 

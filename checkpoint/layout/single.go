@@ -80,11 +80,11 @@ func (c *candidate) file() *doubt {
 		c.step, c.stepKnown = content.NumberAfter(head, "global_step")
 	}
 	if (c.layout.format == torchSave || c.layout.format == lightning) && c.lacksOptimizer(f) {
-		return unsure("it has no state of an optimizer, as models have from which training begins; " +
-			"if training goes on from it, let the training code say that it is complete (muster checkpoint commit)")
+		return unsure("it has no optimizer state, so it may be an initial model; if training resumes from it, confirm it from the training code " +
+			"with muster checkpoint commit")
 	}
 	if rankName.MatchString(c.name) {
-		return unsure("it is the file of one rank, so that others may be missing; let the training code say that it is complete (muster checkpoint commit)")
+		return unsure("it is one rank's file, so others may be missing; confirm it from the training code with muster checkpoint commit")
 	}
 	return nil
 }

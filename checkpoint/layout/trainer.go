@@ -40,7 +40,7 @@ var (
 func (c *candidate) trainer() *doubt {
 	const mark = trainerState
 	if c.find(mark) == nil {
-		return torn("%s is missing: the save did not end", mark)
+		return torn("%s is missing: the save did not finish", mark)
 	}
 	var state struct {
 		Step *uint64 `json:"global_step"`
@@ -52,7 +52,7 @@ func (c *candidate) trainer() *doubt {
 		return torn("%s has no global_step", mark)
 	}
 	if m := hfName.FindStringSubmatch(c.name); m != nil && m[1] != strconv.FormatUint(*state.Step, 10) {
-		return torn("%s is that of step %d", mark, *state.Step)
+		return torn("%s belongs to step %d", mark, *state.Step)
 	}
 	c.step, c.stepKnown = *state.Step, true
 	if d := c.older(mark, append(c.matching("", modelFile), c.matching("", optimizers)...)); d != nil {
@@ -115,7 +115,7 @@ func (c *candidate) parseWithoutHistory(f file, v any) *doubt {
 			return err
 		}
 		if string(tail) != end || content.UnmarshalJSON(append(fields, '}'), v) != nil {
-			return content.Torn("it is no valid JSON")
+			return content.Torn("it is not valid JSON")
 		}
 		return nil
 	})
@@ -160,7 +160,7 @@ func (c *candidate) parts() *doubt {
 	case !model:
 		return torn("the weights of the model are missing")
 	case !optimizer:
-		return torn("the state of the optimizer is missing, so that training can't go on from it")
+		return torn("the optimizer state is missing, so training cannot resume from it")
 	}
 	var own, others []file
 	for _, f := range c.matching("", torchBinary) {
@@ -176,14 +176,14 @@ func (c *candidate) parts() *doubt {
 // nestedTag judges a checkpoint of DeepSpeed that lies in another one, with the file latest beside it.
 func (c *candidate) nestedTag(tag string) *doubt {
 	if c.find("latest") == nil {
-		return torn("the file latest is missing: the save did not end")
+		return torn("the file latest is missing: the save did not finish")
 	}
 	data, err := c.look.head(c.on("latest"), maxPointer)
 	if err != nil {
 		return unreadable("latest", err)
 	}
 	if text := strings.TrimSpace(string(data)); text != tag {
-		return torn("the file latest says %s, and %s is there", text, tag)
+		return torn("the file latest says %s, but %s exists", text, tag)
 	}
 	return c.partitions(tag + "/")
 }
@@ -196,7 +196,7 @@ func (c *candidate) lightning() *doubt {
 	}
 	meta := c.find("meta.pt")
 	if meta == nil {
-		return torn("meta.pt is missing: the save did not end")
+		return torn("meta.pt is missing: the save did not finish")
 	}
 	if d := c.whole(*meta); d != nil {
 		return d
@@ -222,7 +222,7 @@ func (c *candidate) model() *doubt {
 		if n, _ := strconv.Atoi(m[1]); n != len(files) {
 			return torn("%d of %s files are there", len(files), strings.TrimLeft(m[1], "0"))
 		}
-		return torn("model.safetensors.index.json is missing: the save did not end")
+		return torn("model.safetensors.index.json is missing: the save did not finish")
 	}
 	return c.allWhole(files)
 }

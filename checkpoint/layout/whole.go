@@ -16,7 +16,7 @@ type readerAt struct {
 	fs.File
 }
 
-var errTooMuch = errors.New("there is more to check than is read in one look")
+var errTooMuch = errors.New("it has more data to check than one scan reads")
 
 // ReadAt is that of the file, or of one that can only be read in order and from where it is told.
 func (r readerAt) ReadAt(p []byte, offset int64) (n int, err error) {
@@ -51,7 +51,7 @@ func (c *candidate) inFile(f file, check func(readerAt) error) *doubt {
 	case errors.As(err, &why):
 		return torn("%s is torn: %v", f.path, why)
 	case errors.Is(err, content.ErrUnknown):
-		return unsure("%s is of a kind whose end can't be told", f.path)
+		return unsure("%s has a format that cannot be checked for truncation", f.path)
 	}
 	return unreadable(f.path, err)
 }

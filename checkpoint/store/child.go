@@ -261,7 +261,7 @@ func (o *order) compare(e entered) (reason, manifest string, err error) {
 		found, err = o.inspect(path, e.Manifest)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return "it is gone", "", nil
+		return "it no longer exists", "", nil
 	}
 	if err != nil {
 		return "", "", err
@@ -269,13 +269,13 @@ func (o *order) compare(e entered) (reason, manifest string, err error) {
 	i := slices.IndexFunc(found, func(f checkpoint.Found) bool { return f.Path == path })
 	switch {
 	case i < 0:
-		return "there is no checkpoint any more", "", nil
+		return "it no longer holds a checkpoint", "", nil
 	case found[i].Unread:
 		return "", "", errors.New(found[i].Reason)
 	case e.Verdict != found[i].Verdict && found[i].Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE:
 		return found[i].Reason, "", nil
 	case e.Manifest != "" && e.Manifest != found[i].Manifest:
-		return "its files changed after it was entered", "", nil
+		return "its files changed after it was recorded", "", nil
 	}
 	return "", found[i].Manifest, nil
 }
@@ -307,11 +307,11 @@ func (o *order) isStill(e entered) error {
 	i := slices.IndexFunc(found, func(f checkpoint.Found) bool { return f.Path == e.Path })
 	switch {
 	case i < 0:
-		return errors.New("what is there is not the checkpoint that was entered")
+		return errors.New("the files there are not the recorded checkpoint")
 	case found[i].Unread:
 		return errors.New(found[i].Reason)
 	case found[i].Manifest != e.Manifest:
-		return errors.New("its files changed after it was entered")
+		return errors.New("its files changed after it was recorded")
 	}
 	return nil
 }
@@ -324,7 +324,7 @@ func (o *order) spares(path string) error {
 	}
 	for _, dir := range o.Declared {
 		if real, err := filepath.EvalSymlinks(dir); err == nil && checkpoint.Holds(there, []string{real}) {
-			return fmt.Errorf("it holds %s, which the job declared", dir)
+			return fmt.Errorf("it contains %s, a --checkpoint-dir of the job", dir)
 		}
 	}
 	return nil

@@ -65,7 +65,7 @@ func TestAFileSystemThatHangsDoesNotHangTheCaller(t *testing.T) {
 	r.Limit = 300 * time.Millisecond
 	begun := time.Now()
 	_, err := Scan(t.Context(), r)
-	if err == nil || !strings.Contains(err.Error(), dead+": the file system did not answer within 300ms") {
+	if err == nil || !strings.Contains(err.Error(), dead+": the file system did not respond within 300ms") {
 		t.Fatalf("%v", err)
 	}
 	if _, stuck := stuckSince(dead); !stuck {
@@ -74,7 +74,7 @@ func TestAFileSystemThatHangsDoesNotHangTheCaller(t *testing.T) {
 	if took := time.Since(begun); took > 10*time.Second {
 		t.Errorf("it took %v", took)
 	}
-	if _, err := Scan(t.Context(), r); err == nil || !strings.Contains(err.Error(), "has not answered since") {
+	if _, err := Scan(t.Context(), r); err == nil || !strings.Contains(err.Error(), "has not responded since") {
 		t.Errorf("a second child is started for a file system that hangs: %v", err)
 	}
 	if found := scan(t, me(dir+"/live")); len(found) != 1 {

@@ -67,7 +67,7 @@ func (o *order) findPointers() (map[string]string, error) {
 	}
 	for _, dir := range o.Declared {
 		if err := errors.Join(s.walk(dir, ""), s.linksIn(filepath.Dir(dir))); err != nil {
-			return nil, fmt.Errorf("look for what names the checkpoints in %s: %w", dir, err)
+			return nil, fmt.Errorf("find references to the checkpoints in %s: %w", dir, err)
 		}
 	}
 	if err := s.holdLastCopies(); err != nil {
@@ -162,7 +162,7 @@ func (s *pointerSearch) followLink(link, owner string) {
 	} else if err == nil {
 		targets = append(targets, filepath.Clean(written))
 	}
-	why := fmt.Sprintf("the link %s leads to it", link)
+	why := fmt.Sprintf("the link %s points to it", link)
 	if err == nil && len(targets) == 1 && owner == "" { // it leads nowhere here: it may have been made in a container, or before a move
 		s.holdNamed(written, filepath.Dir(link), why)
 	}

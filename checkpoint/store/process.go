@@ -40,17 +40,17 @@ func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answe
 	}
 	where := o.where()
 	if since, ok := stuckSince(where); ok {
-		return &answer{}, fmt.Errorf("%s: the file system has not answered since %s", where, since.Format(time.DateTime))
+		return &answer{}, fmt.Errorf("%s: the file system has not responded since %s", where, since.Format(time.DateTime))
 	}
 	if r.Limit > 0 {
 		limit = r.Limit
 	}
 	o.Limit = limit
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s: the file system did not answer within %v", where, limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s: the file system did not respond within %v", where, limit))
 	defer cancel()
 	c, err := r.start(o)
 	if err != nil {
-		return &answer{}, fmt.Errorf("look at %s: %w", where, err)
+		return &answer{}, fmt.Errorf("scan %s: %w", where, err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- c.wait() }()
@@ -66,7 +66,7 @@ func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answe
 		return &answer{}, context.Cause(ctx)
 	}
 	if err != nil {
-		return &answer{}, fmt.Errorf("look at %s: %w", where, err)
+		return &answer{}, fmt.Errorf("scan %s: %w", where, err)
 	}
 	return c.read(where)
 }
@@ -111,7 +111,7 @@ func (r *Request) start(o order) (*child, error) {
 	if os.Geteuid() == 0 {
 		c.cmd.SysProcAttr.Credential = &syscall.Credential{Uid: r.UID, Gid: r.GID, Groups: r.Groups}
 	} else if int(r.UID) != os.Geteuid() {
-		return nil, fmt.Errorf("only root can look as user %d", r.UID)
+		return nil, fmt.Errorf("only root can scan as user %d", r.UID)
 	}
 	in, err := c.cmd.StdinPipe()
 	if err != nil {
@@ -142,7 +142,7 @@ func (c *child) wait() error {
 func (c *child) read(where string) (*answer, error) {
 	var a answer
 	if err := json.Unmarshal(c.out.Bytes(), &a); err != nil {
-		return &a, fmt.Errorf("look at %s: the answer is torn: %w", where, err)
+		return &a, fmt.Errorf("scan %s: truncated response: %w", where, err)
 	}
 	if a.Error != "" {
 		return &a, errors.New(a.Error)

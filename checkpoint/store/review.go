@@ -115,9 +115,9 @@ func reasonsToKeep(present, entries []*apiv1.Checkpoint, held map[string]string,
 		d := decisions[e.GetPath()]
 		switch {
 		case d == nil:
-			reasons[e.GetPath()] = "it is gone, or is not as it was entered"
+			reasons[e.GetPath()] = "it no longer exists, or differs from what was recorded"
 		case d.GetCheckpoint().GetManifestHash() != e.GetManifestHash():
-			reasons[e.GetPath()] = "its files changed after it was entered"
+			reasons[e.GetPath()] = "its files changed after it was recorded"
 		case !d.GetRemove():
 			reasons[e.GetPath()] = cmp.Or(held[e.GetPath()], d.GetMessage())
 		}

@@ -117,7 +117,7 @@ func Verify(ctx context.Context, r Request, entries []*apiv1.Checkpoint) (*Check
 	none := &Check{}
 	for _, e := range entries {
 		if checkpoint.Holds(filepath.Clean(e.GetPath()), r.declared()) {
-			none.Torn = append(none.Torn, Torn{e.GetPath(), "it is a directory that the job declared, or above one: checkpoints are what lies in it"})
+			none.Torn = append(none.Torn, Torn{e.GetPath(), "it is, or contains, a --checkpoint-dir of the job: checkpoints are the entries inside it"})
 			continue
 		}
 		o.Entries = append(o.Entries, entry(e))
@@ -130,7 +130,7 @@ func Verify(ctx context.Context, r Request, entries []*apiv1.Checkpoint) (*Check
 		return nil, err
 	}
 	if a.Check == nil {
-		return nil, errors.New("the look at the checkpoints returned nothing")
+		return nil, errors.New("the checkpoint scan returned no result")
 	}
 	a.Check.Torn = append(none.Torn, a.Check.Torn...)
 	return a.Check, nil
@@ -147,7 +147,7 @@ func Remove(ctx context.Context, r Request, entries []*apiv1.Checkpoint) error {
 	for _, e := range entries {
 		path := filepath.Clean(e.GetPath())
 		if checkpoint.Holds(path, o.Declared) {
-			return fmt.Errorf("%s is not removed: it is a directory that the job declared, or above one; name a checkpoint in it", path)
+			return fmt.Errorf("%s is not removed: it is, or contains, a --checkpoint-dir of the job; name a checkpoint inside it", path)
 		}
 		below := ""
 		for _, dir := range r.Directories {
@@ -156,7 +156,7 @@ func Remove(ctx context.Context, r Request, entries []*apiv1.Checkpoint) error {
 			}
 		}
 		if below == "" {
-			return fmt.Errorf("%s is not removed: it is below none of the declared directories", path)
+			return fmt.Errorf("%s is not removed: it is outside the job's --checkpoint-dir directories", path)
 		}
 		o.Remove = append(o.Remove, removal{below, entry(e)})
 	}

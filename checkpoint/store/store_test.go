@@ -136,7 +136,7 @@ func TestVerifyReturnsTheNewestThatIsAsItWasEntered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if check.Path != dir+"/200" || check.Manifest != ledger[2].ManifestHash || len(check.Torn) != 2 || check.Torn[1].Reason != "it is gone" {
+	if check.Path != dir+"/200" || check.Manifest != ledger[2].ManifestHash || len(check.Torn) != 2 || check.Torn[1].Reason != "it no longer exists" {
 		t.Errorf("%+v", check)
 	}
 	if err := os.RemoveAll(dir); err != nil {
@@ -233,7 +233,7 @@ func TestRemoveLeavesWhatIsNotWhatWasEntered(t *testing.T) {
 	}
 	old := entries(scan(t, me(dir)))[1:]
 	write(t, dir+"/100/default/d/0", "saved again after a return to step 50", time.Minute)
-	if err := Remove(t.Context(), me(dir), old); err == nil || !strings.Contains(err.Error(), dir+"/100: its files changed after it was entered") {
+	if err := Remove(t.Context(), me(dir), old); err == nil || !strings.Contains(err.Error(), dir+"/100: its files changed after it was recorded") {
 		t.Errorf("%v", err)
 	}
 	if left := scan(t, me(dir)); len(left) != 2 || left[0].Step != 100 || left[1].Step != 300 {
@@ -261,14 +261,14 @@ func TestADeclaredDirectoryIsNeverACheckpoint(t *testing.T) {
 			t.Errorf("%v: %+v, %v", dirs, check, err)
 		}
 		for _, path := range []string{dir, above} {
-			if err := Remove(t.Context(), r, []*apiv1.Checkpoint{{Path: path, ManifestHash: ledger[0].ManifestHash}}); err == nil || !strings.Contains(err.Error(), "declared") {
+			if err := Remove(t.Context(), r, []*apiv1.Checkpoint{{Path: path, ManifestHash: ledger[0].ManifestHash}}); err == nil || !strings.Contains(err.Error(), "--checkpoint-dir") {
 				t.Errorf("%v: remove %s: %v", dirs, path, err)
 			}
 		}
 		if err := os.Symlink(dir, above+"/now"); err != nil {
 			t.Fatal(err)
 		}
-		if err := Remove(t.Context(), me(above, above+"/now"), entries(wrong)); err == nil || !strings.Contains(err.Error(), "it holds "+above+"/now") {
+		if err := Remove(t.Context(), me(above, above+"/now"), entries(wrong)); err == nil || !strings.Contains(err.Error(), "it contains "+above+"/now") {
 			t.Errorf("remove what a declared link leads to: %v", err)
 		}
 		if err := os.Remove(above + "/now"); err != nil {

@@ -382,9 +382,9 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 		code int
 		says string
 	}{
-		{[]string{"--name", "n1"}, 2, "--dir is needed"},
+		{[]string{"--name", "n1"}, 2, "--dir is required"},
 		{append(args(d), "extra"), 2, `unexpected argument "extra"`},
-		{append(args(d), "--memory", "lots"), 2, `"lots" is not a size`},
+		{append(args(d), "--memory", "lots"), 2, `invalid size "lots"`},
 		{append(args(d), "--listen", "here"), 2, "HOST:PORT"},
 		{[]string{"--nodes", file}, 2, "dirr"},
 		{[]string{"--nodes", file + ".no"}, 2, "nodes.json.no"},

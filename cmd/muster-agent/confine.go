@@ -29,7 +29,7 @@ func (d *declared) confinement(dir string, spec *apiv1.NodeSpec) (*cgroup.Hierar
 		spec.Limitations = append(spec.Limitations, missing...)
 	} else {
 		spec.Limitations = append(spec.Limitations,
-			"no cgroup: process groups and rlimits only, so nothing keeps jobs to their memory, CPUs and devices (--cgroups=on changes that)")
+			"no cgroup: process groups and rlimits only, so jobs' memory, CPU and device limits are not enforced (enable with --cgroups=on)")
 	}
 	if !d.PrivateTmp {
 		return groups, nil
@@ -38,8 +38,8 @@ func (d *declared) confinement(dir string, spec *apiv1.NodeSpec) (*cgroup.Hierar
 	case err != nil:
 		spec.Limitations = append(spec.Limitations, err.Error())
 	case strings.HasPrefix(dir+"/", "/tmp/"), strings.HasPrefix(dir+"/", "/dev/shm/"):
-		spec.Limitations = append(spec.Limitations, "no private /tmp and /dev/shm for jobs: they would not see the agent's directory "+dir+
-			" any more; move it elsewhere")
+		spec.Limitations = append(spec.Limitations, "no private /tmp and /dev/shm for jobs: they would hide the agent's directory "+dir+
+			"; move it elsewhere")
 	default:
 		store = &private.Store{Disk: filepath.Join(dir, "private"), Memory: private.MemoryDir(d.Name)}
 	}

@@ -64,7 +64,7 @@ func readNodes(path string) ([]declared, error) {
 		return nil, fmt.Errorf("read the declared nodes in %s: %w", path, err)
 	}
 	if len(nodes) == 0 || len(nodes) > maxNodes {
-		return nil, fmt.Errorf("%s declares %d nodes; one process runs 1 to %d", path, len(nodes), maxNodes)
+		return nil, fmt.Errorf("%s declares %d nodes; one process can run 1 to %d", path, len(nodes), maxNodes)
 	}
 	seen := map[string]bool{}
 	for _, n := range nodes {
@@ -72,7 +72,7 @@ func readNodes(path string) ([]declared, error) {
 			return nil, fmt.Errorf("%s: node %q: %w", path, n.Name, err)
 		}
 		if seen[n.Name] || seen["/"+n.Dir] {
-			return nil, fmt.Errorf("%s: node %q: its name or its dir is declared twice", path, n.Name)
+			return nil, fmt.Errorf("%s: node %q: duplicate name or dir", path, n.Name)
 		}
 		seen[n.Name], seen["/"+n.Dir] = true, true
 	}
@@ -85,7 +85,7 @@ func (d *declared) check(prefix string) error {
 		{"dir", d.Dir}, {"name", d.Name}, {"listen", d.Listen}, {"controllers", strings.Join(d.Controllers, ",")},
 	} {
 		if need.value == "" {
-			return fmt.Errorf("%s%s is needed", prefix, need.name)
+			return fmt.Errorf("%s%s is required", prefix, need.name)
 		}
 	}
 	if _, _, err := net.SplitHostPort(d.Listen); err != nil {
@@ -100,7 +100,7 @@ func (d *declared) check(prefix string) error {
 		return fmt.Errorf("%sgpus declares GPUs and %sgpu-probe detects them: give one of them", prefix, prefix)
 	}
 	if d.GPUIntervalS < 0 || d.GPUIntervalS > 3600 {
-		return fmt.Errorf("%sgpu-interval is %v; it is between 0 and 3600 seconds", prefix, d.GPUIntervalS)
+		return fmt.Errorf("%sgpu-interval is %v; it must be between 0 and 3600 seconds", prefix, d.GPUIntervalS)
 	}
 	for _, words := range d.Gres {
 		if _, err := parseGres(words); err != nil {
@@ -117,10 +117,10 @@ func (d *declared) check(prefix string) error {
 	}
 	const maxCPUs, maxGPUs = 65_536, 1_024 // what the controllers accept of one node
 	if d.CPUs > maxCPUs || d.GPUs > maxGPUs {
-		return fmt.Errorf("%scpus is at most %d and %sgpus at most %d", prefix, maxCPUs, prefix, maxGPUs)
+		return fmt.Errorf("%scpus must be at most %d and %sgpus at most %d", prefix, maxCPUs, prefix, maxGPUs)
 	}
 	if d.Threads < 0 || d.Threads > 0 && (d.CPUs == 0 || d.CPUs%d.Threads != 0) {
-		return fmt.Errorf("%d threads per core are declared: that needs %scpus with a multiple of it", d.Threads, prefix)
+		return fmt.Errorf("%d threads per core are declared: %scpus must be a multiple of that", d.Threads, prefix)
 	}
 	if _, err := parseMB(d.Memory); err != nil {
 		return fmt.Errorf("%smemory: %w", prefix, err)
@@ -129,7 +129,7 @@ func (d *declared) check(prefix string) error {
 		return fmt.Errorf("%sreal-memory: %w", prefix, err)
 	}
 	if d.Memory != "" && d.RealMemory != "" {
-		return fmt.Errorf("%smemory declares memory and %sreal-memory offers the machine's own: give one of them", prefix, prefix)
+		return fmt.Errorf("%smemory declares simulated memory and %sreal-memory limits the detected memory: give one of them", prefix, prefix)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 		}
 	}
 	if ip := net.ParseIP(spec.TaskAddress); spec.TaskAddress == "" || ip != nil && ip.IsUnspecified() {
-		return nil, false, fmt.Errorf("others can't reach %q: say with --advertise and --task-address how they can", spec.AgentAddress)
+		return nil, false, fmt.Errorf("%q is not reachable from other hosts: set --advertise and --task-address", spec.AgentAddress)
 	}
 	if d.CPUs > 0 {
 		spec.Cpus, spec.Declared = uint32(d.CPUs), true
@@ -186,7 +186,7 @@ func (d *declared) offeredMemoryMB(hostMB uint64) (uint64, error) {
 		return 0, err
 	}
 	if mb > total {
-		return 0, fmt.Errorf("--real-memory is %d MiB and the machine has %d; lower it, or declare more than there is with --memory", mb, total)
+		return 0, fmt.Errorf("--real-memory is %d MiB but the machine has %d; lower it, or overcommit with --memory", mb, total)
 	}
 	return mb, nil
 }
@@ -213,7 +213,7 @@ func parseMB(size string) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(number, 10, 32)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("%q is not a size; write for example 512G or 64000M", size)
+		return 0, fmt.Errorf("invalid size %q; use for example 512G or 64000M", size)
 	}
 	return max(1, n<<shift>>20), nil
 }

@@ -77,7 +77,7 @@ func (d *declared) watchGPUs(ctx context.Context, dir string, log *slog.Logger) 
 		case <-m.Changed():
 			continue
 		case <-timer.C:
-			log.Warn("the GPUs could not be read yet; the node joins with what is known of them", "node", d.Name)
+			log.Warn("could not read the GPUs yet; the node joins with the last known inventory", "node", d.Name)
 		case <-ctx.Done():
 		}
 		break
@@ -117,13 +117,13 @@ func (d *declared) devices(spec *apiv1.NodeSpec, m *gpu.Monitor) error {
 	}
 	switch {
 	case d.GPUs > 0:
-		spec.Limitations = append(spec.Limitations, "accelerators are declared by count and not detected; their health is not watched")
+		spec.Limitations = append(spec.Limitations, "GPUs are declared by count and not detected; their health is not monitored")
 		for i := range d.GPUs {
 			spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: uint32(i), Type: strings.ToLower(d.GPUType)})
 		}
 		return nil
 	case m == nil:
-		spec.Limitations = append(spec.Limitations, "no accelerators: nothing looks for them (install muster-gpu beside the agent, or say --gpu-probe or --gpus)")
+		spec.Limitations = append(spec.Limitations, "no GPUs: detection is off (install muster-gpu next to the agent, or set --gpu-probe or --gpus)")
 		return nil
 	}
 	inv, _ := m.Inventory()
@@ -141,7 +141,7 @@ func (d *declared) devices(spec *apiv1.NodeSpec, m *gpu.Monitor) error {
 			why = f.Reason
 		}
 	}
-	spec.Limitations = append(spec.Limitations, "no accelerators were found: "+why)
+	spec.Limitations = append(spec.Limitations, "no GPUs were found: "+why)
 	return nil
 }
 
@@ -152,7 +152,7 @@ func parseGres(words string) (gpu.Gres, error) {
 	}
 	what, rest, ok := strings.Cut(words, "=")
 	if !ok {
-		return gpu.Gres{}, fmt.Errorf("--gres %q is not NAME[:TYPE]=COUNT[:FILES]; write for example ib=2:/dev/infiniband/uverbs[0-1]", words)
+		return gpu.Gres{}, fmt.Errorf("--gres %q is not NAME[:TYPE]=COUNT[:FILES]; use for example ib=2:/dev/infiniband/uverbs[0-1]", words)
 	}
 	name, kind, _ := strings.Cut(what, ":")
 	count, files, _ := strings.Cut(rest, ":")

@@ -25,16 +25,16 @@ var ownProgram *standby.Program
 // runKeeper is the whole process of a lease keeper, which a watchdog starts as "muster-keeper keeper --dir DIR". It returns the exit code.
 func runKeeper(ctx context.Context, args []string, stderr io.Writer) int {
 	if len(args) != 2 || args[0] != "--dir" {
-		fmt.Fprintln(stderr, "muster-agent keeper: a node starts its lease keeper by itself while its agent is away; start the agent instead")
+		fmt.Fprintln(stderr, "muster-agent keeper: the lease keeper is started automatically while the agent is down; start the agent instead")
 		return 2
 	}
 	log := slog.New(slog.NewTextHandler(stderr, nil))
 	err := keepNode(ctx, args[1], log)
 	if err != nil && !errors.Is(err, node.ErrKeeperNotNeeded) {
-		log.Error("the lease keeper gives up", "err", err)
+		log.Error("the lease keeper failed", "err", err)
 		return 1
 	}
-	log.Info("the lease keeper leaves", "why", err)
+	log.Info("the lease keeper is exiting", "why", err)
 	return 0
 }
 

@@ -14,8 +14,8 @@ const leaveVerb = "leave"
 
 const leaveUsage = `Usage: muster-agent leave --dir DIR
 
-Makes a node forget its cluster, so that it can join another. Stop the agent first; no job may run on the node. The records and the
-spooled output of the old cluster's jobs are removed. Certificates stay.
+Remove the node's cluster membership, so that it can join another cluster. Stop the agent first; no job may be running on
+the node. The job records and spooled output of the old cluster are deleted. Certificates are kept.
 
 Options:
 `
@@ -23,10 +23,8 @@ Options:
 // runLeave is the whole process; it returns the exit code.
 func runLeave(args []string, stdout, stderr io.Writer) int {
 	fs := flag.NewFlagSet("muster-agent leave", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.Usage = func() { fmt.Fprint(stderr, leaveUsage); fs.PrintDefaults() }
-	dir := fs.String("dir", "", "`directory` of the agent")
-	err := fs.Parse(args)
+	dir := fs.String("dir", "", "data `directory` of the agent")
+	err := parseFlags(fs, args, leaveUsage, stdout)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		return 0
@@ -41,6 +39,6 @@ func runLeave(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "muster-agent leave: %v\n", err)
 		return 1
 	}
-	fmt.Fprintln(stdout, "the node belongs to no cluster; its agent joins the one that --controllers names")
+	fmt.Fprintln(stdout, "the node has left its cluster; on its next start the agent joins the cluster in --controllers")
 	return 0
 }

@@ -40,16 +40,34 @@ const mostIdle = 4
 
 // runAgents is main without the process around it; it returns the exit code.
 func runAgents(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	if len(args) > 0 && args[0] == witnessVerb {
-		return runWitness(ctx, args[1:], stdout, stderr)
+	command, args := splitCommand(args)
+	switch command {
+	case "":
+		return runNodes(ctx, args, stdout, stderr)
+	case witnessVerb:
+		return runWitness(ctx, args, stdout, stderr)
+	case leaveVerb:
+		return runLeave(args, stdout, stderr)
+	case standby.KeeperVerb:
+		if asksForHelp(args) {
+			fmt.Fprint(stdout, keeperUsage)
+			return 0
+		}
+		return runKeeper(ctx, args, stderr)
+	case "version":
+		if asksForHelp(args) {
+			fmt.Fprint(stdout, versionUsage)
+			return 0
+		}
+		return runNodes(ctx, []string{"--version"}, stdout, stderr)
 	}
-	if len(args) > 0 && args[0] == leaveVerb {
-		return runLeave(args[1:], stdout, stderr)
-	}
-	if len(args) > 0 && args[0] == standby.KeeperVerb {
-		return runKeeper(ctx, args[1:], stderr)
-	}
-	opts, err := parse(args, stderr)
+	fmt.Fprintf(stderr, "muster-agent: unknown command %q; to run an agent, give only flags\n\n%s", command, commandList)
+	return 2
+}
+
+// runNodes serves the nodes that the flags declare until ctx ends; it returns the exit code.
+func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	opts, err := parse(args, stdout)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
@@ -106,27 +124,17 @@ type options struct {
 	version    bool
 }
 
-const usage = `Usage: muster-agent --dir DIR --name NAME --listen HOST:PORT --controllers A,B,C [options]
-       muster-agent --nodes FILE.json [--supervisor PATH]
-       muster-agent leave --dir DIR
-       muster-agent witness --dir DIR
-
-Options:
-`
-
-func parse(args []string, stderr io.Writer) (*options, error) {
+func parse(args []string, help io.Writer) (*options, error) {
 	opts := new(options)
 	var one declared
 	var controllers, file, features string
 	var cpus, gpus int
 	fs := flag.NewFlagSet("muster-agent", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.Usage = func() { fmt.Fprint(stderr, usage); fs.PrintDefaults() }
-	fs.StringVar(&one.Dir, "dir", "", "`directory` of the agent, with its certificates in tls/")
+	fs.StringVar(&one.Dir, "dir", "", "data `directory` of the agent, with the certificates in tls/")
 	fs.StringVar(&one.Name, "name", "", "`name` of the node, as in its certificate")
-	fs.StringVar(&one.Listen, "listen", "", "`host:port` to answer clients on; port 0 takes a free one")
-	fs.StringVar(&one.Advertise, "advertise", "", "`host:port` at which others reach it (default: the address of --listen)")
-	fs.Func("keeper-port", "`port` on which the lease keeper answers while the agent is away (default: a free one, kept across restarts)", func(word string) error {
+	fs.StringVar(&one.Listen, "listen", "", "`host:port` to listen on; port 0 picks a free port")
+	fs.StringVar(&one.Advertise, "advertise", "", "`host:port` to advertise to controllers and clients (default: --listen)")
+	fs.Func("keeper-port", "`port` that the lease keeper listens on while the agent is down (default: a free port, kept across restarts)", func(word string) error {
 		port, err := strconv.ParseUint(word, 10, 16)
 		if err != nil {
 			return errors.New("a port is a number from 0 to 65535")
@@ -134,47 +142,47 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 		one.KeeperPort = uint16(port)
 		return nil
 	})
-	fs.StringVar(&one.TaskAddress, "task-address", "", "`host` at which tasks of other nodes reach this node's (default: the host of --advertise)")
-	fs.StringVar(&controllers, "controllers", "", "API `addresses` of controllers, separated by commas")
-	fs.IntVar(&one.Threads, "threads-per-core", 0, "this `number` of the declared CPUs share a core")
+	fs.StringVar(&one.TaskAddress, "task-address", "", "`host` at which tasks on other nodes reach this node's tasks (default: the host of --advertise)")
+	fs.StringVar(&controllers, "controllers", "", "comma-separated API `addresses` of the controllers")
+	fs.IntVar(&one.Threads, "threads-per-core", 0, "`number` of hardware threads per core, for CPUs declared with --cpus")
 	fs.IntVar(&cpus, "cpus", 0, "declare this `number` of CPUs instead of detecting them")
-	fs.StringVar(&one.Memory, "memory", "", "declare this `size` of memory (512G) instead of detecting it; turns cgroups and GPU detection off\n"+
-		"unless --cgroups and --gpu-probe ask for them (for a real node see --real-memory)")
-	fs.StringVar(&one.RealMemory, "real-memory", "", "offer jobs this `size` of the machine's memory (default: that of NUMA nodes with CPUs, less a reserve)")
-	fs.IntVar(&gpus, "gpus", 0, "declare this `number` of GPUs")
-	fs.StringVar(&one.GPUType, "gpu-type", "", "their `type`, for example h100")
+	fs.StringVar(&one.Memory, "memory", "", "declare this `size` of memory (512G) instead of detecting it; disables cgroups and GPU detection\n"+
+		"unless --cgroups and --gpu-probe enable them (on a real node use --real-memory)")
+	fs.StringVar(&one.RealMemory, "real-memory", "", "`size` of the memory that jobs can allocate (default: the memory of NUMA nodes with CPUs, minus a reserve)")
+	fs.IntVar(&gpus, "gpus", 0, "declare this `number` of GPUs instead of detecting them")
+	fs.StringVar(&one.GPUType, "gpu-type", "", "`type` of the declared GPUs, for example h100")
 	var probe string
-	fs.StringVar(&probe, "gpu-probe", "", "`program` that reads GPUs, with arguments, or none (default also from "+probeVariable+", then muster-gpu\n"+
-		"beside this program unless resources are declared)")
-	fs.Float64Var(&one.GPUIntervalS, "gpu-interval", 0, "read GPUs every so many `seconds` (default 10)")
-	fs.Func("gres", "other devices, `NAME[:TYPE]=COUNT[:FILES]` (ib=2:/dev/infiniband/uverbs[0-1]); may be repeated", func(words string) error {
+	fs.StringVar(&probe, "gpu-probe", "", "`program` and arguments for GPU detection, or none (default: $"+probeVariable+", then muster-gpu\n"+
+		"next to this program unless resources are declared)")
+	fs.Float64Var(&one.GPUIntervalS, "gpu-interval", 0, "GPU polling interval in `seconds` (default 10)")
+	fs.Func("gres", "generic resource (GRES), `NAME[:TYPE]=COUNT[:FILES]` (ib=2:/dev/infiniband/uverbs[0-1]); may be repeated", func(words string) error {
 		one.Gres = append(one.Gres, words)
 		return nil
 	})
-	fs.StringVar(&features, "features", "", "`names` that jobs can ask for with --constraint, separated by commas")
-	fs.StringVar(&one.Block, "block", "", "`name` of the nodes with the fastest network among them: an NVLink domain, a rack")
-	fs.StringVar(&one.Switches, "switches", "", "`names` of the switches from the top to the node's own: spine1.leaf3")
-	fs.Func("profile", "`NAME=VALUE` that should be equal within a job: firmware, image; may be repeated. The driver of the GPUs is known by itself", func(words string) error {
+	fs.StringVar(&features, "features", "", "comma-separated node `features` that jobs can request with --constraint")
+	fs.StringVar(&one.Block, "block", "", "`name` of the node's topology block: the nodes that share the fastest network, such as an NVLink domain or a rack")
+	fs.StringVar(&one.Switches, "switches", "", "`path` of switches from the top level to the node's leaf switch, such as spine1.leaf3")
+	fs.Func("profile", "`NAME=VALUE` that should match on all nodes of a job, such as firmware or image; may be repeated.\nThe GPU driver version is added automatically", func(words string) error {
 		one.Profile = append(one.Profile, words)
 		return nil
 	})
 	fs.StringVar(&one.BootID, "boot-id", "", "declare this boot `id` instead of the kernel's")
-	fs.StringVar(&one.Cgroups, "cgroups", cgroupsAuto, "`whether` jobs are kept in control groups: on, off, or auto (unless resources are declared)")
-	fs.BoolVar(&one.NoIMEX, "no-imex", false, "give jobs no IMEX channel of their own: they see those that the site has made")
-	fs.BoolVar(&one.PrivateTmp, "private-tmp", false, "give each job a /tmp and a /dev/shm of its own; needs root")
-	fs.StringVar(&file, "nodes", "", "run the declared nodes of this `file`, a JSON list of objects with the keys dir, name, listen, advertise,\n"+
+	fs.StringVar(&one.Cgroups, "cgroups", cgroupsAuto, "cgroup confinement `mode` for jobs: on, off, or auto (on unless resources are declared)")
+	fs.BoolVar(&one.NoIMEX, "no-imex", false, "do not assign IMEX channels to jobs; they see the channels that the site created")
+	fs.BoolVar(&one.PrivateTmp, "private-tmp", false, "give each job a private /tmp and /dev/shm; requires root")
+	fs.StringVar(&file, "nodes", "", "run the nodes declared in this `file`, a JSON list of objects with the keys dir, name, listen, advertise,\n"+
 		"task_address, controllers, cpus, memory, gpus, gpu_type, gpu_probe, gpu_interval_s, gres, boot_id, features, block, switches, profile,\n"+
 		"cgroups, private_tmp, real_memory, no_imex, keeper_port")
-	fs.StringVar(&opts.supervisor, "supervisor", "", "`path` of muster-supervisor (default: beside this program)")
+	fs.StringVar(&opts.supervisor, "supervisor", "", "`path` of muster-supervisor (default: next to this program)")
 	level := slog.LevelInfo
 	if word := os.Getenv(levelVariable); word != "" {
 		if err := level.UnmarshalText([]byte(word)); err != nil {
-			return nil, fmt.Errorf("%s=%s: %w; it is debug, info, warn or error", levelVariable, word, err)
+			return nil, fmt.Errorf("%s=%s: %w; use debug, info, warn or error", levelVariable, word, err)
 		}
 	}
-	fs.TextVar(&opts.level, "log-level", level, "`level`: debug, info, warn or error (default also from "+levelVariable+")")
+	fs.TextVar(&opts.level, "log-level", level, "log `level`: debug, info, warn or error (also read from $"+levelVariable+")")
 	fs.BoolVar(&opts.version, "version", false, "print the version")
-	if err := fs.Parse(args); err != nil {
+	if err := parseFlags(fs, args, usage, help); err != nil {
 		return nil, err
 	}
 	if opts.version {
@@ -188,7 +196,7 @@ func parse(args []string, stderr io.Writer) (*options, error) {
 	}
 	if file != "" {
 		if one.Dir != "" || one.Name != "" {
-			return nil, errors.New("--nodes stands alone: each node's --dir, --name and so on are in the file")
+			return nil, errors.New("--nodes cannot be combined with --dir or --name: set each node's options in the file")
 		}
 		var err error
 		opts.nodes, err = readNodes(file)
@@ -205,7 +213,7 @@ func (o *options) findSupervisor() error {
 	if o.supervisor == "" {
 		self, err := os.Executable()
 		if err != nil {
-			return fmt.Errorf("find muster-supervisor beside this program: %w", err)
+			return fmt.Errorf("find muster-supervisor next to this program: %w", err)
 		}
 		o.supervisor = filepath.Join(filepath.Dir(self), "muster-supervisor")
 	}
@@ -214,7 +222,7 @@ func (o *options) findSupervisor() error {
 		return fmt.Errorf("find muster-supervisor: %w", err)
 	}
 	if info, err := os.Stat(path); err != nil || info.IsDir() || info.Mode()&0o111 == 0 {
-		return fmt.Errorf("there is no program %s; say with --supervisor where muster-supervisor is", path)
+		return fmt.Errorf("%s is not an executable file; give the path of muster-supervisor with --supervisor", path)
 	}
 	o.supervisor = path
 	return nil

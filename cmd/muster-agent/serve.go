@@ -42,7 +42,7 @@ func serveNode(ctx context.Context, d declared, supervisors *run.Pool, blobs *no
 		return err
 	}
 	if identity.Role() != pki.RoleNode || identity.Name() != d.Name {
-		return fmt.Errorf("the certificate in %s is that of %s %q, not of %s %q", filepath.Join(dir, "tls"),
+		return fmt.Errorf("the certificate in %s belongs to %s %q, not to %s %q", filepath.Join(dir, "tls"),
 			identity.Role(), identity.Name(), pki.RoleNode, d.Name)
 	}
 	monitor, stop := d.watchGPUs(ctx, dir, log)
@@ -52,13 +52,13 @@ func serveNode(ctx context.Context, d declared, supervisors *run.Pool, blobs *no
 	for ctx.Err() == nil {
 		err = serveLife(ctx, &d, dir, identity, monitor, supervisors, blobs, ready, log)
 		if errors.Is(err, node.ErrSuperseded) {
-			log.Warn("the agent stood still and a lease keeper stood in; the agent takes the node over again", "node", d.Name)
+			log.Warn("the agent stalled and a lease keeper took over; the agent is resuming control of the node", "node", d.Name)
 			continue
 		}
 		if !errors.Is(err, node.ErrInventoryChanged) {
 			return err
 		}
-		log.Info("the node joins again with the accelerators that it has now", "node", d.Name)
+		log.Info("rejoining with the node's changed GPU inventory", "node", d.Name)
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Ident
 	}
 	groups, store := d.confinement(dir, spec)
 	for _, sentence := range spec.GetLimitations() {
-		log.Info("what this node cannot offer", "node", d.Name, "limitation", sentence)
+		log.Info("node limitation", "node", d.Name, "limitation", sentence)
 	}
 	cfg := node.Config{
 		Dir: dir, Spec: spec, BootID: d.BootID, Addresses: d.Controllers, Supervisors: supervisors, Commands: commands(), BindCPUs: bind,
@@ -186,7 +186,7 @@ func listening(err error) error {
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
-	return fmt.Errorf("answer calls: %w", err)
+	return fmt.Errorf("serve requests: %w", err)
 }
 
 // plain serves HTTP/1 and HTTP/2 without encryption: on the local socket, the kernel says who calls.

@@ -33,7 +33,7 @@ const (
 
 // errDirect says that no way around would help. A controller that answers late because it, or this node, has too much to do would have even more
 // to do if a thousand nodes came to it through each other.
-var errDirect = errors.New("it takes connections from here: it is busy, not out of reach")
+var errDirect = errors.New("it accepts connections from this node: it is busy, not unreachable")
 
 // ways makes connections to controllers through other nodes, which let them through (serve.Handler). It is safe for concurrent use.
 type ways struct {
@@ -55,7 +55,7 @@ func newWays(config *tls.Config, peers func() []*nodev1.Peer) *ways {
 func (w *ways) dial(ctx context.Context, _, controller string) (net.Conn, error) {
 	if conn, err := (&net.Dialer{Timeout: directPatience}).DialContext(ctx, "tcp", controller); err == nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("no other node is asked for a way to %s: %w", controller, errDirect)
+		return nil, fmt.Errorf("not trying a relay to %s: %w", controller, errDirect)
 	}
 	var addresses []string
 	for _, p := range w.peers() {
@@ -74,7 +74,7 @@ func (w *ways) dial(ctx context.Context, _, controller string) (net.Conn, error)
 		if len(addresses) > 0 {
 			more = next.C
 		} else if out == 0 {
-			return nil, fmt.Errorf("no other node lets this one through to %s: %w", controller, errors.Join(errs...))
+			return nil, fmt.Errorf("no other node can relay to %s: %w", controller, errors.Join(errs...))
 		}
 		select {
 		case <-more:
@@ -133,7 +133,7 @@ func (w *ways) through(ctx context.Context, address, controller string) (_ net.C
 		return nil, fmt.Errorf("through %s: %s: %s", address, response.Status, strings.TrimSpace(string(why)))
 	}
 	if answer.Buffered() > 0 { // a controller waits for the first word
-		return nil, fmt.Errorf("through %s: it said more than it was asked", address)
+		return nil, fmt.Errorf("through %s: unexpected data after the relay's response", address)
 	}
 	return conn, nil
 }

@@ -26,9 +26,12 @@ const witnessVerb = "witness"
 
 const witnessUsage = `Usage: muster-agent witness --dir DIR [--for DURATION]
 
-Asks the other nodes of the cluster whether they have a lease, as the agent does while it has none. If so many have none that no node is
-replaced, it prints a new lease deadline for what runs here (nanoseconds on the boot-time clock) and exits with 0, otherwise with 1. Supervisors
-run it when their agent does not move the deadline. It reads the agent's certificate and the addresses of other nodes from DIR.
+Ask other nodes whether they hold a lease, as the agent does when its own has expired. If so many have none that the
+controllers will not replace any node, print a new lease deadline for this node's jobs (nanoseconds on the boot-time clock)
+and exit 0; otherwise exit 1.
+
+Supervisors run this command when their agent stops extending the deadline. The agent's certificate and the addresses of
+other nodes are read from DIR.
 
 Options:
 `
@@ -36,16 +39,14 @@ Options:
 // runWitness is the whole process; it returns the exit code.
 func runWitness(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	fs := flag.NewFlagSet("muster-agent witness", flag.ContinueOnError)
-	fs.SetOutput(stderr)
-	fs.Usage = func() { fmt.Fprint(stderr, witnessUsage); fs.PrintDefaults() }
-	dir := fs.String("dir", "", "`directory` of the agent")
-	limit := fs.Duration("for", 0, "ask for this `long` at most (default: the fence window)")
-	err := fs.Parse(args)
+	dir := fs.String("dir", "", "data `directory` of the agent")
+	limit := fs.Duration("for", 0, "give up after this `duration` (default: the fence window)")
+	err := parseFlags(fs, args, witnessUsage, stdout)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		return 0
 	case err == nil && (*dir == "" || fs.NArg() > 0):
-		err = errors.New("--dir is needed, and nothing but options")
+		err = errors.New("--dir is required, and only flags are accepted")
 	}
 	if err != nil {
 		fmt.Fprintf(stderr, "muster-agent witness: %v\n", err)
@@ -85,7 +86,7 @@ func askAround(ctx context.Context, dir string, limit time.Duration) (time.Durat
 	defer peers.Close()
 	deadline, ok := witness.GoOn(ctx, peers, record.GetBook(), window, clock)
 	if !ok {
-		return 0, fmt.Errorf("too few of %d nodes say that they have no lease either (more than %d must): this one may be replaced",
+		return 0, fmt.Errorf("too few of %d nodes report that they also have no lease (more than %d must): this node may be replaced",
 			record.GetBook().GetNodes(), record.GetBook().GetLimit())
 	}
 	return deadline, nil

@@ -38,7 +38,7 @@ func TestTheWitnessAsksAroundInThePlaceOfItsAgent(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(d.Dir, node.WitnessFile), record, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, text := witness("--for", "500ms"); code != 1 || out != "" || !strings.Contains(text, "this one may be replaced") {
+	if code, out, text := witness("--for", "500ms"); code != 1 || out != "" || !strings.Contains(text, "this node may be replaced") {
 		t.Errorf("while the other has a lease: %d, %q, %q", code, out, text)
 	}
 	s.mu.Lock()
@@ -50,7 +50,7 @@ func TestTheWitnessAsksAroundInThePlaceOfItsAgent(t *testing.T) {
 	if code != 0 || err != nil || text != "" || deadline < before+int64(time.Second) || deadline > run.BootNow()+int64(time.Second) {
 		t.Errorf("when the other has none: %d, %q, %q; it is %d now", code, out, text, run.BootNow())
 	}
-	if code, _, text := witness("more"); code != 2 || !strings.Contains(text, "--dir is needed") {
+	if code, _, text := witness("more"); code != 2 || !strings.Contains(text, "--dir is required") {
 		t.Errorf("a mistake in the command line: %d, %q", code, text)
 	}
 }

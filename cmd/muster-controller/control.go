@@ -14,8 +14,8 @@ func newControl(c *controller, peers *server.Peers) *control.Control {
 func (c *controller) block(sentence string) {
 	c.server.Block(sentence)
 	if sentence == "" {
-		c.log.Info("the states of the controllers agree again")
+		c.log.Info("the controllers' states agree again")
 		return
 	}
-	c.log.Error("no decisions are made", "reason", sentence)
+	c.log.Error("scheduling is halted", "reason", sentence)
 }

@@ -51,7 +51,7 @@ func (c *controller) enter(ctx context.Context) error {
 func (c *controller) foundOrJoin(ctx context.Context) error {
 	o := c.options
 	if c.formerErr != nil {
-		return fmt.Errorf("no cluster is founded, because this controller may have belonged to one: %w; start it with --join and without "+
+		return fmt.Errorf("refusing to bootstrap, because this controller may have belonged to a cluster: %w; start it with --join and without "+
 			"--bootstrap, or remove the file", c.formerErr)
 	}
 	if c.former.ClusterID != "" {
@@ -70,8 +70,8 @@ func (c *controller) foundOrJoin(ctx context.Context) error {
 		return err
 	}
 	if id := c.member.Predecessor(); id != "" {
-		return fmt.Errorf("no cluster is founded: controllers of an existing one call for their member %s at %s, whose state is not in %s. "+
-			"Start this controller with --join and the address of one of them", id, c.member.Address(), o.dir)
+		return fmt.Errorf("refusing to bootstrap: controllers of an existing cluster are contacting their member %s at %s, whose state is not in "+
+			"%s. Start this controller with --join and the address of one of them", id, c.member.Address(), o.dir)
 	}
 	return c.found()
 }
@@ -80,12 +80,12 @@ func (c *controller) foundOrJoin(ctx context.Context) error {
 func (c *controller) returnToCluster(ctx context.Context) error {
 	seeds := c.seeds()
 	if len(seeds) == 0 {
-		return fmt.Errorf("no cluster is founded: this controller belonged to cluster %s, its state is missing from %s, and it knows no other "+
-			"controller. Put the state back, or give --join. To found a new cluster, remove %s and run `muster-agent leave` on every node",
+		return fmt.Errorf("refusing to bootstrap: this controller belonged to cluster %s, its state is missing from %s, and it knows no other "+
+			"controller. Restore the state, or give --join. To bootstrap a new cluster, remove %s and run `muster-agent leave` on every node",
 			c.former.ClusterID, c.options.dir, markerPath(c.options.dir))
 	}
-	c.log.Warn("this controller has lost its state, so it founds no cluster; it rejoins its cluster as a new member. To found a new cluster "+
-		"instead, remove the marker", "cluster_id", c.former.ClusterID, "controllers", seeds, "marker", markerPath(c.options.dir))
+	c.log.Warn("this controller has lost its state, so it rejoins its cluster as a new member instead of bootstrapping. To bootstrap a new "+
+		"cluster, remove the marker file", "cluster_id", c.former.ClusterID, "controllers", seeds, "marker", markerPath(c.options.dir))
 	c.peers.SetControllers(seeds)
 	return c.server.JoinCluster(ctx, c.peers)
 }
@@ -111,7 +111,7 @@ func (c *controller) awaitTurnToFound(ctx context.Context) (exists bool, _ error
 			case status.GetClusterId() != "" || status.GetRevision() != nil || status.GetTerm() > 0:
 				return true, nil
 			case status.GetMayBootstrap() && status.GetMember().GetName() < c.options.name:
-				waitsFor = status.GetMember().GetName() + " founds it"
+				waitsFor = status.GetMember().GetName() + " bootstraps it"
 			}
 		}
 		if waitsFor == "" {
@@ -119,7 +119,7 @@ func (c *controller) awaitTurnToFound(ctx context.Context) (exists bool, _ error
 		}
 		if waitsFor != logged {
 			logged = waitsFor
-			c.log.Warn("a cluster is founded only when every controller of --join has answered that it has none", "waiting", waitsFor)
+			c.log.Warn("waiting to bootstrap until every controller in --join confirms that it has no cluster", "waiting", waitsFor)
 		}
 		if err := pause(ctx, askPause); err != nil {
 			return false, err
@@ -131,7 +131,7 @@ func (c *controller) awaitTurnToFound(ctx context.Context) (exists bool, _ error
 func (c *controller) found() error {
 	id := make([]byte, 16)
 	if _, err := rand.Read(id); err != nil {
-		return fmt.Errorf("make the cluster's id: %w", err)
+		return fmt.Errorf("generate the cluster id: %w", err)
 	}
 	err := c.member.Bootstrap(&logv1.Bootstrap{Configuration: c.options.bootstrap, Incarnation: 1, ClusterId: hex.EncodeToString(id)})
 	if errors.Is(err, replica.ErrBootstrapped) {

@@ -18,6 +18,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/muster-hpc/muster/fsm/replica"
@@ -30,14 +32,14 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	err := command(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
-	switch {
-	case err == nil:
-	case errors.Is(err, flag.ErrHelp):
-		os.Exit(2)
-	default:
-		fmt.Fprintln(os.Stderr, "muster-controller: "+rpc.Sentence(err))
-		os.Exit(1)
+	if err == nil {
+		return
 	}
+	fmt.Fprintln(os.Stderr, "muster-controller: "+rpc.Sentence(err))
+	if errors.Is(err, errUsage) {
+		os.Exit(2)
+	}
+	os.Exit(1)
 }
 
 // command carries out the verb in args; without one it runs a controller until ctx ends.
@@ -46,15 +48,20 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	if len(args) > 0 && args[0] != "" && args[0][0] != '-' {
 		verb, args = args[0], args[1:]
 	}
-	switch verb {
-	case "version":
+	if verb == "help" {
+		verb, args = helpTopic(args), []string{"--help"}
+	}
+	if _, known := helpPages[verb]; !known {
+		return fmt.Errorf("unknown command %q; to run a controller, give only flags\n\n%s", verb, strings.TrimSpace(commandList))
+	}
+	if verb == "version" && !slices.ContainsFunc(args, isHelpFlag) {
 		_, err := fmt.Fprintln(stdout, "muster-controller", version.Version)
 		return err
-	case "", "rejoin", "verify":
-	default:
-		return fmt.Errorf("unknown verb %q: there are rejoin, verify and version; without a verb a controller runs", verb)
 	}
-	o, err := parse(verb, args, stderr)
+	o, err := parse(verb, args, stdout)
+	if errors.Is(err, flag.ErrHelp) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -63,14 +70,14 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		if err := replica.VerifyDir(o.dir); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(stdout, "the files in %s are whole\n", o.dir)
+		_, err := fmt.Fprintf(stdout, "the files in %s are intact\n", o.dir)
 		return err
 	case "rejoin":
 		if err := replica.SetAside(o.dir); err != nil {
 			return err
 		}
 		if o.name == "" {
-			_, err := fmt.Fprintf(stdout, "the state in %s was set aside; start the controller with --join and it comes back as a learner\n", o.dir)
+			_, err := fmt.Fprintf(stdout, "the state in %s was set aside; start the controller with --join to rejoin as a learner\n", o.dir)
 			return err
 		}
 	}

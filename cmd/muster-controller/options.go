@@ -27,33 +27,36 @@ type options struct {
 	level               slog.Level
 }
 
-// parse reads the flags for a verb and says what is wrong with them.
-func parse(verb string, args []string, stderr io.Writer) (*options, error) {
+// parse reads the flags for a verb and says what is wrong with them. If they ask for help, it writes the verb's page to help and
+// returns flag.ErrHelp.
+func parse(verb string, args []string, help io.Writer) (*options, error) {
 	o := &options{}
-	flags := flag.NewFlagSet("muster-controller "+verb, flag.ContinueOnError)
-	flags.SetOutput(stderr)
-	flags.StringVar(&o.dir, "dir", "", "data `directory`; tls/ in it has the certificates")
+	flags := flag.NewFlagSet(strings.TrimSpace("muster-controller "+verb), flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	flags.StringVar(&o.dir, "dir", "", "data `directory`, with the certificates in tls/")
 	flags.StringVar(&o.name, "name", "", "`name` of this controller, as in its certificate")
-	flags.StringVar(&o.listen, "listen", "", "`HOST:PORT` for users, agents and other controllers")
-	flags.StringVar(&o.advertise, "advertise", "", "`HOST:PORT` at which they reach it, if not --listen")
-	flags.StringVar(&o.raft, "raft", "", "`HOST:PORT` for Raft")
-	flags.StringVar(&o.raftAdvertise, "raft-advertise", "", "`HOST:PORT` at which the others reach it, if not --raft")
-	bootstrap := flags.String("bootstrap", "", "found a cluster with the configuration in this `file` (JSON), unless this controller\n"+
-		"has been in one or a controller of --join has one")
-	join := flags.String("join", "", "join the cluster of these controllers (`HOST:PORT[,…]`); nothing happens if this is a member")
-	timing := flags.String("timing", "production", "`profile` of timeouts: production, or development for a dead leader to be replaced sooner")
-	flags.TextVar(&o.level, "log-level", slog.LevelInfo, "`level` of the log: debug, info, warn or error")
-	if err := flags.Parse(args); err != nil {
-		if !errors.Is(err, flag.ErrHelp) {
-			err = errors.Join(flag.ErrHelp, err)
-		}
+	flags.StringVar(&o.listen, "listen", "", "`HOST:PORT` to serve the API on, for users, agents and other controllers")
+	flags.StringVar(&o.advertise, "advertise", "", "API `HOST:PORT` to advertise (default: --listen)")
+	flags.StringVar(&o.raft, "raft", "", "`HOST:PORT` to listen on for Raft traffic")
+	flags.StringVar(&o.raftAdvertise, "raft-advertise", "", "Raft `HOST:PORT` to advertise (default: --raft)")
+	bootstrap := flags.String("bootstrap", "", "bootstrap a new cluster with the configuration in this JSON `file`; ignored if this controller\n"+
+		"or a controller in --join already belongs to a cluster")
+	join := flags.String("join", "", "join the cluster of the controllers at `HOST:PORT[,…]`; ignored if this controller is already a member")
+	timing := flags.String("timing", "production", "timeout `profile`: production, or development for faster leader failover")
+	flags.TextVar(&o.level, "log-level", slog.LevelInfo, "log `level`: debug, info, warn or error")
+	err := flags.Parse(args)
+	if errors.Is(err, flag.ErrHelp) {
+		printHelp(help, verb, flags)
 		return nil, err
 	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w: see `%s --help`", errUsage, err, flags.Name())
+	}
 	if flags.NArg() > 0 {
-		return nil, fmt.Errorf("%q is no flag: all arguments are flags", flags.Arg(0))
+		return nil, fmt.Errorf("unexpected argument %q: only flags are accepted", flags.Arg(0))
 	}
 	if o.dir == "" {
-		return nil, errors.New("--dir is needed: the data directory")
+		return nil, errors.New("--dir (the data directory) is required")
 	}
 	switch *timing {
 	case "production":
@@ -61,14 +64,14 @@ func parse(verb string, args []string, stderr io.Writer) (*options, error) {
 	case "development":
 		o.timing = replica.Development()
 	default:
-		return nil, fmt.Errorf("--timing %q is no profile: there are production and development", *timing)
+		return nil, fmt.Errorf("invalid --timing %q: use production or development", *timing)
 	}
 	if verb == "verify" || verb == "rejoin" && o.name == "" {
 		return o, nil
 	}
 	for _, need := range []struct{ name, value string }{{"name", o.name}, {"listen", o.listen}, {"raft", o.raft}} {
 		if need.value == "" {
-			return nil, fmt.Errorf("--%s is needed", need.name)
+			return nil, fmt.Errorf("--%s is required", need.name)
 		}
 	}
 	for _, address := range []struct{ name, value string }{
@@ -82,10 +85,10 @@ func parse(verb string, args []string, stderr io.Writer) (*options, error) {
 		}
 	}
 	if verb == "rejoin" && *bootstrap != "" {
-		return nil, errors.New("rejoin enters an existing cluster: leave --bootstrap out")
+		return nil, errors.New("rejoin joins an existing cluster: omit --bootstrap")
 	}
 	if verb == "rejoin" && *join == "" {
-		return nil, errors.New("rejoin needs --join with the address of a controller that serves, or only --dir")
+		return nil, errors.New("rejoin needs --join with the address of a running controller, or only --dir")
 	}
 	if *bootstrap != "" {
 		configuration, err := readConfiguration(*bootstrap)

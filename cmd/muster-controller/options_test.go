@@ -24,7 +24,7 @@ func TestFlagsThatMakeNoSenseAreExplained(t *testing.T) {
 		"no directory":            {nil, "--dir"},
 		"no name":                 {[]string{"--dir", dir}, "--name"},
 		"no port":                 {append(full[:4:4], "--listen", "127.0.0.1", "--raft", "127.0.0.1:0"), "HOST:PORT"},
-		"rejoin that founds":      {append(append([]string{"rejoin"}, full...), "--bootstrap", bad, "--join", "a:1"), "leave --bootstrap out"},
+		"rejoin that founds":      {append(append([]string{"rejoin"}, full...), "--bootstrap", bad, "--join", "a:1"), "omit --bootstrap"},
 		"a configuration too few": {append(full[:8:8], "--bootstrap", filepath.Join(dir, "none")), "none"},
 		"a bad configuration":     {append(full[:8:8], "--bootstrap", bad), "bad.json"},
 		"a bad seed":              {append(full[:8:8], "--join", "a:1,b"), "\"b\""},

@@ -60,7 +60,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		return err
 	}
 	if identity.Name() != o.name || identity.Role() != pki.RoleController {
-		return fmt.Errorf("the certificate in %s/tls is that of %s %q; this is to be controller %q: give it its own certificate",
+		return fmt.Errorf("the certificate in %s/tls belongs to %s %q, not to controller %q: install this controller's own certificate",
 			o.dir, identity.Role(), identity.Name(), o.name)
 	}
 	listener, err := net.Listen("tcp", o.listen)
@@ -113,9 +113,9 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 		})
 	}
 	part("serve the API", func() error { return c.http.ServeTLS(listener, "", "") })
-	part("answer calls", func() error { return c.server.Run(background) })
+	part("serve requests", func() error { return c.server.Run(background) })
 	part("lead", func() error { return c.member.Lead(background, c.control.Lead) })
-	part("keep the marker", func() error { return c.keepMarker(background) })
+	part("update the cluster marker file", func() error { return c.keepMarker(background) })
 	err := c.enter(ctx)
 	if err == nil {
 		c.updateMarker()
@@ -143,14 +143,14 @@ func (c *controller) leave() {
 	c.log.Info("leaving")
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	if err := c.server.TransferLeadership(ctx); err != nil {
-		c.log.Warn("leadership could not be handed over; the others elect a leader when they notice", "error", err)
+		c.log.Warn("leadership transfer failed; the other controllers will elect a leader after their timeout", "error", err)
 	}
 	cancel()
 	c.server.Drain()
 	ctx, cancel = context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if err := c.http.Shutdown(ctx); err != nil {
-		c.log.Warn("some calls were cut off", "error", err)
+		c.log.Warn("shutdown interrupted some requests", "error", err)
 		if err := c.http.Close(); err != nil {
 			c.log.Warn("closing connections", "error", err)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/e2e/cluster"
 )
 
-// hookScript is a site's submission program: what it does is decided by the job's name.
+// hookScript is a site's submit hook: what it does is decided by the job's name.
 const hookScript = `#!/bin/sh
 spec=$(cat)
 name=$(printf %s "$spec" | sed -n 's/.*"name": *"\([a-z]*\)".*/\1/p')
@@ -42,11 +42,11 @@ func TestTheSitesSubmissionProgramHasItsSay(t *testing.T) {
 	}
 	for name, sentence := range map[string]string{
 		"refuse":  "jobs of this site need an account: use --account",
-		"quiet":   "the site's submission program " + hook + " refused the job without saying why (exit status 4)",
-		"hang":    "the site's submission program " + hook + " gave no answer within 5s; tell an operator",
-		"garbage": "the site's submission program " + hook + " printed something that is no job specification",
-		"flood":   "the site's submission program " + hook + " printed more than 1048576 bytes; tell an operator",
-		"die":     "the site's submission program " + hook + " was ended by a signal (killed); tell an operator",
+		"quiet":   "the site's submit hook " + hook + " refused the job without giving a reason (exit status 4)",
+		"hang":    "the site's submit hook " + hook + " did not respond within 5s; contact an operator",
+		"garbage": "the site's submit hook " + hook + " printed an invalid job specification",
+		"flood":   "the site's submit hook " + hook + " printed more than 1048576 bytes; contact an operator",
+		"die":     "the site's submit hook " + hook + " was killed by a signal (killed); contact an operator",
 	} {
 		out := submit(name)
 		if out.Code != 1 || out.Stdout != "" || !strings.Contains(out.Stderr, sentence) {
@@ -72,7 +72,7 @@ func TestTheSitesSubmissionProgramHasItsSay(t *testing.T) {
 	if err := os.Remove(hook); err != nil {
 		t.Fatal(err)
 	}
-	if out := submit("plain"); out.Code != 1 || !strings.Contains(out.Stderr, "the site's submission program cannot be run (") {
+	if out := submit("plain"); out.Code != 1 || !strings.Contains(out.Stderr, "the site's submit hook cannot be run (") {
 		t.Errorf("without the program: exit %d, %q, %q", out.Code, out.Stdout, out.Stderr)
 	}
 }

@@ -87,8 +87,8 @@ func TestASoleControllerOnAnOldCopyOfItsDisk(t *testing.T) {
 	next := submitScript(c, useGPUs, "-w", "n1", "--gpus=2")
 	mustBeHigherID(t, next, unseen)
 	c.WaitState(historyPatience, next, "COMPLETED")
-	awaitOutput(c, "went back in time", "cluster", "status")
-	awaitOutput(c, "went back in time", "nodes", "--json")
+	awaitOutput(c, "state rollback detected", "cluster", "status")
+	awaitOutput(c, "state rollback detected", "nodes", "--json")
 	c.WaitState(historyPatience, finished, "FAILED")
 	if _, exit := c.JobState(finished); exit != "3:0" {
 		t.Errorf("the job that ended in the lost history has the exit %s", exit)
@@ -145,7 +145,7 @@ func TestARollbackIsFoundAfterTheLogHasPassedWhatTheNodeSaw(t *testing.T) {
 
 	c.Dev("start", "n2")
 	c.WaitState(historyPatience, submitScript(c, useGPUs, "-w", "n2", "--gpus=2"), "COMPLETED")
-	awaitOutput(c, "went back in time", "cluster", "status")
+	awaitOutput(c, "state rollback detected", "cluster", "status")
 }
 
 func TestAMajorityOnOldStateGivesNoJobIDOutTwice(t *testing.T) {
@@ -167,7 +167,7 @@ func TestAMajorityOnOldStateGivesNoJobIDOutTwice(t *testing.T) {
 	c.WaitState(historyPatience, next, "COMPLETED")
 	c.Dev("start", "c1")
 	c.Dev("stop", "leader")
-	awaitOutput(c, "went back in time", "cluster", "status")
+	awaitOutput(c, "state rollback detected", "cluster", "status")
 }
 
 // agentOf starts the agent of node n1 by hand, as an operator would, with other controllers on its command line.

@@ -35,7 +35,7 @@ func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
 			if out.Code != 0 || !strings.Contains(out.Stdout, look.shows) {
 				t.Errorf("%s: exit %d, %q, %q", look.line, out.Code, out.Stdout, out.Stderr)
 			}
-			for _, part := range []string{"as of ", " ago: no quorum: 1 of 3 controllers answers (", gone, stopped, " are silent)", "running work goes on"} {
+			for _, part := range []string{"as of ", " ago: no quorum: 1 of 3 controllers answers (", gone, stopped, " are silent)", "running jobs are not affected"} {
 				if !strings.Contains(out.Stderr, part) {
 					t.Errorf("%s does not say %q: %q", look.line, part, out.Stderr)
 				}
@@ -50,7 +50,7 @@ func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
 		}
 		// The one that was stopped has the request before it, and may take it up when it goes on.
 		out = c.RunWith(cluster.Command{Dir: c.Dir, Name: "sbatch", Args: []string{"-H", "--wrap", "true"}, Env: []string{"MUSTER_TIMEOUT=2"}})
-		if out.Code != 1 || out.Stdout != "" || !strings.Contains(out.Stderr, "1 of 3 controllers answers") || !strings.Contains(out.Stderr, "is not known") {
+		if out.Code != 1 || out.Stdout != "" || !strings.Contains(out.Stderr, "1 of 3 controllers answers") || !strings.Contains(out.Stderr, "may or may not have taken effect") {
 			t.Errorf("sbatch: exit %d, %q, %q", out.Code, out.Stdout, out.Stderr)
 		}
 	})

@@ -97,7 +97,7 @@ func TestANodeThatStopsWhileItPreparesIsReplacedBeforeAnythingRan(t *testing.T) 
 	answer := look(id)
 	attempt = answer.Attempts[0]
 	if attempt.Fence.Placement != 2 || slices.Contains(nodesOf(attempt), stopped.Number) || len(attempt.Unprepared) != 1 || attempt.Unprepared[0].Node != stopped.Number ||
-		!strings.Contains(attempt.Unprepared[0].Sentence, "node n2 did not get ready within 3s") {
+		!strings.Contains(attempt.Unprepared[0].Sentence, "node n2 did not become ready within 3s") {
 		t.Errorf("the attempt is %v", attempt)
 	}
 	if failures := node("n2").LaunchFailures; failures != 1 {

@@ -320,7 +320,7 @@ func TestTheDefaultBounds(t *testing.T) {
 	}
 	several.recovered(died, 20*time.Second)
 	alone.recovered(died, 20*time.Second)
-	for g, want := range map[*gang]string{several: "none of the job's other nodes reaches it", alone: "what ran there has stopped itself"} {
+	for g, want := range map[*gang]string{several: "none of the job's other nodes can reach it", alone: "tasks on it have self-fenced"} {
 		if sentence := g.attempts()[0].EndSentence; !strings.Contains(sentence, want) {
 			t.Errorf("it ended because %s, not because %s", sentence, want)
 		}

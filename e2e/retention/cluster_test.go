@@ -214,7 +214,7 @@ var cases = map[string]func(s *scenario) (check func()){
 		id := s.submit(s.stage("", trainerRun), "", 0, ".")
 		return func() {
 			s.entered(id, 4)
-			s.prune([]string{"Would keep step 200", "no number of checkpoints to keep is set"}, id, "--dry-run")
+			s.prune([]string{"Would keep step 200", "--checkpoint-keep is not set"}, id, "--dry-run")
 			s.prune([]string{
 				"checkpoint-100 (checkpoint-300/trainer_state.json names it as best_model_checkpoint)", "Would remove step 200",
 				"checkpoint-200 (2 newer steps replace it)", "checkpoint-300 (it is among the newest 2 of its series)",

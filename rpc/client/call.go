@@ -47,7 +47,7 @@ func (u *unary) Close() error       { return nil }
 func (u *unary) Send(msg any) error {
 	message, ok := msg.(proto.Message)
 	if !ok {
-		return fmt.Errorf("send a request: a %T is no message", msg)
+		return fmt.Errorf("send a request: %T is not a protobuf message", msg)
 	}
 	data, err := proto.Marshal(message)
 	if err != nil {
@@ -71,14 +71,14 @@ func (u *unary) Receive(msg any) error {
 	u.done = true
 	message, ok := msg.(proto.Message)
 	if !ok {
-		return fmt.Errorf("receive an answer: a %T is no message", msg)
+		return fmt.Errorf("receive a response: %T is not a protobuf message", msg)
 	}
 	data, err := u.run()
 	if err != nil {
 		return err
 	}
 	if err := proto.Unmarshal(data, message); err != nil {
-		return fmt.Errorf("decode the answer: %w", err)
+		return fmt.Errorf("decode the response: %w", err)
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func (a *attempts) loop() ([]byte, error) {
 	began := time.Now()
 	a.round = a.u.balancer.order()
 	if len(a.round) == 0 {
-		return nil, rpc.Refuse(connect.CodeUnavailable, "NO_CONTROLLERS", "", "no address of a controller is known")
+		return nil, rpc.Refuse(connect.CodeUnavailable, "NO_CONTROLLERS", "", "no controller address is known")
 	}
 	a.next()
 	silence := a.u.balancer.hedgeAfter + min(a.u.wait, maxPollExtra)
@@ -299,20 +299,20 @@ func (a *attempts) giveUp(began time.Time) error {
 	if name != "" {
 		name = " of cluster " + name
 	}
-	sentence := fmt.Sprintf("no controller%s gave an answer within %s (%s)", name, time.Since(began).Round(100*time.Millisecond), strings.Join(tried, "; "))
+	sentence := fmt.Sprintf("no controller%s responded within %s (%s)", name, time.Since(began).Round(100*time.Millisecond), strings.Join(tried, "; "))
 	reason := "NO_ANSWER"
 	switch {
 	case a.allRefused():
-		sentence = fmt.Sprintf("no controller%s answers: nothing listens at %s; running work goes on", name, strings.Join(a.u.balancer.addresses(), ", "))
+		sentence = fmt.Sprintf("no controller%s answers: nothing listens at %s; running jobs are not affected", name, strings.Join(a.u.balancer.addresses(), ", "))
 	case a.quorum != nil:
 		reason, sentence = rpc.ReasonNoQuorum, rpc.Sentence(a.quorum)
 	}
 	switch {
 	case a.u.reads():
 	case a.unclear || len(a.running) > 0:
-		sentence += "; whether the request took effect is not known: look before you repeat it"
+		sentence += "; the request may or may not have taken effect: check before you repeat it"
 	default:
-		sentence += "; nothing was decided"
+		sentence += "; the request had no effect"
 	}
 	return rpc.Refuse(connect.CodeUnavailable, reason, strings.TrimPrefix(a.u.spec.Procedure, "/"), sentence)
 }

@@ -106,7 +106,7 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 	controllerTLS, nodeTLS, err := userTLS(answer.CaPem)
 	if err != nil {
 		return nil, rpc.Refuse(connect.CodeInternal, rpc.ReasonInternal, voucher.socket,
-			"the agent's answer is not usable: "+err.Error())
+			"invalid response from the agent: "+err.Error())
 	}
 	c := build(Direct{
 		Controllers: answer.Controllers,

@@ -101,12 +101,12 @@ func (v *voucher) ask(ctx context.Context) (_ *nodev1.VouchResponse, later bool,
 			return nil, later, rpc.Local(err)
 		}
 		return nil, later, rpc.Refuse(connect.CodeUnavailable, "NO_AGENT", v.socket, fmt.Sprintf(
-			"cannot ask the agent of this node who you are (%s: %s): is muster-agent running here? For another socket set %s",
+			"cannot authenticate through this node's agent (%s: %s): is muster-agent running here? For another socket set %s",
 			v.socket, rpc.Sentence(err), SocketVariable))
 	}
 	if len(answer.Controllers) == 0 {
 		return nil, true, rpc.Refuse(connect.CodeUnavailable, "NO_CONTROLLERS", v.socket,
-			"the agent of this node knows no controllers: it has not joined the cluster yet; see its log")
+			"this node's agent knows no controllers: it has not joined the cluster yet; see its log")
 	}
 	return answer, false, nil
 }

@@ -33,7 +33,7 @@ func (d *secureDialer) dial(ctx context.Context, network, address string) (net.C
 	case d.slots <- struct{}{}:
 		defer func() { <-d.slots }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("wait for other connections to be made: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("wait for other connection attempts: %w", context.Cause(ctx))
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, fmt.Errorf("no connection to %s within %v", address, dialTimeout))
 	defer cancel()

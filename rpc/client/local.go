@@ -55,7 +55,7 @@ func Heartbeat(ctx context.Context, config Config, progress *nodev1.HeartbeatReq
 		case <-ctx.Done():
 			timer.Stop()
 			return nil, rpc.Refuse(connect.CodeUnavailable, "NO_AGENT", socket, fmt.Sprintf(
-				"the agent of this node does not listen at %s (%s): is muster-agent running here? For another socket set %s",
+				"this node's agent is not listening at %s (%s): is muster-agent running here? For another socket set %s",
 				socket, rpc.Sentence(err), SocketVariable))
 		case <-timer.C:
 		}

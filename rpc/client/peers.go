@@ -43,7 +43,7 @@ func (p *Peers) Lease(ctx context.Context, address string) (*nodev1.LeaseRespons
 func (p *Peers) Greet(ctx context.Context, address string) error {
 	conn, err := (&tls.Dialer{Config: p.config}).DialContext(ctx, "tcp", address)
 	if err != nil {
-		return fmt.Errorf("greet the agent at %s: %w", address, err)
+		return fmt.Errorf("handshake with the agent at %s: %w", address, err)
 	}
 	_ = conn.Close() // it has answered
 	return nil

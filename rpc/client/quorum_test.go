@@ -51,7 +51,7 @@ func TestAWriteWithoutAQuorumIsTriedToItsEndAndNothingWasDecided(t *testing.T) {
 	if d := time.Since(began); d < 2900*time.Millisecond {
 		t.Errorf("it was given up after %v", d)
 	}
-	if said := rpc.Sentence(err); rpc.Reason(err) != rpc.ReasonNoQuorum || !strings.HasPrefix(said, quorumSentence) || !strings.HasSuffix(said, "nothing was decided") {
+	if said := rpc.Sentence(err); rpc.Reason(err) != rpc.ReasonNoQuorum || !strings.HasPrefix(said, quorumSentence) || !strings.HasSuffix(said, "the request had no effect") {
 		t.Errorf("the write: %v", err)
 	}
 }
@@ -70,7 +70,7 @@ func TestAWriteThatWasCutOffOnceIsNotSaidToBeUndecided(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	_, err := s.client(address).Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID(), Jobs: []*apiv1.JobSubmission{{}}})
-	if said := rpc.Sentence(err); !strings.Contains(said, "is not known") || strings.Contains(said, "nothing was decided") {
+	if said := rpc.Sentence(err); !strings.Contains(said, "may or may not have taken effect") || strings.Contains(said, "the request had no effect") {
 		t.Errorf("the write: %v", err)
 	}
 }
@@ -80,7 +80,7 @@ func TestAReadThatNobodyAnswersIsNotSaidToHaveHadAnEffect(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, err := s.client(s.dead()).Jobs().GetStep(ctx, &apiv1.GetStepRequest{})
-	if said := rpc.Sentence(err); err == nil || strings.Contains(said, "took effect") {
+	if said := rpc.Sentence(err); err == nil || strings.Contains(said, "taken effect") {
 		t.Errorf("the read: %v", err)
 	}
 }
@@ -106,7 +106,7 @@ func TestAReadSaysSoonThatNobodyListens(t *testing.T) {
 	if connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("the read: %v", err)
 	}
-	for _, part := range append(c.Controllers(), "no controller of cluster test answers", "running work goes on") {
+	for _, part := range append(c.Controllers(), "no controller of cluster test answers", "running jobs are not affected") {
 		if !strings.Contains(rpc.Sentence(err), part) {
 			t.Errorf("%q does not say %q", rpc.Sentence(err), part)
 		}

@@ -45,7 +45,7 @@ func (s *serverStream) Close() error {
 func (s *serverStream) Send(msg any) error {
 	message, ok := msg.(proto.Message)
 	if !ok {
-		return fmt.Errorf("send a request: a %T is no message", msg)
+		return fmt.Errorf("send a request: %T is not a protobuf message", msg)
 	}
 	data, err := proto.Marshal(message)
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *serverStream) Receive(msg any) error {
 		return rpc.Local(noQuorum)
 	}
 	return rpc.Refuse(connect.CodeUnavailable, "NO_ANSWER", strings.TrimPrefix(s.spec.Procedure, "/"),
-		"no controller would begin the stream ("+strings.Join(said, "; ")+"); it only reads, so that it can be asked for again")
+		"no controller accepted the stream ("+strings.Join(said, "; ")+"); the request is read-only and safe to retry")
 }
 
 // open begins the stream at one controller and waits for its first message.

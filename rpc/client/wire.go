@@ -83,7 +83,7 @@ func (c codec) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error 
 	}
 	var buffer bytes.Buffer
 	if _, err := buffer.ReadFrom(src); err != nil {
-		return fmt.Errorf("read an answer: %w", err)
+		return fmt.Errorf("read a response: %w", err)
 	}
 	f.data = buffer.Bytes()
 	return nil

@@ -48,12 +48,12 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 	case entry == nil:
 		return nil, malformed("checkpoint", "the request has no checkpoint")
 	case path.Clean(entry.Path) != entry.Path: // one entry for each path: it must have one spelling
-		return nil, malformed("checkpoint.path", "the path %q is not in its shortest form, %q", entry.Path, path.Clean(entry.Path))
+		return nil, malformed("checkpoint.path", "the path %q is not canonical; use %q", entry.Path, path.Clean(entry.Path))
 	}
 	job := s.replica.View().Job(entry.JobId)
 	if job != nil && job.Owner.GetUid() == rpc.PrincipalOf(ctx).Uid && checkpoint.IsDeclared(job, entry.Path) {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, "CHECKPOINT_INVALID", "checkpoint "+entry.Path, fmt.Sprintf(
-			"%s is a directory that job %d declared for its checkpoints, or above one, and is none itself: save into a directory or file below it, and name that",
+			"%s is, or contains, a --checkpoint-dir of job %d and cannot be a checkpoint itself: save into a directory or file below it, and name that",
 			entry.Path, job.Id))
 	}
 	command, err := accept(ctx, request.RequestId, request)
@@ -72,7 +72,7 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 // UpdateCheckpoint pins an entry, or takes it out of the choice.
 func (s checkpointService) UpdateCheckpoint(ctx context.Context, request *apiv1.UpdateCheckpointRequest) (*apiv1.UpdateCheckpointResponse, error) {
 	if request.Change == nil {
-		return nil, malformed("change", "the request does not say what to do with the checkpoint")
+		return nil, malformed("change", "the request specifies no change to the checkpoint")
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {

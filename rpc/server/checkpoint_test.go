@@ -109,7 +109,7 @@ func TestADeclaredDirectoryIsNotEntered(t *testing.T) {
 	fence := c.started(id, "n1")
 	dir := fmt.Sprintf("/data/ckpt-%d", id)
 	for _, path := range []string{dir, "/data"} {
-		if _, err := commit(t, alice, saved(id, fence, 1, path)); rpc.Reason(err) != "CHECKPOINT_INVALID" || !strings.Contains(rpc.Sentence(err), "is none itself") {
+		if _, err := commit(t, alice, saved(id, fence, 1, path)); rpc.Reason(err) != "CHECKPOINT_INVALID" || !strings.Contains(rpc.Sentence(err), "cannot be a checkpoint itself") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

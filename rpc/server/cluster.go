@@ -61,7 +61,7 @@ func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNo
 		return nil, err
 	}
 	if request.Change == nil {
-		return nil, malformed("change", "the request does not say what to do with the nodes")
+		return nil, malformed("change", "the request specifies no change to the nodes")
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
@@ -149,7 +149,7 @@ func (s *Server) silentOf(ctx context.Context, nodes []*apiv1.Node) []*apiv1.Sil
 		defer cancel()
 		status, err := service.Status(ctx, &peerv1.StatusRequest{SilentNodes: true})
 		if err != nil {
-			s.log.Debug("the leader did not say which nodes are silent", "error", err)
+			s.log.Debug("could not get the unresponsive nodes from the leader", "error", err)
 		}
 		all = status.GetSilent()
 	}
@@ -202,7 +202,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 			}
 			group.Go(func() {
 				if address := s.twin(ctx, []string{member.ApiAddress}); address != "" {
-					member.Troubles = append(member.Troubles, "a copy of it answers at "+address)
+					member.Troubles = append(member.Troubles, "a duplicate of it is running at "+address)
 				}
 			})
 			continue
@@ -231,7 +231,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 				}
 				if at := reached[member.Id]; at != "" && at != status.Member.RaftAddress {
 					member.Troubles = append(member.Troubles, fmt.Sprintf(
-						"says that it is at %s, but the others reach it at %s: its data directory was moved or copied", status.Member.RaftAddress, at))
+						"advertises %s, but the other controllers reach it at %s: its data directory was moved or copied", status.Member.RaftAddress, at))
 				}
 			}
 		})
@@ -288,7 +288,7 @@ func (s clusterService) ChangeMember(ctx context.Context, request *apiv1.ChangeM
 	change, isTransfer := request.Change.(*apiv1.ChangeMemberRequest_Transfer)
 	first, toAny := s.replica.Leader().ID, isTransfer && change.Transfer == "-"
 	moved := func() bool { now := s.replica.Leader().ID; return toAny && first != "" && now != "" && now != first }
-	err := s.onLeader(ctx, "the change of members",
+	err := s.onLeader(ctx, "the membership change",
 		func(err error) bool { return s.unsent(err) || unclear(err) },
 		func(ctx context.Context) (err error) {
 			if !moved() {
@@ -337,7 +337,7 @@ func (s clusterService) PutBlob(ctx context.Context, request *apiv1.PutBlobReque
 	}
 	if len(request.Data) > rpc.MaxBlobPieceBytes {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, "data", fmt.Sprintf(
-			"the piece has %d bytes; the limit is %d", len(request.Data), rpc.MaxBlobPieceBytes))
+			"the chunk has %d bytes; the limit is %d", len(request.Data), rpc.MaxBlobPieceBytes))
 	}
 	stored, err := s.putPiece(ctx, rpc.PrincipalOf(ctx), request)
 	if err != nil {
@@ -372,7 +372,7 @@ func readable(view *fsm.View, principal *apiv1.Principal, request *apiv1.GetBlob
 		// One answer for "no such job", "not yours" and "no such blob": contents must not be guessed by their hash.
 		if job == nil || !refersTo(view, job, request.Sha256) || !mayRead(view, principal, job) {
 			return nil, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, fmt.Sprintf("job %d", request.JobId),
-				fmt.Sprintf("%s may not read this script or environment: job %d is not theirs, does not run there, or does not refer to it",
+				fmt.Sprintf("%s may not read this script or environment: job %d belongs to another user, does not run on that node, or does not refer to it",
 					rpc.Caller(principal), request.JobId))
 		}
 	}

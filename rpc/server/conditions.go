@@ -38,7 +38,7 @@ func (h *hold) findings(ctx context.Context, view *fsm.View) *fsm.View {
 	} {
 		if err := check(); err != nil {
 			h.session.refusedReport(string(encoded))
-			h.server.log.Warn("what checks found was refused", "node", principal.Name, "error", err)
+			h.server.log.Warn("a node condition report was refused", "node", principal.Name, "error", err)
 			return view
 		}
 	}
@@ -47,11 +47,11 @@ func (h *hold) findings(ctx context.Context, view *fsm.View) *fsm.View {
 	result, err := h.server.propose(ctx, &logv1.Command{Principal: principal, Op: &logv1.Command_ReportHealth{ReportHealth: command}}, true)
 	switch {
 	case err != nil:
-		h.server.log.Debug("what checks found was not committed", "node", principal.Name, "error", err)
+		h.server.log.Debug("could not commit a node condition report", "node", principal.Name, "error", err)
 		return view
 	case result.Refusal != nil:
 		h.session.refusedReport(string(encoded))
-		h.server.log.Warn("what checks found was refused", "node", principal.Name, "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
+		h.server.log.Warn("a node condition report was refused", "node", principal.Name, "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
 		return view
 	}
 	if after, err := h.server.viewAt(ctx, result.Revision); err == nil {

@@ -36,7 +36,7 @@ func (t turnstile) pace(config *tls.Config) *tls.Config {
 	config = config.Clone()
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		if !t.pass(time.After(handshakeWait)) {
-			return nil, errors.New("too many are connecting")
+			return nil, errors.New("too many concurrent connection attempts")
 		}
 		return nil, nil
 	}

@@ -74,7 +74,7 @@ func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *ap
 		StopsItself: job.Spec.GetAutomaticRecovery(),
 		TimeLimitS:  attempt.TimeLimitS,
 		KillGraceS:  grace(view, job),
-		EndSentence: "another node took the place of this one in the job",
+		EndSentence: "this node was replaced in the job's allocation",
 	}
 }
 
@@ -189,7 +189,7 @@ func pressing(notice *apiv1.Notice, view desiredView, job uint32) *apiv1.Notice 
 		return notice
 	}
 	told := proto.CloneOf(notice)
-	told.Sentence += fmt.Sprintf("; saving takes this job about %v, and it has only %v from the notice on", save.Round(time.Second), lead)
+	told.Sentence += fmt.Sprintf("; this job needs about %v to save, but has only %v after the notice", save.Round(time.Second), lead)
 	return told
 }
 

@@ -277,7 +277,7 @@ func TestANoticeSaysThatItsTimeIsTooShort(t *testing.T) {
 	}{
 		{0, "node n1 is drained: new fans"},
 		{60_000, "node n1 is drained: new fans"},
-		{95_400, "node n1 is drained: new fans; saving takes this job about 1m35s, and it has only 1m0s from the notice on"},
+		{95_400, "node n1 is drained: new fans; this job needs about 1m35s to save, but has only 1m0s after the notice"},
 	} {
 		v.ledger = []*apiv1.Checkpoint{{Path: "/c/1", SaveMs: c.saveMs, ModifyTime: timestamppb.Now(), Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE}}
 		for node := range uint32(2) {

@@ -163,7 +163,7 @@ func elementsOf(filter *apiv1.JobFilter) (map[uint32]indexes.Set, error) {
 	for _, e := range filter.Elements {
 		set, err := indexes.Parse(e.GetIndexes())
 		if err != nil {
-			return nil, malformed("elements", "the elements %q of job %d can't be read: %s", e.GetIndexes(), e.GetJobId(), err)
+			return nil, malformed("elements", "invalid elements %q of job %d: %s", e.GetIndexes(), e.GetJobId(), err)
 		}
 		all[e.GetJobId()] = all[e.GetJobId()].Union(set)
 	}

@@ -29,7 +29,7 @@ func (s *Server) unready() string {
 	case s.replica.Leader().ID == "":
 		return "no leader is known"
 	case s.replica.View().ClusterID() == "":
-		return "the state has not arrived yet"
+		return "the state has not been replicated yet"
 	}
 	return ""
 }
@@ -69,7 +69,7 @@ var healthMessages = sync.OnceValues(func() (request, response protoreflect.Mess
 		},
 	}, nil)
 	if err != nil {
-		panic("server: the health messages are described wrongly: " + err.Error())
+		panic("server: invalid descriptors of the health messages: " + err.Error())
 	}
 	return file.Messages().ByName("HealthCheckRequest"), file.Messages().ByName("HealthCheckResponse")
 })

@@ -119,7 +119,7 @@ func (s *Server) viewForSync(ctx context.Context, request *nodev1.SyncRequest) (
 			ctx, cancel := context.WithTimeout(s.lifetime, silenceOfLeader)
 			defer cancel()
 			if err := s.checkOnLeader(ctx, check); err != nil {
-				s.log.Debug("the position of a node could not be checked", "node", check.Node, "error", err)
+				s.log.Debug("could not check a node's log position", "node", check.Node, "error", err)
 			}
 		})
 	}

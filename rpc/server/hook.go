@@ -34,12 +34,12 @@ type hookQuestion struct {
 func (s *Server) runHook(ctx context.Context, program string, question hookQuestion, spec *apiv1.JobSpec) (*apiv1.JobSpec, error) {
 	release, err := s.hooks.Acquire(ctx)
 	if err != nil {
-		return nil, hookRefusal(program, "the submission program is busy with other jobs; try again in a moment")
+		return nil, hookRefusal(program, "the submit hook is busy with other jobs; try again in a moment")
 	}
 	defer release()
 	input, err := protojson.Marshal(spec)
 	if err != nil {
-		return nil, fmt.Errorf("write the specification for the submission program: %w", err)
+		return nil, fmt.Errorf("write the job specification for the submit hook: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
@@ -55,41 +55,41 @@ func (s *Server) runHook(ctx context.Context, program string, question hookQuest
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
-		s.log.Warn("the submission program took too long", "program", program, "limit", hookTimeout)
-		return nil, hookRefusal(program, fmt.Sprintf("the site's submission program %s gave no answer within %s; tell an operator", program, hookTimeout))
+		s.log.Warn("the submit hook timed out", "program", program, "limit", hookTimeout)
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s did not respond within %s; contact an operator", program, hookTimeout))
 	case errors.As(err, &exit) && !exit.Exited():
-		s.log.Error("the submission program was ended by a signal", "program", program, "state", exit.String())
-		return nil, hookRefusal(program, fmt.Sprintf("the site's submission program %s was ended by a signal (%s); tell an operator", program,
+		s.log.Error("the submit hook was killed by a signal", "program", program, "state", exit.String())
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s was killed by a signal (%s); contact an operator", program,
 			strings.TrimPrefix(exit.String(), "signal: ")))
 	case errors.As(err, &exit):
 		sentence := strings.TrimSpace(stderr.String())
 		if sentence == "" {
-			sentence = fmt.Sprintf("the site's submission program %s refused the job without saying why (%s)", program, exit)
+			sentence = fmt.Sprintf("the site's submit hook %s refused the job without giving a reason (%s)", program, exit)
 		}
 		return nil, errors.Join(hookRefusal(program, sentence), errHookSaidNo)
 	case err != nil:
-		s.log.Error("the submission program cannot be run", "program", program, "error", err)
-		return nil, hookRefusal(program, fmt.Sprintf("the site's submission program cannot be run (%v); tell an operator", err))
+		s.log.Error("the submit hook cannot be run", "program", program, "error", err)
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook cannot be run (%v); contact an operator", err))
 	}
 	if stdout.overflow {
-		return nil, hookRefusal(program, fmt.Sprintf("the site's submission program %s printed more than %d bytes; tell an operator", program, maxHookOutput))
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s printed more than %d bytes; contact an operator", program, maxHookOutput))
 	}
 	if len(bytes.TrimSpace(stdout.Bytes())) == 0 {
 		return spec, nil
 	}
 	changed := &apiv1.JobSpec{}
 	if err := protojson.Unmarshal(stdout.Bytes(), changed); err != nil {
-		s.log.Error("the submission program printed no specification", "program", program, "error", err)
-		return nil, hookRefusal(program, fmt.Sprintf("the site's submission program %s printed something that is no job specification (%v); tell an operator", program, err))
+		s.log.Error("the submit hook printed no job specification", "program", program, "error", err)
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s printed an invalid job specification (%v); contact an operator", program, err))
 	}
 	if !proto.Equal(changed, spec) {
-		s.log.Info("the submission program changed a job", "program", program, "user", principal.Name, "job_name", spec.Name)
+		s.log.Info("the submit hook changed a job", "program", program, "user", principal.Name, "job_name", spec.Name)
 	}
 	return changed, nil
 }
 
 func hookRefusal(program, sentence string) error {
-	return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonSubmitHook, "submission program "+program, sentence)
+	return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonSubmitHook, "submit hook "+program, sentence)
 }
 
 // limitedBuffer keeps the first maxHookOutput bytes. It takes everything, so that the program does not block.

@@ -64,7 +64,7 @@ func (s jobService) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReq
 func (s *Server) selected(ctx context.Context, filter *apiv1.JobFilter) (*chosen, error) {
 	if proto.Size(filter) == 0 {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, "EMPTY_FILTER", "filter",
-			"the filter is empty, which would mean all jobs: name jobs, users, partitions, names or states")
+			"an empty filter would match all jobs: name jobs, users, partitions, names or states")
 	}
 	if err := tooMany("job ids", len(filter.JobIds), maxNames); err != nil {
 		return nil, err
@@ -99,10 +99,10 @@ func (s jobService) UpdateJob(ctx context.Context, request *apiv1.UpdateJobReque
 		return nil, err
 	}
 	if request.Change == nil {
-		return nil, malformed("change", "the request does not say what to change")
+		return nil, malformed("change", "the request specifies no change")
 	}
 	if _, throttle := request.Change.(*apiv1.UpdateJobRequest_ArrayThrottle); throttle && len(request.Elements) > 0 {
-		return nil, malformed("elements", "the throttle is that of a whole array: name the array without an index")
+		return nil, malformed("elements", "the throttle applies to a whole array: name the array without an index")
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
@@ -153,7 +153,7 @@ func (s jobService) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*
 
 func jobUnknown(id uint32) error {
 	return rpc.Refuse(connect.CodeNotFound, "JOB_UNKNOWN", fmt.Sprintf("job %d", id),
-		fmt.Sprintf("there is no job %d: it was never submitted, or it finished so long ago that it left the cluster's memory", id))
+		fmt.Sprintf("there is no job %d: it was never submitted, or it has been purged from controller memory", id))
 }
 
 // CreateStep creates a step in a running job, and returns when this controller sees it.

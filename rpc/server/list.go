@@ -109,7 +109,7 @@ func decodeToken(token string) (uint32, error) {
 	}
 	data, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil || len(data) != 4 {
-		return 0, malformed("page.token", "the page token %q is none that this cluster gave out", token)
+		return 0, malformed("page.token", "the page token %q was not issued by this cluster", token)
 	}
 	return binary.BigEndian.Uint32(data), nil
 }

@@ -138,7 +138,7 @@ func (s *Server) reportLiveness(batch []*queuedBeat) {
 		beats[i] = queued.beat
 	}
 	var response *peerv1.ReportLivenessResponse
-	err := s.onLeader(ctx, "a batch of liveness",
+	err := s.onLeader(ctx, "a liveness batch",
 		func(err error) bool { return s.unsent(err) || unclear(err) },
 		func(ctx context.Context) (err error) {
 			response, err = s.control.ReportLiveness(ctx, beats)

@@ -28,7 +28,7 @@ func (h *hold) ordersEndingLostWork(view *fsm.View) []*nodev1.DesiredAttempt {
 		stillRuns = stillRuns || actual.State != nodev1.WorkState_WORK_STATE_ENDED
 		ends = append(ends, &nodev1.DesiredAttempt{
 			Job: &apiv1.Job{Id: actual.JobId}, Fence: actual.Fence, Want: nodev1.WorkState_WORK_STATE_ENDED,
-			KillGraceS: view.Settings().GetKillGraceS(), EndSentence: "The controllers' state went back in time and has no record of this work.",
+			KillGraceS: view.Settings().GetKillGraceS(), EndSentence: "The controllers' state was rolled back and has no record of this job.",
 		})
 	}
 	if len(ends) == 0 {

@@ -67,7 +67,7 @@ func printable(message proto.Message) error {
 // printableIn is printable for a message whose encoding is at hand.
 func printableIn(message proto.Message, encoded []byte) error {
 	if name := schemaOf(message).unprintable(encoded); name != "" {
-		return malformed(name, "the %s contains a control character, such as a line break or an escape: leave it out", name)
+		return malformed(name, "the %s contains a control character, such as a line break or an escape: remove it", name)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (s *Server) announce(ctx context.Context) {
 			continue
 		}
 		if address := s.twin(ctx, []string{view.Member(s.replica.ID()).GetApiAddress()}); address != "" {
-			s.log.Error("not announced: another process answers with this controller's id, so that one of the two has a copied data directory",
+			s.log.Error("not announced: another process uses this controller's id, so one of the two has a copied data directory",
 				"id", s.replica.ID(), "address", address)
 			if pause(ctx, time.Minute, nil) != nil {
 				return

@@ -58,9 +58,9 @@ func notice(view *fsm.View, step *apiv1.Step) string {
 		}
 	}
 	return strings.Join(slices.Concat(
-		about(lost, "is lost; the step goes on without it", "are lost; the step goes on without them"),
-		about(silent, "does not answer; the step goes on, and waits for it until its loss is certain",
-			"do not answer; the step goes on, and waits for them until their loss is certain")), "; ")
+		about(lost, "is lost; the step continues without it", "are lost; the step continues without them"),
+		about(silent, "is not responding; the step continues and waits for it until it is declared lost",
+			"are not responding; the step continues and waits for them until they are declared lost")), "; ")
 }
 
 // about is a sentence about nodes, if there are any.

@@ -43,7 +43,7 @@ func TestWhoWaitsForAStepHearsWhatIsWrongWithIt(t *testing.T) {
 	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_LoseNode{LoseNode: &logv1.LoseNode{Node: n2, Epoch: epoch, Sentence: "silence"}}})
 	began := time.Now()
 	silent := ask(proto.String(""), 20_000).Notice
-	if silent != "node n2 does not answer; the step goes on, and waits for it until its loss is certain" || time.Since(began) > 10*time.Second {
+	if silent != "node n2 is not responding; the step continues and waits for it until it is declared lost" || time.Since(began) > 10*time.Second {
 		t.Errorf("after %v the notice is %q", time.Since(began), silent)
 	}
 	if got := ask(&silent, 20).Notice; got != silent {
@@ -51,7 +51,7 @@ func TestWhoWaitsForAStepHearsWhatIsWrongWithIt(t *testing.T) {
 	}
 	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{Node: n2, Epoch: epoch, PoweredOff: true}}})
 	lost := ask(&silent, 20_000)
-	if lost.Notice != "node n2 is lost; the step goes on without it" || lost.Step.State != apiv1.StepState_STEP_STATE_RUNNING {
+	if lost.Notice != "node n2 is lost; the step continues without it" || lost.Step.State != apiv1.StepState_STEP_STATE_RUNNING {
 		t.Errorf("the notice is %q, the step %v", lost.Notice, lost.Step)
 	}
 	step := uint32(0)

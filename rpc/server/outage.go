@@ -11,7 +11,7 @@ import (
 )
 
 // silentReason is shown for a node that is up but silent. Without a lease keeper the controllers cannot tell the two causes apart.
-const silentReason = "agent is away or node is down: not responding"
+const silentReason = "agent or node is down: not responding"
 
 // explainAbsentAgents gives a reason to the listed nodes that take no work because their agents are away and that have no other reason, so
 // that `sinfo -R` and clients of every version show it. The state is not changed.

@@ -53,7 +53,7 @@ func (s jobService) GetOutputs(ctx context.Context, request *apiv1.GetOutputsReq
 	if request.ArrayIndex != nil {
 		job = view.Element(request.JobId, *request.ArrayIndex)
 	} else if job != nil && job.Status.ArrayJobId == job.Id {
-		return nil, malformed("array_index", "job %d is an array, of which each element publishes for itself: name one, for example %d_%d",
+		return nil, malformed("array_index", "job %d is an array, and each element publishes its own results: name one, for example %d_%d",
 			job.Id, job.Id, state.Elements(job).First())
 	}
 	if job == nil {

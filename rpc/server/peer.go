@@ -71,7 +71,7 @@ func forwardable(sender *apiv1.Principal, command *logv1.Command) error {
 	}
 	if !allowed || command.DecidedInTerm != 0 {
 		return rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, rpc.Caller(sender), fmt.Sprintf(
-			"controller %s may not pass on a %T for %s", sender.Name, command.GetOp(), rpc.Caller(principal)))
+			"controller %s may not forward a %T for %s", sender.Name, command.GetOp(), rpc.Caller(principal)))
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (s peerService) Digest(_ context.Context, request *peerv1.DigestRequest) (*
 func (s peerService) Quarantine(ctx context.Context, request *peerv1.QuarantineRequest) (*peerv1.QuarantineResponse, error) {
 	if own, ok := s.replica.DigestAt(request.Index); ok && own == request.Digest {
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "DIGEST_EQUAL", fmt.Sprintf("index %d", request.Index), fmt.Sprintf(
-			"controller %s has the majority's digest %016x at index %d and goes on serving", s.self.GetName(), own, request.Index))
+			"controller %s has the majority's digest %016x at index %d and keeps serving", s.self.GetName(), own, request.Index))
 	}
 	s.log.Error("quarantined", "by", rpc.PrincipalOf(ctx).Name, "index", request.Index, "reason", request.Sentence)
 	s.replica.Quarantine(request.Sentence)
@@ -169,11 +169,11 @@ func (s *Server) changeMember(ctx context.Context, request *apiv1.ChangeMemberRe
 			err = s.replica.Transfer(ctx, change.Transfer)
 		}
 	case *apiv1.ChangeMemberRequest_RaiseLevel:
-		return nil, malformed("change", "raising the level is a command of its own")
+		return nil, malformed("change", "raising the feature level must be a separate request")
 	case nil:
-		return nil, malformed("change", "the request does not say what to change")
+		return nil, malformed("change", "the request specifies no change")
 	default:
-		return nil, malformed("change", "a change of kind %T is not known here: upgrade this controller", change)
+		return nil, malformed("change", "unknown change of kind %T: upgrade this controller", change)
 	}
 	if err != nil {
 		return nil, s.memberError(err)
@@ -196,7 +196,7 @@ func (s *Server) mayLead(ctx context.Context, id string) error {
 	}
 	name := status.Member.GetName()
 	return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonMemberFull, "controller "+name, fmt.Sprintf(
-		"the disk of controller %s is full, so that it can't lead: make room there first, or choose another one", name))
+		"controller %s cannot become leader because its disk is full: free disk space there, or choose another controller", name))
 }
 
 // memberError turns what the replica says of members into refusals.
@@ -205,7 +205,7 @@ func (s *Server) memberError(err error) error {
 	case errors.Is(err, replica.ErrUnknownMember):
 		return rpc.Refuse(connect.CodeNotFound, "MEMBER_UNKNOWN", "", err.Error()+"; `muster cluster` lists the members with their ids")
 	case errors.Is(err, replica.ErrNotCaughtUp):
-		return rpc.Refuse(connect.CodeFailedPrecondition, "NOT_CAUGHT_UP", "", err.Error()+"; try again when it has")
+		return rpc.Refuse(connect.CodeFailedPrecondition, "NOT_CAUGHT_UP", "", err.Error()+"; try again once it has caught up")
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func (s planService) TryJob(ctx context.Context, request *apiv1.TryJobRequest) (
 // PlanDrain says what it would cost to take nodes out of service.
 func (s planService) PlanDrain(ctx context.Context, request *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, error) {
 	if request.Nodes == "" {
-		return nil, malformed("nodes", "the request names no nodes, and no switch or block")
+		return nil, malformed("nodes", "the request names no nodes, switch or block")
 	}
 	answer, err := s.askPlan(ctx, &peerv1.AskPlanRequest{Question: &peerv1.AskPlanRequest_Drain{Drain: request}})
 	return answer.GetDrain(), err

@@ -49,9 +49,9 @@ func (s *Server) foundQuorum(sentence string) {
 	old := s.noQuorum.Swap(next)
 	switch {
 	case next != nil && (old == nil || *old != sentence):
-		s.log.Error("there is no quorum", "reason", rpc.ReasonNoQuorum, "sentence", sentence)
+		s.log.Error("quorum lost", "reason", rpc.ReasonNoQuorum, "sentence", sentence)
 	case next == nil && old != nil:
-		s.log.Info("there is a quorum again, or a leader")
+		s.log.Info("quorum or leader is available again")
 	}
 }
 
@@ -118,7 +118,7 @@ func noQuorumSentence(answering, voters, quorum int, silent []string) string {
 	if quorum == 1 {
 		do = "does"
 	}
-	return fmt.Sprintf("%d of %d controllers %s (%s %s silent); no decisions are made until %d %s; running work goes on",
+	return fmt.Sprintf("%d of %d controllers %s (%s %s silent); scheduling is paused until %d %s; running jobs are not affected",
 		answering, voters, verb, strings.Join(silent, ", "), are, quorum, do)
 }
 

@@ -36,7 +36,7 @@ func TestALeaderIsNotChosenWhoseDiskIsFull(t *testing.T) {
 	for _, at := range c.members { // followers pass it on
 		began := time.Now()
 		_, err := transfer(at, "id-c2")
-		if rpc.Reason(err) != rpc.ReasonMemberFull || !strings.Contains(rpc.Sentence(err), "the disk of controller c2 is full") {
+		if rpc.Reason(err) != rpc.ReasonMemberFull || !strings.Contains(rpc.Sentence(err), "its disk is full") {
 			t.Errorf("the transfer to a full member, asked of %s: %v", at.name, err)
 		}
 		if d := time.Since(began); d > 5*time.Second {
@@ -86,9 +86,9 @@ func TestACopiedDirectoryIsShownByEveryController(t *testing.T) {
 	c.mu.Unlock()
 	c.serve(copied)
 	shown := map[*fakeReplica]string{
-		c.members[0]: "says that it is at raft-elsewhere, but the others reach it at raft-c2: its data directory was moved or copied",
-		c.members[2]: "says that it is at raft-elsewhere, but the others reach it at raft-c2: its data directory was moved or copied",
-		original:     "a copy of it answers at " + copied.address,
+		c.members[0]: "advertises raft-elsewhere, but the other controllers reach it at raft-c2: its data directory was moved or copied",
+		c.members[2]: "advertises raft-elsewhere, but the other controllers reach it at raft-c2: its data directory was moved or copied",
+		original:     "a duplicate of it is running at " + copied.address,
 	}
 	var wrong []string
 	for range 3 { // the original may announce itself once more, if it began to before the copy did

@@ -39,7 +39,7 @@ func (s *Server) view(ctx context.Context, options *apiv1.ReadOptions) (*fsm.Vie
 		return view, nil
 	}
 	return nil, rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonMalformed, "read.consistency",
-		fmt.Sprintf("read consistency %d is not known", options.GetConsistency()))
+		fmt.Sprintf("unknown read consistency %d", options.GetConsistency()))
 }
 
 // viewAt waits for a view at or after a revision.
@@ -70,7 +70,7 @@ func (s *Server) behind(err error, what string) error {
 
 func (s *Server) leaving() error {
 	return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonShuttingDown, "controller "+s.self.GetName(),
-		"controller "+s.self.GetName()+" is leaving; ask another one")
+		"controller "+s.self.GetName()+" is shutting down; try another controller")
 }
 
 func formatRevision(r *apiv1.Revision) string {

@@ -58,7 +58,7 @@ func reservationOf(view *fsm.View, name string) *apiv1.Reservation {
 // ChangeReservation makes, changes or removes a reservation. Where the request leaves the nodes open they are chosen here; Apply checks them.
 func (s reservationService) ChangeReservation(ctx context.Context, request *apiv1.ChangeReservationRequest) (*apiv1.ChangeReservationResponse, error) {
 	if request.Change == nil {
-		return nil, malformed("change", "the request does not say what to do with the reservation")
+		return nil, malformed("change", "the request specifies no change to the reservation")
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
@@ -118,7 +118,8 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 		named += fmt.Sprintf(" and %d more", more)
 	}
 	if r.Maintenance {
-		return []string{fmt.Sprintf("%d jobs may still run on its nodes when it begins; they are told in time to save, and then queued again, or ended if they may not be: %s", len(there), named)}
+		return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts; they are notified in time to save, then requeued, "+
+			"or terminated if they cannot be requeued: %s", len(there), named)}
 	}
-	return []string{fmt.Sprintf("%d jobs may still run on its nodes when it begins, and go on: %s", len(there), named)}
+	return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts, and will continue: %s", len(there), named)}
 }

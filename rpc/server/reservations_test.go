@@ -45,7 +45,7 @@ func TestReservationsAreMadeOnce(t *testing.T) {
 	r := fans.GetCreate()
 	r.NodeList, r.Users, r.Maintenance = "ALL", nil, true
 	answer, err := root.ChangeReservation(t.Context(), fans)
-	if err != nil || len(answer.Warnings) != 1 || !strings.Contains(answer.Warnings[0], "1 jobs may still run") {
+	if err != nil || len(answer.Warnings) != 1 || !strings.Contains(answer.Warnings[0], "1 jobs may still be running") {
 		t.Errorf("%v, %v", answer, err)
 	}
 	list, err := c.user(1000, "alice").Reservations().ListReservations(t.Context(), &apiv1.ListReservationsRequest{})

@@ -226,7 +226,7 @@ func (s *Server) Block(sentence string) {
 func (s *Server) apply(ctx context.Context, command *logv1.Command) (*logv1.Result, error) {
 	if why := s.blocked.Load(); why != nil && s.replica.Leader().IsSelf {
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "STATES_DIFFER", "controller "+s.self.GetName(),
-			"nothing is stored until an operator has looked at the controllers: "+*why)
+			"writes are disabled until an operator has checked the controllers: "+*why)
 	}
 	if history, ok := s.control.(History); ok && command.GetSubmitJobs() != nil {
 		if err := history.AwaitHistory(ctx); err != nil {
@@ -248,7 +248,7 @@ func (s *Server) refuse(procedure string) error {
 		return nil
 	}
 	return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonQuarantined, "controller "+s.self.GetName(),
-		fmt.Sprintf("controller %s does not serve: %s", s.self.GetName(), reason))
+		fmt.Sprintf("controller %s is not serving: %s", s.self.GetName(), reason))
 }
 
 // nameLeader lets clients begin with the leader next time.

@@ -26,7 +26,7 @@ func TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent(t *testing.T) {
 	if d := time.Since(lost); d > 8*time.Second {
 		t.Errorf("the read took %v", d)
 	}
-	want := "1 of 3 controllers answers (c2, c3 are silent); no decisions are made until 2 do; running work goes on"
+	want := "1 of 3 controllers answers (c2, c3 are silent); scheduling is paused until 2 do; running jobs are not affected"
 	if rpc.Reason(err) != rpc.ReasonNoQuorum || rpc.Sentence(err) != want {
 		t.Errorf("the read: %q: %v", rpc.Reason(err), err)
 	}
@@ -50,7 +50,7 @@ func TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	_, err = user.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("x")}})
-	if said := rpc.Sentence(err); !strings.HasPrefix(said, want) || !strings.HasSuffix(said, "nothing was decided") {
+	if said := rpc.Sentence(err); !strings.HasPrefix(said, want) || !strings.HasSuffix(said, "the request had no effect") {
 		t.Errorf("the write: %v", err)
 	}
 }

@@ -67,7 +67,7 @@ func (s agentService) Join(ctx context.Context, request *nodev1.JoinRequest) (*n
 
 func notYourNode(principal *apiv1.Principal, subject string) error {
 	return rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotYourNode, subject,
-		fmt.Sprintf("%s may not speak for %s: the certificate has another name", rpc.Caller(principal), subject))
+		fmt.Sprintf("%s may not act as %s: the certificate has another name", rpc.Caller(principal), subject))
 }
 
 // Sync exchanges state with an agent. It is held until something is new for the node, a grant is due, a newer Sync comes,

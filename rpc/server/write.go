@@ -169,18 +169,18 @@ func (s *Server) translate(err error) error {
 		return s.notLeader()
 	case errors.Is(err, replica.ErrOutcomeUnknown), errors.Is(err, errAbandoned):
 		return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonOutcomeUnknown, "",
-			"leadership changed while the request was being written: it may or may not take effect. Look, or repeat it with the same request id")
+			"leadership changed while the request was being committed: it may or may not take effect. Check, or repeat it with the same request id")
 	case errors.Is(err, replica.ErrQuarantined):
 		return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonQuarantined, "controller "+name, err.Error())
 	case errors.Is(err, replica.ErrDiskFull):
 		return rpc.Refuse(connect.CodeResourceExhausted, rpc.ReasonDiskFull, "controller "+name,
-			fmt.Sprintf("the disk of controller %s is full, so that nothing new can be stored: an operator must make room (%v)", name, err))
+			fmt.Sprintf("the disk of controller %s is full, so nothing new can be stored: an operator must free disk space (%v)", name, err))
 	case errors.Is(err, replica.ErrBusy):
 		return rpc.Refuse(connect.CodeResourceExhausted, rpc.ReasonBusy, "controller "+name, err.Error()+"; try again in a moment")
 	case errors.Is(err, replica.ErrTooLarge):
 		return rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, "", err.Error())
 	case errors.Is(err, replica.ErrClosed):
-		return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonShuttingDown, "controller "+name, "controller "+name+" is leaving")
+		return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonShuttingDown, "controller "+name, "controller "+name+" is shutting down")
 	}
 	return rpc.Local(err)
 }
@@ -188,9 +188,9 @@ func (s *Server) translate(err error) error {
 // notLeader says who leads instead, if that is known.
 func (s *Server) notLeader() error {
 	detail := &apiv1.ErrorDetail{Reason: rpc.ReasonNotLeader, Subject: "controller " + s.self.GetName(),
-		LeaderAddress: s.leaderAddress(), Sentence: fmt.Sprintf("controller %s does not lead", s.self.GetName())}
+		LeaderAddress: s.leaderAddress(), Sentence: fmt.Sprintf("controller %s is not the leader", s.self.GetName())}
 	if detail.LeaderAddress != "" {
-		detail.Sentence += "; ask the one at " + detail.LeaderAddress
+		detail.Sentence += "; try the leader at " + detail.LeaderAddress
 	}
 	return rpc.WithDetail(connect.CodeFailedPrecondition, detail)
 }
@@ -212,7 +212,7 @@ func (s *Server) noLeader(what string, sent, last, err error) error {
 			s.self.GetName(), what, rpc.Sentence(last)))
 	}
 	return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonOutcomeUnknown, "controller "+s.self.GetName(), fmt.Sprintf(
-		"the leader did not answer %s in time (%s): it may or may not take effect. Look, or repeat it with the same request id",
+		"the leader did not answer %s in time (%s): it may or may not take effect. Check, or repeat it with the same request id",
 		what, rpc.Sentence(last)))
 }
 
@@ -271,7 +271,7 @@ func checkRequestID(id string) error {
 	}
 	if !ok {
 		return rpc.Refuse(connect.CodeInvalidArgument, "REQUEST_ID_INVALID", "request_id", fmt.Sprintf(
-			"request_id %q is no UUID of version 7 in lower case: mint one for each request and keep it when you repeat the request", id))
+			"request_id %q is not a lower-case version 7 UUID: generate one for each request and reuse it for retries", id))
 	}
 	return nil
 }

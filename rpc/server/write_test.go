@@ -329,8 +329,8 @@ func TestSubmissionProgramMayChangeOrRefuse(t *testing.T) {
 		"says nothing":    {"cat >/dev/null", "", ""},
 		"changes":         {`sed 's/}$/,"account":"physics-'$MUSTER_UID'"}/'`, "", "physics-1000"},
 		"refuses":         {"cat >/dev/null; echo 'set an account, please' >&2; exit 3", "set an account, please", ""},
-		"refuses dumbly":  {"exit 3", "refused the job without saying why", ""},
-		"prints nonsense": {"echo nonsense", "no job specification", ""},
+		"refuses dumbly":  {"exit 3", "refused the job without giving a reason", ""},
+		"prints nonsense": {"echo nonsense", "invalid job specification", ""},
 		"prints too much": {"head -c 2000000 /dev/zero", "more than", ""},
 	} {
 		c.hook(h.script)

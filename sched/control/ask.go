@@ -65,7 +65,7 @@ func (c *Control) AskPlan(ctx context.Context, q *peerv1.AskPlanRequest) (*peerv
 		return &peerv1.AskPlanResponse{Answer: &peerv1.AskPlanResponse_Drain{Drain: answer}}, err
 	default:
 		return nil, &RefusedError{Detail: &apiv1.ErrorDetail{Reason: "MALFORMED", Subject: "question",
-			Sentence: "the planner is asked nothing that this controller knows: upgrade it"}}
+			Sentence: "this controller does not support the scheduler query: upgrade it"}}
 	}
 }
 
@@ -110,16 +110,16 @@ func tooLate(job *apiv1.Job, start sched.Time) bool {
 func outlook(job *apiv1.Job, f sched.Forecast) string {
 	switch {
 	case tooLate(job, f.Start):
-		return fmt.Sprintf("; nodes are expected at %s, too late for its deadline: unless others end early it never begins",
+		return fmt.Sprintf("; nodes are expected at %s, too late for its deadline: it will not start unless other jobs finish early",
 			f.Start.Stamp())
 	case f.Room == sched.Never:
-		return "; there is room after jobs whose end nobody knows"
+		return "; resources become free only after jobs with no known end time"
 	case f.Room != 0:
-		return fmt.Sprintf("; there is room for it at %s at the latest", f.Room.Stamp())
+		return fmt.Sprintf("; resources will be free by %s", f.Room.Stamp())
 	case len(f.Victims) == 1:
-		return fmt.Sprintf("; job %d makes way for it", f.Victims[0])
+		return fmt.Sprintf("; job %d will be preempted for it", f.Victims[0])
 	case len(f.Victims) > 1:
-		return fmt.Sprintf("; job %d and %d more make way for it", f.Victims[0], len(f.Victims)-1)
+		return fmt.Sprintf("; job %d and %d more will be preempted for it", f.Victims[0], len(f.Victims)-1)
 	}
 	return ""
 }
@@ -184,14 +184,14 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		return &apiv1.ExplainJobResponse{Sentence: "it is " + job.Status.Sentence}, nil
 	}
 	if job.Status.State != apiv1.JobState_JOB_STATE_PENDING {
-		return &apiv1.ExplainJobResponse{Sentence: "it does not wait: it is " + stateWord(job), Reason: job.Status.Reason}, nil
+		return &apiv1.ExplainJobResponse{Sentence: "it is not pending: it is " + stateWord(job), Reason: job.Status.Reason}, nil
 	}
 	switch s := job.Status; s.Reason { // The planner knows only that it may not start.
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY:
 		return &apiv1.ExplainJobResponse{Sentence: "it waits for " + s.Dependency, Reason: s.Reason}, nil
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED:
 		return &apiv1.ExplainJobResponse{Reason: s.Reason, Sentence: fmt.Sprintf(
-			"what it depends on can't happen any more (%s): queue that job again, cancel this one, or change its dependency", s.Dependency)}, nil
+			"its dependency can never be satisfied (%s): requeue that job, cancel this one, or change the dependency", s.Dependency)}, nil
 	}
 	id, view, limits := sched.JobID(job.Id), a.m.view, a.r.c.limits
 	f, d := view.Forecast(a.now, limits, id)
@@ -201,7 +201,7 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	}
 	answer.Expected = expectedStart(a.v, job.Id, f.Start, f.Partition, f.Nodes)
 	if f.Start == a.now {
-		answer.Sentence = "it is about to begin"
+		answer.Sentence = "it is about to start"
 		return answer, nil
 	}
 	if !helps[f.Reason.Code] && f.Reason.Code != sched.InReservation {
@@ -229,7 +229,7 @@ func (a *around) overBudget(job *apiv1.Job, f sched.Forecast) string {
 	if len(a.m.view.Try(a.now, a.r.c.limits, rich).Victims) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; nobody makes way, because that would cost more than is left of its budget: %.1f of %d GPU-hours (preempt_budget_gpu_hours)",
+	return fmt.Sprintf("; no job is preempted, because the cost exceeds its remaining preemption budget: %.1f of %d GPU-hours (preempt_budget_gpu_hours)",
 		float64(a.m.customs.rules.Left(job))/3600, a.v.Settings().GetPreemptBudgetGpuHours())
 }
 
@@ -276,7 +276,7 @@ func (a *around) elsewhere(job *apiv1.Job) []string {
 func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJobResponse {
 	job := fsm.Draft(a.v, q.Spec, who)
 	if job == nil {
-		return &apiv1.TryJobResponse{Sentence: "its partition is gone"}
+		return &apiv1.TryJobResponse{Sentence: "its partition no longer exists"}
 	}
 	waiting := a.m.waiting(a.v, job)
 	a.m.fill(a.v)
@@ -288,7 +288,7 @@ func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJob
 		// The plan does not reach so far. As if it were the next: no earlier than that.
 		waiting.Ahead, waiting.Priority = true, ^uint32(0)
 		f = a.m.view.Try(a.now, a.r.c.limits, waiting)
-		answer.Sentence = "more jobs wait before it than are planned for: it begins at that time at the earliest"
+		answer.Sentence = "it is beyond the backfill depth, so this is its earliest possible start"
 	}
 	f.Start = max(f.Start, begin)
 	if answer.Sentence = strings.TrimPrefix(answer.Sentence+outlook(job, f), "; "); tooLate(job, f.Start) {

@@ -397,7 +397,7 @@ func (g *gate) giveUp(v *fsm.View, key workKey, w *waiting, nodes []uint32, time
 		return cmd
 	}
 	if len(blamed) == 0 {
-		return ending(key, w, sentence+": no agent answers there", 0)
+		return ending(key, w, sentence+": the agent is not responding", 0)
 	}
 	return ending(key, w, sentence, blamed[0])
 }
@@ -414,9 +414,9 @@ func (g *gate) propose(ctx context.Context, key workKey, w *waiting, cmd *logv1.
 		switch {
 		case ctx.Err() != nil:
 		case err != nil:
-			g.r.log.Warn("a start, replacement or end was not written", "job", key.job, "attempt", key.attempt, "error", err)
+			g.r.log.Warn("could not commit a job start, node replacement or job end", "job", key.job, "attempt", key.attempt, "error", err)
 		case result.GetRefusal() != nil:
-			g.r.log.Info("a start, replacement or end was refused", "job", key.job, "attempt", key.attempt, "sentence", result.Refusal.Sentence)
+			g.r.log.Info("a job start, node replacement or job end was refused", "job", key.job, "attempt", key.attempt, "sentence", result.Refusal.Sentence)
 		}
 		g.ended.raise()
 		return nil

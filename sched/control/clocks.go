@@ -69,13 +69,13 @@ func (r *reign) keepTime(ctx context.Context, clocks map[string]time.Duration, v
 	if off < 0 {
 		direction = "ahead of"
 	}
-	r.alarm("clock", fmt.Sprintf("the clock of this controller is %v %s those of most controllers, more than the %v that a leader's may be: "+
-		"it hands over; set its clock", off.Abs().Round(time.Millisecond), direction, clockOff))
+	r.alarm("clock", fmt.Sprintf("this controller's clock is %v %s the majority's, and a leader's may differ by at most %v: it is transferring "+
+		"leadership; correct its clock", off.Abs().Round(time.Millisecond), direction, clockOff))
 	if best == "" {
 		return
 	}
-	r.log.Error("this controller's clock is wrong: it hands over", "off", -off, "to", best)
+	r.log.Error("clock skew is too large; transferring leadership", "off", -off, "to", best)
 	if err := r.cfg.Replica.Transfer(ctx, best); err != nil && ctx.Err() == nil {
-		r.log.Warn("leadership could not be handed over", "to", best, "error", err)
+		r.log.Warn("leadership transfer failed", "to", best, "error", err)
 	}
 }

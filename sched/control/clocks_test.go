@@ -82,7 +82,7 @@ func TestALeaderWhoseClockIsWrongHandsOverToOneWhoseClockIsRight(t *testing.T) {
 					}
 					return
 				}
-				if len(got) == 0 || got[0] != c.to || len(got) > 4 || len(alarms) != 1 || !strings.Contains(alarms[0], "it hands over; set its clock") {
+				if len(got) == 0 || got[0] != c.to || len(got) > 4 || len(alarms) != 1 || !strings.Contains(alarms[0], "it is transferring leadership; correct its clock") {
 					t.Fatalf("handed over to %v, alarms %q", got, alarms)
 				}
 				peers.mu.Lock()

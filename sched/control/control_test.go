@@ -64,7 +64,7 @@ func TestALaunchThatNeverGetsReadyEndsWithTheNodesNamesAndWithoutAHotLoop(t *tes
 			return a.GetState() == apiv1.AttemptState_ATTEMPT_STATE_ENDING
 		})
 		a := r.log.View().Attempt(id, 1)
-		if a.Failure != apiv1.FailureClass_FAILURE_CLASS_LAUNCH || a.FaultNode != "n2" || !strings.Contains(a.EndSentence, "node n2 did not get ready within 1m0s") {
+		if a.Failure != apiv1.FailureClass_FAILURE_CLASS_LAUNCH || a.FaultNode != "n2" || !strings.Contains(a.EndSentence, "node n2 did not become ready within 1m0s") {
 			t.Errorf("attempt %v", a)
 		}
 		time.Sleep(10 * time.Minute)
@@ -208,7 +208,7 @@ func TestAnIdleClusterOfAnySizeWritesFewEntriesAndLosesNoLease(t *testing.T) {
 			t.Errorf("a grant was %v old; at most %v is meant", longest, most)
 		}
 		if n := r.control.Status().OverdueNodes; n > 0 {
-			t.Errorf("%d of %d nodes are overdue", n, len(agents))
+			t.Errorf("%d of %d nodes are not responding", n, len(agents))
 		}
 	})
 }
@@ -304,7 +304,7 @@ func TestFortyPercentSilentLosesNothing(t *testing.T) {
 			}
 		}
 		s := r.control.Status()
-		if s.OverdueNodes != 4 || len(s.Alarms) != 1 || !strings.Contains(s.Alarms[0], "4 of 10 nodes are overdue") {
+		if s.OverdueNodes != 4 || len(s.Alarms) != 1 || !strings.Contains(s.Alarms[0], "4 of 10 nodes are not responding") {
 			t.Errorf("status %v", s)
 		}
 		agents[3].deaf.Store(false)

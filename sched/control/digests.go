@@ -32,7 +32,7 @@ func (r *reign) digests(ctx context.Context) error {
 			result, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{MarkDigest: true}}})
 			if err != nil {
 				if ctx.Err() == nil {
-					r.log.Warn("the states could not be marked for comparison", "error", err)
+					r.log.Warn("could not commit the marker for comparing state digests", "error", err)
 				}
 				continue
 			}
@@ -71,8 +71,8 @@ func (r *reign) compare(ctx context.Context, index uint64) {
 	v := judge(found, voters)
 	if v.undecided {
 		r.blockedAt = index
-		r.block(fmt.Sprintf("at index %d the controllers' states differ and no majority agrees (%s): nothing is decided; "+
-			"compare backups, and rejoin the wrong ones", index, v.describe(found)))
+		r.block(fmt.Sprintf("at index %d the controllers' states differ and no majority agrees (%s): scheduling is halted; compare backups, and "+
+			"rejoin the diverged controllers", index, v.describe(found)))
 		return
 	}
 	r.block("")
@@ -110,7 +110,7 @@ func (r *reign) ask(ctx context.Context, id string, index uint64) (a answer) {
 		way := time.Since(sent)
 		cancel()
 		if err != nil {
-			r.log.Debug("a member's digest is not known", "member", id, "index", index, "error", err)
+			r.log.Debug("could not get a member's state digest", "member", id, "index", index, "error", err)
 			continue
 		}
 		if response.ClockNs != 0 {
@@ -134,7 +134,7 @@ func (r *reign) quarantine(ctx context.Context, id string, index, majority, dige
 	asked, cancel := context.WithTimeout(ctx, digestAsk)
 	defer cancel()
 	if err := r.cfg.Peers.Quarantine(asked, id, &peerv1.QuarantineRequest{Index: index, Digest: majority, Sentence: sentence}); err != nil {
-		r.log.Error("a member could not be told that it is wrong", "member", id, "error", err)
+		r.log.Error("could not notify a member that its state has diverged", "member", id, "error", err)
 	}
 }
 

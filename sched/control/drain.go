@@ -70,7 +70,7 @@ func (a *around) named(words string) ([]sched.NodeID, error) {
 	}
 	names, err := notation.Expand(words)
 	if err != nil || len(names) == 0 {
-		return refuse("%q names no nodes, and there is no block or switch of that name", words)
+		return refuse("%q is not a node list, block or switch", words)
 	}
 	var nodes []sched.NodeID
 	for _, name := range names {

@@ -35,9 +35,9 @@ func (r *reign) expire(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil:
-			r.log.Warn("old records were not removed", "jobs", len(prune.JobIds), "blobs", len(prune.Blobs), "error", err)
+			r.log.Warn("could not purge old records", "jobs", len(prune.JobIds), "blobs", len(prune.Blobs), "error", err)
 		case result.GetRefusal() != nil:
-			r.log.Warn("removing old records was refused", "sentence", result.Refusal.Sentence)
+			r.log.Warn("purging old records was refused", "sentence", result.Refusal.Sentence)
 		}
 	}
 	return nil

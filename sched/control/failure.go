@@ -73,8 +73,8 @@ func (r *reign) endStep(ctx context.Context, key workKey, f *failedStep) {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		r.log.Warn("the end of a step in which a task failed was not written", "job", key.job, "step", key.step, "error", err)
+		r.log.Warn("could not commit the end of a step with a failed task", "job", key.job, "step", key.step, "error", err)
 	case result.GetRefusal() != nil: // it ended meanwhile
-		r.log.Debug("the end of a step in which a task failed was refused", "job", key.job, "step", key.step, "sentence", result.Refusal.Sentence)
+		r.log.Debug("the end of a step with a failed task was refused", "job", key.job, "step", key.step, "sentence", result.Refusal.Sentence)
 	}
 }

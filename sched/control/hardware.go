@@ -92,8 +92,9 @@ func withheld(v *fsm.View) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("failures and checks would drain %d more nodes (%s), and have drained as many within the hour as they may (%d%% of the nodes): look whether the "+
-		"nodes or the checks are at fault; drain them with scontrol update nodename=… state=drain, or raise health_drain_percent",
+	return fmt.Sprintf("failures and health checks would drain %d more nodes (%s), but the hourly cap on automatic drains (%d%% of the nodes) "+
+		"is reached: check whether the nodes or the checks are faulty; drain the nodes with scontrol update nodename=… state=drain, or raise "+
+		"health_drain_percent",
 		len(names), notation.Fold(names), v.Settings().GetHealthDrainPercent())
 }
 

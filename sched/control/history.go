@@ -111,7 +111,7 @@ func (r *reign) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequest) 
 			name, seen.GetRevision().GetIncarnation(), v.Incarnation())
 	}
 	if last := r.history.rollback.Load(); last != nil && time.Since(last.Time.AsTime()) < rollbackSpacing {
-		return refuse("node %s has seen another lost state within %v of the last rollback; it tries again by itself", name, rollbackSpacing)
+		return refuse("node %s reports another lost state within %v of the last rollback; it retries automatically", name, rollbackSpacing)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func (r *reign) beginIncarnation(ctx context.Context, v *fsm.View, request *peer
 	// The agent may stop waiting; the decision must still be followed to its end.
 	result, err := r.decide(r.ctx, &logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: bootstrap}})
 	if err != nil {
-		return fmt.Errorf("begin incarnation %d: %w", bootstrap.Incarnation, err)
+		return fmt.Errorf("start incarnation %d: %w", bootstrap.Incarnation, err)
 	}
 	if result.GetRefusal() != nil {
 		return &RefusedError{result.Refusal}
@@ -159,9 +159,9 @@ func (r *reign) updateRollbackAlarm() {
 		r.alarm("rollback", "")
 		return
 	}
-	r.alarm("rollback", fmt.Sprintf("the state went back in time, found at %s: node %s had seen log index %d and job %d, the controllers had "+
-		"index %d and job %d. Was a controller started from an old copy of its disk? Later jobs and changes are lost, and nodes end work that "+
-		"the state does not know (`muster nodes show NODE`). Job ids continue at %d",
+	r.alarm("rollback", fmt.Sprintf("state rollback detected at %s: node %s had seen log index %d and job %d, the controllers had index %d and "+
+		"job %d. Was a controller started from an old copy of its disk? Later jobs and changes are lost, and nodes terminate jobs that are "+
+		"missing from the state (`muster nodes show NODE`). Job ids continue at %d",
 		rollback.Time.AsTime().Format(time.RFC3339), rollback.Node, rollback.Seen.GetRevision().GetIndex(), rollback.Seen.GetLastJobId(),
 		rollback.Found.GetRevision().GetIndex(), rollback.Found.GetLastJobId(), rollback.NextJobId))
 }

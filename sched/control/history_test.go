@@ -53,7 +53,7 @@ func TestOnlyAPositionOutsideTheHistoryBeginsAnIncarnation(t *testing.T) {
 				if c.lost {
 					want = seen.Revision.Incarnation + 1
 				}
-				if got := r.log.View().Incarnation(); got != want || r.hasAlarm("went back in time") != c.lost {
+				if got := r.log.View().Incarnation(); got != want || r.hasAlarm("state rollback detected") != c.lost {
 					t.Fatalf("incarnation %d, want %d; alarms %q", got, want, r.control.Status().Alarms)
 				}
 				if id := r.submit(spec(1)); c.lost && id <= seen.LastJobId+rollbackJobIDGap {

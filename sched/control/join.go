@@ -56,7 +56,7 @@ func (c *Control) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequest)
 	}
 	r.nodes.joined(result.NodeNumber, result.NodeEpoch, join.Instance, time.Now())
 	if v, err = c.cfg.Replica.WaitIndex(ctx, result.GetRevision().GetIndex()); err != nil {
-		return nil, fmt.Errorf("join of node %s: read what was written: %w", name, err)
+		return nil, fmt.Errorf("join of node %s: read the committed state: %w", name, err)
 	}
 	response := &nodev1.JoinResponse{
 		Number: result.NodeNumber, Epoch: result.NodeEpoch, Settings: v.Settings(), Revision: result.Revision,
@@ -91,7 +91,7 @@ func (r *reign) enter(ctx context.Context, name string) (leave func(), err error
 		case <-r.ctx.Done():
 			return nil, ErrNotLeading
 		case <-ctx.Done():
-			return nil, fmt.Errorf("join of node %s: wait for another join of the name: %w", name, ctx.Err())
+			return nil, fmt.Errorf("join of node %s: wait for a concurrent join with the same name: %w", name, ctx.Err())
 		}
 	}
 }
@@ -144,7 +144,7 @@ func (r *reign) mayTakeOver(v *fsm.View, name string, instance *apiv1.Instance, 
 	}
 	return false, &apiv1.ErrorDetail{
 		Reason: "NODE_NAME_TAKEN", Subject: "node " + name,
-		Sentence: fmt.Sprintf("another agent joined as node %s and was heard of %v ago; stop it, or give this one another name. "+
-			"If it is gone, this one is let in %v after its last sign of life", name, silence.Round(time.Millisecond), b.lease),
+		Sentence: fmt.Sprintf("another agent joined as node %s and was last seen %v ago; stop it, or give this one another name. If that agent is "+
+			"gone, this one can join %v after its last contact", name, silence.Round(time.Millisecond), b.lease),
 	}
 }

@@ -31,9 +31,9 @@ func (r *reign) limits(ctx context.Context) error {
 			case ctx.Err() != nil:
 				return nil
 			case err != nil:
-				r.log.Warn("an allocation was not ended in time; tried again", "job", job, "error", err)
+				r.log.Warn("could not terminate an allocation at its time limit; retrying", "job", job, "error", err)
 			case result.GetRefusal() != nil && result.Refusal.Reason != "ATTEMPT_ENDED":
-				r.log.Warn("ending an allocation was refused", "job", job, "sentence", result.Refusal.Sentence)
+				r.log.Warn("terminating an allocation was refused", "job", job, "sentence", result.Refusal.Sentence)
 			}
 		}
 	}
@@ -105,6 +105,6 @@ func (r *reign) deadlines(ctx context.Context, v *fsm.View, at time.Time) {
 		err = errors.New(result.Refusal.Sentence)
 	}
 	if err != nil && ctx.Err() == nil {
-		r.log.Warn("jobs that missed their deadline were not ended; tried again", "jobs", len(cmd.JobIds), "error", err)
+		r.log.Warn("could not terminate jobs that missed their deadline; retrying", "jobs", len(cmd.JobIds), "error", err)
 	}
 }

@@ -123,7 +123,7 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 		}
 	}
 	for _, n := range returned {
-		s.declare("heard of again", n, 0, suspecting(n, false))
+		s.declare("responding again", n, 0, suspecting(n, false))
 	}
 	if s.overdue > s.limit {
 		l.crowdedAt = at
@@ -140,9 +140,9 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 		l.judge(v, &s, n)
 	}
 	for _, n := range lost {
-		sentence := fmt.Sprintf("not heard of for %v", s.lost)
+		sentence := fmt.Sprintf("not responding for %v", s.lost)
 		if len(n.Owners) == 0 { // An idle node has no lease keeper that could tell which it is.
-			sentence = "agent is away or node is down: " + sentence
+			sentence = "agent or node is down: " + sentence
 		}
 		s.declare("lost", n, 0, losing(n, sentence))
 	}
@@ -162,7 +162,7 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 
 // without declares that nothing of an attempt runs on a node.
 func (s *survey) without(n *apiv1.Node, a *apiv1.Attempt) {
-	s.declare(fmt.Sprintf("without job %d", a.JobId), n, a.JobId, &logv1.Command{Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{
+	s.declare(fmt.Sprintf("fenced for job %d", a.JobId), n, a.JobId, &logv1.Command{Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{
 		Node: n.Number, Epoch: n.Epoch, JobId: a.JobId, Attempt: a.Number}}})
 }
 
@@ -207,8 +207,8 @@ func (l *liveness) findStopped(v *fsm.View, s *survey) {
 			case !live(a, number):
 				s.without(n, a)
 			case s.silent[number] && a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !j.Spec.NoKill:
-				s.declare(fmt.Sprintf("the end of job %d", a.JobId), n, a.JobId, breaking(a, n, l.lastSign(n),
-					fmt.Sprintf("node %s was not heard of for %v, and what ran there has stopped itself", n.Spec.Name, s.lease+s.window)))
+				s.declare(fmt.Sprintf("failed for job %d", a.JobId), n, a.JobId, breaking(a, n, l.lastSign(n),
+					fmt.Sprintf("node %s did not respond for %v, and the job's tasks on it have self-fenced", n.Spec.Name, s.lease+s.window)))
 			}
 		}
 	}
@@ -281,8 +281,8 @@ func (r *reign) loss(ctx context.Context) error {
 		overdue := ""
 		if s.overdue > s.limit {
 			overdue = fmt.Sprintf(
-				"%d of %d nodes are overdue or do not echo their leases, more than the %d that may be: no node is declared lost until they "+
-					"return, or an operator declares them down (scontrol update nodename=… state=down)", s.overdue, v.NodeCount(), s.limit)
+				"%d of %d nodes are not responding or not confirming their leases, above the limit of %d: no node is declared lost until they return or "+
+					"an operator marks them down (scontrol update nodename=… state=down)", s.overdue, v.NodeCount(), s.limit)
 		}
 		r.alarm("overdue", overdue)
 		r.declare(ctx, s.declarations, later, at)
@@ -308,9 +308,9 @@ func (r *reign) declare(ctx context.Context, all []declaration, later map[declar
 			switch {
 			case err != nil && ctx.Err() != nil:
 			case err != nil:
-				r.log.Warn("a declaration was not written", "node", d.name, "what", d.what, "error", err)
+				r.log.Warn("could not commit a node state change", "node", d.name, "what", d.what, "error", err)
 			case result.GetRefusal() != nil:
-				r.log.Info("a declaration was refused", "node", d.name, "what", d.what, "sentence", result.Refusal.Sentence)
+				r.log.Info("a node state change was refused", "node", d.name, "what", d.what, "sentence", result.Refusal.Sentence)
 			default:
 				r.log.Warn("node declared "+d.what, "node", d.name)
 			}

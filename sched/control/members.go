@@ -36,10 +36,10 @@ func (r *reign) members(ctx context.Context) error {
 			}
 			switch err := r.cfg.Replica.Promote(ctx, s.ID); {
 			case err == nil:
-				r.log.Info("member votes now", "member", s.ID, "name", names[s.ID])
+				r.log.Info("promoted a member to voter", "member", s.ID, "name", names[s.ID])
 			case errors.Is(err, replica.ErrNotCaughtUp), ctx.Err() != nil:
 			default:
-				r.log.Warn("learner can't be promoted", "member", s.ID, "error", err)
+				r.log.Warn("could not promote a learner", "member", s.ID, "error", err)
 			}
 		}
 		for _, id := range former(servers, names, r.cfg.Replica.ID()) {
@@ -70,13 +70,13 @@ func former(servers []replica.Server, names map[string]string, self string) []st
 func (r *reign) forget(ctx context.Context, id, name string) {
 	if err := r.cfg.Replica.Remove(ctx, id); err != nil {
 		if ctx.Err() == nil {
-			r.log.Warn("the former self of a member can't be removed", "member", id, "name", name, "error", err)
+			r.log.Warn("could not remove the old member entry of a rejoined controller", "member", id, "name", name, "error", err)
 		}
 		return
 	}
-	r.log.Info("removed the former self of a member", "member", id, "name", name)
+	r.log.Info("removed the old member entry of a rejoined controller", "member", id, "name", name)
 	cmd := &logv1.Command{Op: &logv1.Command_AnnounceMember{AnnounceMember: &logv1.AnnounceMember{Member: &apiv1.Member{Id: id, Name: name}, Remove: true}}}
 	if result, err := r.decide(ctx, cmd); err != nil || result.GetRefusal() != nil {
-		r.log.Warn("the former self of a member can't be forgotten", "member", id, "error", err, "sentence", result.GetRefusal().GetSentence())
+		r.log.Warn("could not delete the old member record of a rejoined controller", "member", id, "error", err, "sentence", result.GetRefusal().GetSentence())
 	}
 }

@@ -25,15 +25,15 @@ func (l *liveness) judge(v *fsm.View, s *survey, n *apiv1.Node) {
 		case !live(a, n.Number):
 			broke = broke || a.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && a.FaultNode == n.Spec.Name
 		case l.unreached(v, s, a, n):
-			s.declare(fmt.Sprintf("the end of job %d", a.JobId), n, a.JobId, breaking(a, n, l.lastSign(n),
-				fmt.Sprintf("node %s was not heard of for %v, and none of the job's other nodes reaches it", n.Spec.Name, s.lease)))
+			s.declare(fmt.Sprintf("failed for job %d", a.JobId), n, a.JobId, breaking(a, n, l.lastSign(n),
+				fmt.Sprintf("node %s did not respond for %v, and none of the job's other nodes can reach it", n.Spec.Name, s.lease)))
 			goesOn = true // Until that is written.
 		default:
 			goesOn = true
 		}
 	}
 	if broke && !goesOn {
-		s.declare("lost", n, 0, losing(n, fmt.Sprintf("not heard of for %v, and the work that was there failed by that", s.lease)))
+		s.declare("lost", n, 0, losing(n, fmt.Sprintf("not responding for %v, which failed its jobs", s.lease)))
 	}
 }
 

@@ -186,13 +186,13 @@ func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Ti
 		switch {
 		case errs[i] != nil:
 			if ctx.Err() == nil {
-				p.r.log.Warn("a decision about a job's nodes was not written", "job", job, "error", errs[i])
+				p.r.log.Warn("could not commit a placement decision", "job", job, "error", errs[i])
 			}
 			p.again = time.Now().Add(failedWait)
 			p.mirror.view.Defer(job, at+sched.Time(failedWait.Milliseconds()))
 		case results[i].GetRefusal() != nil:
 			wait := p.refuse(job, at)
-			p.r.log.Info("a decision about a job's nodes was refused", "job", job,
+			p.r.log.Info("a placement decision was refused", "job", job,
 				"reason", results[i].Refusal.Reason, "sentence", results[i].Refusal.Sentence, "retry_in", wait)
 			index = max(index, results[i].GetRevision().GetIndex())
 		default:
@@ -205,7 +205,7 @@ func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Ti
 	}
 	if index > 0 {
 		if _, err := p.r.cfg.Replica.WaitIndex(ctx, index); err != nil && ctx.Err() == nil {
-			p.r.log.Warn("a decision about nodes can't be seen yet", "index", index, "error", err)
+			p.r.log.Warn("a committed placement decision is not visible yet", "index", index, "error", err)
 		}
 	}
 	return placed
@@ -292,7 +292,7 @@ func (p *planning) explain(ctx context.Context, d *sched.Decisions, at time.Time
 	p.r.group.Go(func() error {
 		defer close(done)
 		if _, err := p.r.decide(ctx, &logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: cmd}}); err != nil && ctx.Err() == nil {
-			p.r.log.Warn("reasons were not written", "jobs", len(cmd.Reasons), "error", err)
+			p.r.log.Warn("could not commit pending reasons", "jobs", len(cmd.Reasons), "error", err)
 		}
 		return nil
 	})

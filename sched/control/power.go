@@ -79,7 +79,7 @@ func (r *reign) power(ctx context.Context) error {
 				x.notUntil = time.Now().Add(backoff(x.tries, powerFirst, powerMost))
 				if x.sentence = ""; err != nil && ctx.Err() == nil {
 					x.sentence = err.Error()
-					r.log.Warn("a silent node was not switched off", "node", n.Spec.Name, "tries", x.tries, "error", err)
+					r.log.Warn("could not power off an unresponsive node", "node", n.Spec.Name, "tries", x.tries, "error", err)
 				}
 				return nil
 			})
@@ -106,8 +106,8 @@ func stubborn(v *fsm.View, nodes map[uint32]*switching) string {
 		return ""
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("%s can't be switched off (%s), and work waits for that: see that the power fence works, or switch off by hand and say so "+
-		"(muster nodes fenced %s --reason …)", strings.Join(names, ", "), why, names[0])
+	return fmt.Sprintf("%s cannot be powered off (%s), and jobs are waiting for that: fix the power fence, or power off manually and confirm "+
+		"it (muster nodes fenced %s --reason …)", strings.Join(names, ", "), why, names[0])
 }
 
 // goesOn tells whether an attempt that has not ended is on a node.
@@ -156,19 +156,19 @@ func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *a
 	if run == nil {
 		run = runPowerFence
 	}
-	r.log.Warn("a silent node is switched off", "node", n.Spec.Name, "program", program)
+	r.log.Warn("powered off an unresponsive node", "node", n.Spec.Name, "program", program)
 	if err := run(timed, program, n.Spec.Name); err != nil {
 		if timed.Err() != nil && ctx.Err() == nil {
-			return fmt.Errorf("%s did not end within %v", program, limit)
+			return fmt.Errorf("%s did not finish within %v", program, limit)
 		}
 		return err
 	}
 	epoch := n.Epoch
 	if n.State == apiv1.NodeState_NODE_STATE_UP {
-		result, err := r.decide(ctx, losing(n, "switched off by the power fence"))
+		result, err := r.decide(ctx, losing(n, "powered off by the power fence"))
 		switch {
 		case err != nil:
-			return fmt.Errorf("write that node %s is off: %w", n.Spec.Name, err)
+			return fmt.Errorf("record that node %s is powered off: %w", n.Spec.Name, err)
 		case result.GetRefusal() == nil:
 			epoch = result.NodeEpoch
 		default: // It was lost meanwhile, or has joined again: then what was left there is accounted for by its new boot.
@@ -180,7 +180,7 @@ func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *a
 	result, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{Node: n.Number, Epoch: epoch, PoweredOff: true}}})
 	switch {
 	case err != nil:
-		return fmt.Errorf("write that node %s is off: %w", n.Spec.Name, err)
+		return fmt.Errorf("record that node %s is powered off: %w", n.Spec.Name, err)
 	case result.GetRefusal() != nil:
 		return errors.New(result.Refusal.Sentence)
 	}

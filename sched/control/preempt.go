@@ -26,7 +26,7 @@ func (p *planning) telling(v *fsm.View, d *sched.Decisions) (commands []*logv1.C
 			}
 			commands = append(commands, &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: &logv1.NoticeAttempt{
 				JobId: id, Fence: a.Fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION, LeadS: y.GraceS, PreemptedBy: by,
-				Sentence: fmt.Sprintf("job %d makes way for job %d, which goes first", id, by)}}})
+				Sentence: fmt.Sprintf("job %d is preempted by job %d, which has precedence", id, by)}}})
 			jobs = append(jobs, decision.Job)
 		}
 	}

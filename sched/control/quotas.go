@@ -195,7 +195,7 @@ func (r *reign) charge(ctx context.Context) error {
 			continue
 		}
 		if _, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Charge: true}}}); err != nil && ctx.Err() == nil {
-			r.log.Warn("running jobs were not charged; they will be with the next turn, or at their end", "error", err)
+			r.log.Warn("could not charge usage of running jobs; it is charged in the next cycle or when they end", "error", err)
 		}
 	}
 	return nil

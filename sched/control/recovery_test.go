@@ -93,7 +93,7 @@ func lose(t *testing.T, at int32, faults Faults) (points []string, took time.Dur
 		if len(all) != 2 || all[0].State != apiv1.AttemptState_ATTEMPT_STATE_ENDED || all[0].Failure != apiv1.FailureClass_FAILURE_CLASS_HARDWARE || all[0].FaultNode != "n2" {
 			t.Fatalf("killed at %d: attempts %v", at, all)
 		}
-		if sentence := all[0].EndSentence; at == 0 && !strings.Contains(sentence, "none of the job's other nodes reaches it") {
+		if sentence := all[0].EndSentence; at == 0 && !strings.Contains(sentence, "none of the job's other nodes can reach it") {
 			t.Errorf("it ended without the word of its peers: %s", sentence)
 		}
 		if names := r.names(all[1].Placement); !slices.Equal(names, []string{"n1", "n4", "n3"}) || r.job(other).Status.Attempt != 1 {
@@ -278,7 +278,7 @@ func TestThePowerFenceAccountsForASilentNode(t *testing.T) {
 		agents[1].stop()
 		r.eventually(time.Minute, "an alarm", func() bool {
 			return slices.ContainsFunc(r.control.Status().Alarms, func(a string) bool {
-				return strings.Contains(a, "n2 can't be switched off (the management controller does not answer)")
+				return strings.Contains(a, "n2 cannot be powered off (the management controller does not answer)")
 			})
 		})
 		if r.job(id).Status.Attempt != 1 {

@@ -147,7 +147,7 @@ func (g *gate) tardy(v *fsm.View, late []uint32, timeout time.Duration) string {
 			who += fmt.Sprintf(" and %d more", more)
 		}
 	}
-	return fmt.Sprintf("%s did not get ready within %v", who, timeout)
+	return fmt.Sprintf("%s did not become ready within %v", who, timeout)
 }
 
 // ending is the command that ends an attempt which could not be launched.

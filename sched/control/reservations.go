@@ -49,9 +49,9 @@ func (r *reign) reservations(ctx context.Context) error {
 			case ctx.Err() != nil:
 				return nil
 			case err != nil:
-				r.log.Warn("a reservation was not looked after; tried again", "error", err)
+				r.log.Warn("could not update a reservation; retrying", "error", err)
 			case result.GetRefusal() != nil:
-				r.log.Info("looking after a reservation was refused", "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
+				r.log.Info("a reservation update was refused", "reason", result.Refusal.Reason, "sentence", result.Refusal.Sentence)
 			}
 		}
 	}
@@ -87,7 +87,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 			// Where maintenance begins sooner than the job can save, it has the time all the same.
 			commands = append(commands, &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: &logv1.NoticeAttempt{
 				JobId: a.JobId, Fence: a.Fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE, LeadS: uint32(max(lead, begin.Sub(at)).Seconds()),
-				Sentence: fmt.Sprintf("%s %s of its nodes begins at %s", what, r.Name, begin.UTC().Format("2006-01-02 15:04 UTC"))}}})
+				Sentence: fmt.Sprintf("%s %s on its nodes starts at %s", what, r.Name, begin.UTC().Format("2006-01-02 15:04 UTC"))}}})
 		}
 	}
 	if changed := v.EntriesChanged(state.EntryReservation); changed != u.looked {
@@ -151,7 +151,7 @@ func (u *upkeep) replace(v *fsm.View, at time.Time) []*logv1.Command {
 	sentence := ""
 	if len(lacking) > 0 {
 		slices.Sort(lacking)
-		sentence = fmt.Sprintf("nodes of reservations failed, and no others are free for them: %s", strings.Join(lacking[:min(namedNodes, len(lacking))], ", "))
+		sentence = fmt.Sprintf("reserved nodes failed, and no replacements are free: %s", strings.Join(lacking[:min(namedNodes, len(lacking))], ", "))
 	}
 	u.r.alarm("reservations", sentence)
 	return commands

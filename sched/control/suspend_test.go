@@ -40,7 +40,7 @@ func TestTheEndOfASuspendedJobMovesWithThatOfTheBorrower(t *testing.T) {
 		c.Settings.PreemptMode = apiv1.PreemptMode_PREEMPT_MODE_SUSPEND
 		r.must(&logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: c}}})
 		r.eventually(time.Second, "the first runs", r.running(r.submit(allCPUs(3600))))
-		if got := r.tried(allCPUs(600, "urgent")); got.Sentence != "job 1 makes way for it" || time.Until(got.Expected.StartTime.AsTime()) > 0 {
+		if got := r.tried(allCPUs(600, "urgent")); got.Sentence != "job 1 will be preempted for it" || time.Until(got.Expected.StartTime.AsTime()) > 0 {
 			t.Errorf("tried: %v", got)
 		}
 		by := r.submit(allCPUs(600, "urgent"))

@@ -122,7 +122,7 @@ type Outcome struct {
 var ErrOutput = errors.New("cannot write the output of tasks")
 
 // ErrAbandoned means that Options.Abandon was closed before the ends of all tasks were known.
-var ErrAbandoned = errors.New("the end of the step is not waited for any longer")
+var ErrAbandoned = errors.New("stopped waiting for the step to end")
 
 // Attach streams the step's output and stdin until the exits of all tasks are known.
 // It returns ctx.Err() when ctx ends first, and an error that wraps ErrOutput when output cannot be written; the step
@@ -276,7 +276,7 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 	a.printer.flush()
 	if len(a.nodes) == 0 && a.step.GetStartTime() != nil {
 		a.cut = true
-		a.printer.message("error: step %d.%d has run, but its nodes are not known any more: its output cannot be read", a.options.Job, a.options.Step)
+		a.printer.message("error: step %d.%d has run, but its node list has been purged: its output cannot be read", a.options.Job, a.options.Step)
 	}
 	a.explain(ctx)
 	return a.outcome(), nil
@@ -292,12 +292,12 @@ func (a *attachment) abandon() (Outcome, error) {
 		}
 	}
 	if len(silent) > 0 {
-		nodes, until := "node "+silent[0]+" is", "it answers or is lost"
+		nodes, until := "node "+silent[0]+" is", "it responds or is declared lost"
 		if len(silent) > 1 {
 			notation.Sort(silent)
-			nodes, until = "nodes "+notation.Fold(silent)+" are", "they answer or are lost"
+			nodes, until = "nodes "+notation.Fold(silent)+" are", "they respond or are declared lost"
 		}
-		a.printer.message("error: %s not responding; step %d.%d was told to end, and does so when %s", nodes, a.options.Job, a.options.Step, until)
+		a.printer.message("error: %s not responding; step %d.%d is being terminated and ends when %s", nodes, a.options.Job, a.options.Step, until)
 	}
 	return a.outcome(), ErrAbandoned
 }
@@ -370,7 +370,7 @@ func (a *attachment) tellNotice(notice string) {
 	switch {
 	case ended(a.step): // its record says the rest
 	case notice == "":
-		a.printer.message("step %d.%d: all its nodes answer again", a.options.Job, a.options.Step)
+		a.printer.message("step %d.%d: all its nodes are responding again", a.options.Job, a.options.Step)
 	default:
 		a.noticed[notice] = true
 		a.printer.message("error: step %d.%d: %s", a.options.Job, a.options.Step, notice)
@@ -502,7 +502,7 @@ func (a *attachment) watch(ctx context.Context) {
 		default:
 			if !said && pause >= retryMost {
 				said = true
-				a.printer.message("no controller answers; step %d.%d goes on, waiting for its end", a.options.Job, a.options.Step)
+				a.printer.message("no controller answers; step %d.%d keeps running, waiting for it to end", a.options.Job, a.options.Step)
 			}
 		}
 		// A server that does not hold the question must not be asked in a tight loop.

@@ -52,7 +52,7 @@ func (a *attachment) settle() {
 		cause := fmt.Sprintf("its agent has sent nothing for %g s since the step ended", patience.Seconds())
 		reader.contact.mu.Lock()
 		if reader.contact.err != nil {
-			cause = fmt.Sprintf("its agent cannot be read: %v", reader.contact.err)
+			cause = fmt.Sprintf("cannot read from its agent: %v", reader.contact.err)
 		}
 		reader.contact.mu.Unlock()
 		a.printer.message("error: %s: output of its tasks may be missing: %s", reader.share.GetNode(), cause)

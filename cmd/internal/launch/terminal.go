@@ -47,7 +47,7 @@ func (t *Terminal) Raw() error {
 	defer t.mu.Unlock()
 	before, err := term.MakeRaw(int(t.in.Fd()))
 	if err != nil {
-		return fmt.Errorf("make the terminal raw: %w", err)
+		return fmt.Errorf("set the terminal to raw mode: %w", err)
 	}
 	if t.before == nil {
 		t.before = before

@@ -287,7 +287,7 @@ func deaf(t *testing.T, words []string, drive func(signals chan<- os.Signal)) (c
 	return code, errs.String(), time.Since(begin), c
 }
 
-const notResponding = "srun: error: node n2 is not responding; step 6.0 was told to end, and does so when it answers or is lost\n"
+const notResponding = "srun: error: node n2 is not responding; step 6.0 is being terminated and ends when it responds or is declared lost\n"
 
 func TestANodeThatDoesNotAnswerIsNotWaitedForWithoutEnd(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -334,7 +334,7 @@ func TestTheWaitForSilentNodesFollowsTheJobsGrace(t *testing.T) {
 		begin := time.Now()
 		code := Run(t.Context(), s)
 		if took := time.Since(begin); code != 129 || took < 300*time.Second+afterGrace || took > 302*time.Second+afterGrace ||
-			!strings.Contains(errs.String(), "nodes n[1-2] are not responding; step 6.0 was told to end, and does so when they answer or are lost\n") {
+			!strings.Contains(errs.String(), "nodes n[1-2] are not responding; step 6.0 is being terminated and ends when they respond or are declared lost\n") {
 			t.Errorf("code %d after %v, %s", code, took, errs)
 		}
 	})
