@@ -73,7 +73,7 @@ func (c *controller) updateMarker() bool {
 		return true
 	}
 	if err := writeMarker(c.options.dir, now); err != nil {
-		c.log.Warn("the cluster's id could not be kept beside the certificate; take --bootstrap off this controller's command line, or add --join",
+		c.log.Warn("could not save the cluster id next to the certificate; remove --bootstrap from this controller's command line, or add --join",
 			"path", markerPath(c.options.dir), "error", err)
 		return false
 	}

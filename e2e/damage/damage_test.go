@@ -178,7 +178,7 @@ func TestAFullDiskStopsOneControllerUntilThereIsSpace(t *testing.T) {
 	}
 	c.Eventually(cluster.Slack(30*time.Second), "the controller says that its disk is full", func() bool {
 		log, err := os.ReadFile(c.Process(name).Log)
-		return err == nil && (strings.Contains(string(log), "no space") || strings.Contains(string(log), "is full"))
+		return err == nil && (strings.Contains(string(log), "no disk space") || strings.Contains(string(log), "is full"))
 	})
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)

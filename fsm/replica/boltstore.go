@@ -104,7 +104,7 @@ func openBolt(path string, sp *space, leading func() bool, onFail func(error)) (
 		return nil, errors.Join(&DamageError{Path: path, What: err.Error()}, s.Close())
 	}
 	if err := guard(s.sweep); err != nil && !noSpace(err) {
-		return nil, errors.Join(fmt.Errorf("remove what is left of a deletion from %s: %w", path, err), s.Close())
+		return nil, errors.Join(fmt.Errorf("clean up an interrupted deletion in %s: %w", path, err), s.Close())
 	}
 	return s, nil
 }
@@ -188,10 +188,10 @@ func readMeta(db *raftboltdb.BoltStore) (boltMeta, error) {
 	}
 	var l raft.Log
 	if _, err = readEntry(db, endsIndex, &l); err != nil {
-		return m, fmt.Errorf("the record of the log's ends: %w", err)
+		return m, fmt.Errorf("the record of the log's first and last index: %w", err)
 	}
 	if m.logEnds, err = decodeEnds(l.Data); err != nil {
-		return m, fmt.Errorf("the record of the log's ends: %w", err)
+		return m, fmt.Errorf("the record of the log's first and last index: %w", err)
 	}
 	return m, nil
 }

@@ -12,7 +12,7 @@ import (
 // to the first append after a snapshot is lost, the repeated append is refused, and the leader sends the snapshot again for ever.
 // So incoming requests pass through here. What a snapshot covers is committed, and therefore equal in the log of every later leader.
 
-var errNewTerm = errors.New("this member has not heard of the term yet")
+var errNewTerm = errors.New("this member has not seen the term yet")
 
 // screenRequests passes requests from the transport to hashicorp/raft until the member is closed.
 func (m *Member[V]) screenRequests(from <-chan raft.RPC, to chan<- raft.RPC) {
@@ -102,7 +102,7 @@ func checkSameHistory(snapshot snapDescription, index, term uint64) error {
 	case term == snapshot.Term:
 		return nil
 	}
-	return fmt.Errorf("the leader lacks entries that this controller has applied (it has entry %d in term %d, the snapshot here ends with "+
-		"entry %d in term %d): the other controllers went back in time, probably to an old copy of a disk, and this one has the lost history",
+	return fmt.Errorf("the leader lacks entries that this controller has applied (it has entry %d in term %d, the local snapshot ends with "+
+		"entry %d in term %d): the other controllers were rolled back, probably to an old copy of a disk, and this one has the lost history",
 		index, term, snapshot.Index, snapshot.Term)
 }

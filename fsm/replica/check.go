@@ -92,14 +92,14 @@ func checkInChild(dir string) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return &checkFailure{fmt.Sprintf("%s: the check of the files did not end within %v, as happens when they are damaged", dir, limit)}
+		return &checkFailure{fmt.Sprintf("%s: the file check did not finish within %v, which indicates damaged files", dir, limit)}
 	case errors.As(err, &exit) && exit.ExitCode() == exitDamaged:
 		return &checkFailure{strings.TrimSpace(out.String())}
 	case errors.As(err, &exit) && exit.ExitCode() == exitUnchecked:
 		return fmt.Errorf("check the files of %s: %s", dir, strings.TrimSpace(out.String()))
 	case errors.As(err, &exit):
 		line, _, _ := strings.Cut(strings.TrimSpace(errOut.String()), "\n")
-		return &checkFailure{fmt.Sprintf("%s is damaged: reading it ended the process that checked it (%v: %s)", dbPath(dir), exit, line)}
+		return &checkFailure{fmt.Sprintf("%s is damaged: reading it crashed the checking process (%v: %s)", dbPath(dir), exit, line)}
 	}
 	return fmt.Errorf("check the files of %s: %w", dir, err)
 }
@@ -137,7 +137,7 @@ func checkDir(dir string) error {
 		}
 	}
 	if log.first > 1 && (len(snaps) == 0 || snaps[0].Index < log.first-1) {
-		return &DamageError{Path: filepath.Join(dir, snapshotDir), What: fmt.Sprintf("no snapshot reaches entry %d, where the log begins", log.first)}
+		return &DamageError{Path: filepath.Join(dir, snapshotDir), What: fmt.Sprintf("no snapshot covers entry %d, where the log starts", log.first)}
 	}
 	return nil
 }

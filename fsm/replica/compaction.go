@@ -59,7 +59,7 @@ func (m *Member[V]) boundTrailing() {
 	}
 	n, err := m.bolt.trailing(m.cfg.Profile.TrailingLogs, m.cfg.Profile.SnapshotBytes)
 	if err != nil {
-		m.log.Warn("the size of the log is not known; more of it may stay than should", "err", err)
+		m.log.Warn("could not determine the log size; compaction may keep more entries than needed", "err", err)
 		return
 	}
 	c := m.raft.ReloadableConfig()
@@ -68,7 +68,7 @@ func (m *Member[V]) boundTrailing() {
 	}
 	c.TrailingLogs = n
 	if err := m.raft.ReloadConfig(c); err != nil {
-		m.log.Error("the number of entries that stay in the log can't be set", "entries", n, "err", err)
+		m.log.Error("could not set the number of trailing log entries", "entries", n, "err", err)
 	}
 }
 
@@ -85,7 +85,7 @@ func (m *Member[V]) snapshotIfDue() {
 	m.wg.Go(func() {
 		defer m.snapshotting.Store(false)
 		if err := m.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
-			m.log.Warn("a snapshot that is due by the size of the log failed", "bytes", n, "again_in", snapshotPause, "err", err)
+			m.log.Warn("a snapshot triggered by log size failed", "bytes", n, "again_in", snapshotPause, "err", err)
 			m.sleep(context.Background(), snapshotPause)
 		}
 	})

@@ -50,8 +50,8 @@ func (d *delayMeter) run(stop <-chan struct{}) {
 
 func (d *delayMeter) warn() {
 	if p := d.p99(); p > d.election/delayShare {
-		d.log.Warn("this machine is too busy for the election timeout: elections may happen for no other reason. "+
-			"Give the controller more CPU (a higher weight, its own cores), or choose the production profile",
+		d.log.Warn("this machine is too busy for the election timeout, which may cause spurious elections. Give the controller more CPU (a higher "+
+			"weight, dedicated cores), or use --timing production",
 			"delay_p99", p, "election_timeout", d.election)
 	}
 }

@@ -59,26 +59,26 @@ func makeID(dir string) (string, error) {
 	id := hex.EncodeToString(raw)
 	for _, d := range []string{dir, filepath.Join(dir, raftDir), filepath.Join(dir, snapshotDir)} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
-			return "", fmt.Errorf("make the data directory: %w", err)
+			return "", fmt.Errorf("create the data directory: %w", err)
 		}
 	}
 	temp := dbPath(dir) + snapTemp
 	for _, stale := range []string{temp, dbPath(dir)} {
 		if err := os.Remove(stale); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("make the data directory: %w", err)
+			return "", fmt.Errorf("create the data directory: %w", err)
 		}
 	}
 	if err := createBolt(temp, id); err != nil {
-		return "", fmt.Errorf("make the log: %w", err)
+		return "", fmt.Errorf("create the log: %w", err)
 	}
 	if err := os.Rename(temp, dbPath(dir)); err != nil {
-		return "", fmt.Errorf("make the log: %w", err)
+		return "", fmt.Errorf("create the log: %w", err)
 	}
 	if err := atomicfile.SyncDir(filepath.Join(dir, raftDir)); err != nil {
-		return "", fmt.Errorf("make the log: %w", err)
+		return "", fmt.Errorf("create the log: %w", err)
 	}
 	if err := atomicfile.WriteDurable(filepath.Join(dir, idFile), []byte(id+"\n"), 0o600); err != nil {
-		return "", fmt.Errorf("make the member's id: %w", err)
+		return "", fmt.Errorf("create the member id: %w", err)
 	}
 	return id, nil
 }

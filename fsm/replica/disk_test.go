@@ -124,7 +124,7 @@ func TestAMemberOfOneRecoversFromAFullDiskByItself(t *testing.T) {
 	if !errors.Is(err, ErrDiskFull) {
 		t.Errorf("propose: %v", err)
 	}
-	mustContain(t, err, cfg.Dir, "make space")
+	mustContain(t, err, cfg.Dir, "free disk space")
 	free()
 	propose(t, "after", m)
 }

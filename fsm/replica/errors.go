@@ -17,7 +17,7 @@ var (
 	// ErrDiskFull: there is too little space for new commands; nothing was written.
 	ErrDiskFull = errors.New("the disk of this member is full")
 	// ErrBusy: too many commands wait; nothing was written. Try again later.
-	ErrBusy = errors.New("too many commands wait")
+	ErrBusy = errors.New("too many commands are queued")
 	// ErrTooLarge: the command does not fit into one log entry; nothing was written.
 	ErrTooLarge = errors.New("the command is too large")
 	// ErrClosed: the member was closed; nothing was written.
@@ -55,6 +55,6 @@ func (e *DamageError) Is(target error) bool { return target == ErrDamaged }
 
 // remedy is the sentence that ends every report about files that must not be used any more.
 func remedy(dir string) string {
-	return fmt.Sprintf("This member must not go on with these files. Run `muster-controller rejoin --dir %s`: "+
-		"it moves them aside and the member comes back as a learner with a new id", dir)
+	return fmt.Sprintf("This member cannot run with these files. Run `muster-controller rejoin --dir %s`: it moves them aside and the member "+
+		"rejoins as a learner with a new id", dir)
 }

@@ -45,8 +45,8 @@ type peerNews struct {
 }
 
 var (
-	errShut = errors.New("this member must not speak now")
-	errHeld = errors.New("this member leaves it to others to lead, because its disk is full")
+	errShut = errors.New("this member is not sending Raft messages at the moment")
+	errHeld = errors.New("this member declines leadership because its disk is full")
 )
 
 func newGate(inner raftTransport, dial func(raft.ServerID, raft.ServerAddress) raft.ServerAddress) *gate {
@@ -161,7 +161,7 @@ func (g *gate) InstallSnapshot(id raft.ServerID, a raft.ServerAddress, q *raft.I
 func (g *gate) TimeoutNow(id raft.ServerID, a raft.ServerAddress, q *raft.TimeoutNowRequest, p *raft.TimeoutNowResponse) error {
 	err := g.call(id, func() error { return g.raftTransport.TimeoutNow(id, g.dial(id, a), q, p) })
 	if err != nil {
-		return fmt.Errorf("ask member %s to lead: %w", id, err)
+		return fmt.Errorf("transfer leadership to member %s: %w", id, err)
 	}
 	return nil
 }

@@ -146,8 +146,8 @@ func (m *Member[V]) Lead(ctx context.Context, f func(ctx context.Context, term u
 			continue
 		}
 		if err := m.scope(ctx, e, f); err != nil {
-			m.log.Error("the duties of the leader ended", "term", e.term, "err", err)
-			m.stepDown("its duties ended: " + err.Error())
+			m.log.Error("the leader's control loops stopped", "term", e.term, "err", err)
+			m.stepDown("its control loops stopped: " + err.Error())
 			m.pause(ctx, e, leadPause)
 		}
 	}
@@ -195,7 +195,7 @@ func (m *Member[V]) scope(ctx context.Context, e *epoch, f func(context.Context,
 		case <-fctx.Done():
 		}
 	})
-	m.log.Info("this member leads", "term", e.term)
+	m.log.Info("this member is the leader", "term", e.term)
 	err := f(fctx, e.term)
 	asked := fctx.Err() != nil
 	cancel()
@@ -204,12 +204,12 @@ func (m *Member[V]) scope(ctx context.Context, e *epoch, f func(context.Context,
 	m.lead.cancel, m.lead.done = nil, nil
 	m.lead.mu.Unlock()
 	close(done)
-	m.log.Info("this member's duties as leader are over", "term", e.term)
+	m.log.Info("this member's control loops have stopped", "term", e.term)
 	switch {
 	case asked:
 		return nil
 	case err == nil:
-		return errors.New("they returned without being asked")
+		return errors.New("they returned unexpectedly")
 	}
 	return err
 }
@@ -247,7 +247,7 @@ func (m *Member[V]) yield(ctx context.Context) (resume func(), err error) {
 	case <-done:
 		return resume, nil
 	case <-t.C:
-		err = fmt.Errorf("the duties of the leader did not end within %v", yieldTimeout)
+		err = fmt.Errorf("the leader's control loops did not stop within %v", yieldTimeout)
 	case <-ctx.Done():
 		err = ctx.Err()
 	}

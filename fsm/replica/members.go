@@ -97,7 +97,7 @@ func (m *Member[V]) Bootstrap(b *logv1.Bootstrap) error {
 		case <-m.stop:
 			return ErrClosed
 		case <-ctx.Done():
-			return fmt.Errorf("bootstrap: this member does not become the leader: %w", ctx.Err())
+			return fmt.Errorf("bootstrap: this member did not become the leader: %w", ctx.Err())
 		}
 	}
 	if _, err := m.ReadIndex(ctx); err != nil {
@@ -130,7 +130,7 @@ func (m *Member[V]) change(ctx context.Context, what string, f func() raft.Index
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %s: %w", ErrOutcomeUnknown, what, ctx.Err())
 		case errors.Is(err, raft.ErrEnqueueTimeout):
-			return fmt.Errorf("%w: %s: an earlier change of members is not committed yet", ErrBusy, what)
+			return fmt.Errorf("%w: %s: an earlier membership change is not committed yet", ErrBusy, what)
 		}
 		return fmt.Errorf("%s: %w", what, m.outcomeOf(err))
 	}
@@ -147,7 +147,7 @@ func (m *Member[V]) AddLearner(ctx context.Context, id, address string) error {
 		if s.ID == m.id {
 			return fmt.Errorf("add learner %s: the address %s is that of the leader", id, address)
 		}
-		m.log.Warn("a member has come back under a new id; the old one is removed", "old", s.ID, "new", id, "address", address)
+		m.log.Warn("a member has rejoined with a new id; removing the old id", "old", s.ID, "new", id, "address", address)
 		if err := m.Remove(ctx, s.ID); err != nil {
 			return fmt.Errorf("add learner %s: %w", id, err)
 		}
@@ -174,7 +174,7 @@ func (m *Member[V]) Promote(ctx context.Context, id string) error {
 		return fmt.Errorf("%w: member %s at %s has not answered within %v", ErrNotCaughtUp, id, s.Address, limit)
 	}
 	if last := m.raft.LastIndex(); s.LastIndex+promoteLag < last {
-		return fmt.Errorf("%w: member %s has entry %d of %d; wait until it lacks at most %d", ErrNotCaughtUp, id, s.LastIndex, last, promoteLag)
+		return fmt.Errorf("%w: member %s has entry %d of %d; wait until it is at most %d behind", ErrNotCaughtUp, id, s.LastIndex, last, promoteLag)
 	}
 	return m.change(ctx, "promote "+id, func() raft.IndexFuture {
 		return m.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(s.Address), 0, memberTimeout)
@@ -211,7 +211,7 @@ func (m *Member[V]) Transfer(ctx context.Context, id string) error {
 		return fmt.Errorf("transfer leadership: %w", err)
 	}
 	if target.ID == m.id || !target.Voter {
-		return fmt.Errorf("transfer leadership: member %s can't take it: it leads already or does not vote", target.ID)
+		return fmt.Errorf("transfer leadership: member %s is already the leader or is not a voter", target.ID)
 	}
 	if err := m.handOver(ctx, target); err != nil {
 		return fmt.Errorf("transfer leadership to %s: %w", target.ID, err)

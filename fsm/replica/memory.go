@@ -29,7 +29,7 @@ func OpenInMemory[V View](cfg Config, sm StateMachine[V], disk *InMemoryDisk, ne
 	cfg.fill()
 	cfg.Dir = ""
 	if cfg.LevelOf == nil {
-		return nil, errors.New("replica: Config.LevelOf is nil: the level of a command can't be told")
+		return nil, errors.New("replica: Config.LevelOf is nil: the feature level of a command cannot be determined")
 	}
 	if err := cfg.Profile.check(); err != nil {
 		return nil, err

@@ -41,7 +41,7 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 		return nil, fmt.Errorf("propose: encode the command: %w", err)
 	}
 	if size := entrySize(len(data)); size > maxEntryBytes {
-		return nil, fmt.Errorf("%w: it has %d bytes, an entry has at most %d; large contents are uploaded in pieces", ErrTooLarge, size, maxEntryBytes)
+		return nil, fmt.Errorf("%w: it has %d bytes, and an entry can have at most %d; upload large contents in chunks", ErrTooLarge, size, maxEntryBytes)
 	}
 	p := &proposal{data: data, launches: launches(cmd), done: make(chan outcome, 1)}
 	if err := m.queue.put(p); err != nil {
@@ -83,14 +83,14 @@ func (m *Member[V]) mayPropose() error {
 		return m.notLeader()
 	}
 	if m.DiskFull() {
-		return fmt.Errorf("%w: make space in %s; until then another member leads", ErrDiskFull, m.cfg.Dir)
+		return fmt.Errorf("%w: free disk space in %s; until then another member is the leader", ErrDiskFull, m.cfg.Dir)
 	}
 	return nil
 }
 
 func (m *Member[V]) notLeader() error {
 	if l := m.Leader(); l.ID != "" && !l.IsSelf {
-		return fmt.Errorf("%w: member %s at %s leads", ErrNotLeader, l.ID, l.Address)
+		return fmt.Errorf("%w: the leader is member %s at %s", ErrNotLeader, l.ID, l.Address)
 	}
 	return fmt.Errorf("%w: at the moment no leader is known", ErrNotLeader)
 }
@@ -103,7 +103,7 @@ func (m *Member[V]) checkLevel(cmd *logv1.Command) *apiv1.ErrorDetail {
 			return nil
 		}
 		return &apiv1.ErrorDetail{Reason: "NOT_BOOTSTRAPPED", Subject: "cluster",
-			Sentence: "this cluster has not begun yet: start one controller with --bootstrap"}
+			Sentence: "this cluster has not been bootstrapped: start one controller with --bootstrap"}
 	}
 	if cmd.Level > v.Level() {
 		return &apiv1.ErrorDetail{Reason: "LEVEL_NOT_RAISED", Subject: fmt.Sprintf("level %d", cmd.Level),
@@ -266,9 +266,9 @@ func (m *Member[V]) outcomeOf(err error) error {
 	case errors.Is(err, raft.ErrNotLeader):
 		return m.notLeader()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return fmt.Errorf("%w: leadership is being handed over", ErrNotLeader)
+		return fmt.Errorf("%w: a leadership transfer is in progress", ErrNotLeader)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: the log did not take an entry within %v", ErrBusy, enqueueTimeout)
+		return fmt.Errorf("%w: the log did not accept an entry within %v", ErrBusy, enqueueTimeout)
 	case errors.Is(err, ErrDiskFull):
 		return err
 	case errors.Is(err, raft.ErrLeadershipLost):

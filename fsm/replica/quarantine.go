@@ -44,10 +44,10 @@ func (m *Member[V]) setAside(reason string, keep bool) {
 	}
 	m.quar.reason = reason
 	close(m.quar.set)
-	m.log.Error("this member must not serve any more", "reason", reason)
+	m.log.Error("this member is quarantined and stops serving", "reason", reason)
 	if keep && m.cfg.Dir != "" {
 		if err := atomicfile.WriteDurable(filepath.Join(m.cfg.Dir, quarantineFile), []byte(reason+"\n"), 0o600); err != nil {
-			m.log.Error("the quarantine could not be written down; it is forgotten at the next start", "dir", m.cfg.Dir, "err", err)
+			m.log.Error("could not persist the quarantine; it will not apply after a restart", "dir", m.cfg.Dir, "err", err)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (m *Member[V]) yieldIfFull(f *fullTry) {
 		if _, err := m.successor(); err != nil {
 			if f.said != term {
 				f.said = term
-				m.log.Warn("the disk of this leader is full, but nobody can take over yet", "err", err)
+				m.log.Warn("this leader's disk is full, but no other member can take over yet", "err", err)
 			}
 			return
 		}
@@ -132,11 +132,11 @@ func (m *Member[V]) holdsBack() bool {
 func (m *Member[V]) silence(on bool, age time.Duration) {
 	if on {
 		m.gate.shut.Add(1)
-		m.log.Error("the disk has not answered a write for too long: this member falls silent so that another one leads", "for", age)
+		m.log.Error("a disk write has stalled: this member suspends Raft traffic so that another one becomes leader", "for", age)
 		return
 	}
 	m.gate.shut.Add(-1)
-	m.log.Info("the disk answers again")
+	m.log.Info("the disk is responding again")
 }
 
 // leaveTraffic ends this member's part in the cluster.
@@ -147,7 +147,7 @@ func (m *Member[V]) leaveTraffic() {
 	}
 	m.gate.shut.Add(1)
 	if !within(closeTimeout, func() { _ = m.raftDown() }) {
-		m.log.Error("hashicorp/raft does not end; it is cut off from the others")
+		m.log.Error("hashicorp/raft did not shut down; it is disconnected from the other members")
 	}
 }
 
@@ -160,20 +160,20 @@ func (m *Member[V]) stepDown(why string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*m.cfg.Profile.Election)
 	defer cancel()
 	if m.voters() < 2 {
-		m.log.Warn("this member should give up leadership, but no other one votes", "why", why)
+		m.log.Warn("this member should step down, but there is no other voter", "why", why)
 		return
 	}
-	m.log.Warn("this member gives up leadership", "why", why)
+	m.log.Warn("this member is stepping down", "why", why)
 	target, err := m.successor()
 	if err != nil {
-		m.log.Warn("nobody can take over", "err", err)
+		m.log.Warn("no member can take over", "err", err)
 		return
 	}
 	m.handed.Store(target.ID)
 	if err = m.handOver(ctx, target); err == nil || !m.leads() {
 		return
 	}
-	m.log.Warn("nobody took over; this member falls silent for a while", "err", err)
+	m.log.Warn("no member took over; this member suspends Raft traffic for a while", "err", err)
 	m.gate.shut.Add(1)
 	defer m.gate.shut.Add(-1)
 	m.sleep(context.Background(), m.cfg.Profile.Lease+4*m.cfg.Profile.Heartbeat)
@@ -181,5 +181,5 @@ func (m *Member[V]) stepDown(why string) {
 
 // errNoSuccessor says that no other voter answers.
 func errNoSuccessor(n int) error {
-	return fmt.Errorf("none of the other %d voters has answered lately", n)
+	return fmt.Errorf("none of the other %d voters has responded recently", n)
 }

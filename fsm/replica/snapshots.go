@@ -85,11 +85,11 @@ func (s *snapStore) Create(version raft.SnapshotVersion, index, term uint64, c r
 	d := snapDescription{Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex}
 	f, err := os.CreateTemp(s.dir, d.id()+"-*"+snapTemp)
 	if err != nil {
-		return nil, fmt.Errorf("begin a snapshot: %w", err)
+		return nil, fmt.Errorf("start a snapshot: %w", err)
 	}
 	k := &snapSink{store: s, d: d, f: f, w: bufio.NewWriterSize(f, 1<<20), sum: crc64.New(crc64Table)}
 	if _, err := k.w.WriteString(snapMagic); err != nil {
-		return nil, errors.Join(fmt.Errorf("begin a snapshot: %w", err), k.Cancel())
+		return nil, errors.Join(fmt.Errorf("start a snapshot: %w", err), k.Cancel())
 	}
 	return k, nil
 }
@@ -205,7 +205,7 @@ func describe(f *os.File) (*snapDescription, error) {
 		return nil, err
 	}
 	if string(tail[8:]) != snapEnd {
-		return nil, errors.New("its end is missing")
+		return nil, errors.New("it is truncated")
 	}
 	n := int64(binary.BigEndian.Uint32(tail))
 	at := st.Size() - int64(snapTail) - n
@@ -240,7 +240,7 @@ func verifySnapshot(f *os.File) (*snapDescription, error) {
 		return nil, err
 	}
 	if string(magic) != snapMagic {
-		return nil, errors.New("its beginning is not that of a snapshot")
+		return nil, errors.New("it has no snapshot header")
 	}
 	sum := crc64.New(crc64Table)
 	if _, err := io.Copy(sum, io.NewSectionReader(f, int64(len(snapMagic)), d.Size)); err != nil {
@@ -271,7 +271,7 @@ func (k *snapSink) Write(p []byte) (int, error) {
 	k.sum.Write(p[:n])
 	k.d.Size += int64(n)
 	if err != nil && noSpace(err) {
-		k.store.space.markFull("a snapshot found no space")
+		k.store.space.markFull("no disk space for a snapshot")
 	}
 	return n, err
 }
@@ -292,7 +292,7 @@ func (k *snapSink) Close() error {
 	}
 	if err := k.finish(); err != nil {
 		if noSpace(err) {
-			k.store.space.markFull("a snapshot found no space")
+			k.store.space.markFull("no disk space for a snapshot")
 		}
 		return errors.Join(fmt.Errorf("finish snapshot %s: %w", k.ID(), err), k.Cancel())
 	}

@@ -34,7 +34,7 @@ func newSpace(dir string, ballast, low int64, log *slog.Logger) *space {
 	s.free = func() (int64, error) {
 		var st syscall.Statfs_t
 		if err := syscall.Statfs(dir, &st); err != nil {
-			return 0, fmt.Errorf("ask for the free space of %s: %w", dir, err)
+			return 0, fmt.Errorf("get the free space of %s: %w", dir, err)
 		}
 		return int64(st.Bavail) * st.Bsize, nil
 	}
@@ -46,7 +46,7 @@ func (s *space) path() string { return filepath.Join(s.dir, "ballast") }
 // exhausted is called after a write that found no space. It tells whether something was freed, so that the write is worth
 // another try at once.
 func (s *space) exhausted() bool {
-	s.markFull("a write found no space")
+	s.markFull("no disk space for a write")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.held {
@@ -54,16 +54,16 @@ func (s *space) exhausted() bool {
 	}
 	s.held = false
 	if err := os.Remove(s.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		s.log.Error("giving up the ballast failed", "path", s.path(), "err", err)
+		s.log.Error("could not release the reserved disk space", "path", s.path(), "err", err)
 		return false
 	}
-	s.log.Warn("gave up the ballast, so that this member can still follow", "path", s.path(), "bytes", s.ballast)
+	s.log.Warn("released the reserved disk space so that this member can keep replicating", "path", s.path(), "bytes", s.ballast)
 	return true
 }
 
 func (s *space) markFull(why string) {
 	if s.full.CompareAndSwap(false, true) {
-		s.log.Error("the disk is full: this member refuses commands and gives up leadership; make space", "dir", s.dir, "why", why)
+		s.log.Error("the disk is full: this member refuses commands and steps down; free disk space", "dir", s.dir, "why", why)
 		select {
 		case s.wake <- struct{}{}:
 		default:
@@ -76,7 +76,7 @@ func (s *space) markFull(why string) {
 func (s *space) check() {
 	free, err := s.free()
 	if err != nil {
-		s.log.Error("the free space is not known", "err", err)
+		s.log.Error("could not determine the free disk space", "err", err)
 		return
 	}
 	s.mu.Lock()
@@ -102,7 +102,7 @@ func (s *space) check() {
 		s.held = true
 	}
 	if s.full.CompareAndSwap(true, false) {
-		s.log.Info("there is space again: this member takes commands", "dir", s.dir, "free", free)
+		s.log.Info("disk space is available again: this member accepts commands", "dir", s.dir, "free", free)
 	}
 }
 
@@ -110,7 +110,7 @@ func (s *space) check() {
 func (s *space) reserve() (err error) {
 	f, err := os.OpenFile(s.path(), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return fmt.Errorf("make the ballast: %w", err)
+		return fmt.Errorf("create the disk space reserve: %w", err)
 	}
 	defer func() {
 		if err = errors.Join(err, f.Close()); err != nil {

@@ -73,7 +73,7 @@ func listen(id string, c *Config) (*streams, error) {
 		conns: map[net.Conn]struct{}{}}
 	if s.advertise == "" {
 		if tcp, ok := ln.Addr().(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
-			return nil, errors.Join(fmt.Errorf("listen for other members on %s: they need an address to call; set the one to advertise", c.RaftListen), ln.Close())
+			return nil, errors.Join(fmt.Errorf("listen for other members on %s: this address is not reachable by them; set --raft-advertise", c.RaftListen), ln.Close())
 		}
 		s.advertise = memberAddr(ln.Addr().String())
 	}
@@ -94,7 +94,7 @@ func memberTLS(base *tls.Config) *tls.Config {
 	c.ClientAuth = tls.RequireAnyClientCert
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
-			return errors.New("the other side showed no certificate")
+			return errors.New("the peer presented no certificate")
 		}
 		leaf, between := cs.PeerCertificates[0], x509.NewCertPool()
 		for _, cert := range cs.PeerCertificates[1:] {

@@ -27,8 +27,8 @@ func (m *Member[V]) checkTwin(s *streams) error {
 			m.log.Info("this member has moved to another address", "from", server.Address, "to", m.address, "old", err)
 			return nil
 		}
-		return errors.Join(fmt.Errorf("%w: a member with the id %s answers at %s, while this one is at %s. Each member needs a directory of its "+
-			"own: start this one with an empty directory and let it join, or stop the other one first", ErrCopied, m.id, server.Address, m.address),
+		return errors.Join(fmt.Errorf("%w: a member with the id %s is running at %s, while this one is at %s. Each member needs its own "+
+			"directory: start this one with an empty directory and --join, or stop the other one first", ErrCopied, m.id, server.Address, m.address),
 			conn.Close())
 	}
 	return nil

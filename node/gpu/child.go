@@ -27,7 +27,7 @@ const (
 )
 
 // errStuck says that no probe may be started.
-var errStuck = errors.New("probes that were killed are still there: they hang in the driver")
+var errStuck = errors.New("killed probes have not exited: they are stuck in the driver")
 
 // children starts probes and keeps account of those that can't be killed. It is safe for concurrent use.
 type children struct {
@@ -205,9 +205,9 @@ func (p *child) wait(limit time.Duration) string {
 			if status.Signaled() {
 				return fmt.Sprintf("ended by signal %d (%s)", int(status.Signal()), status.Signal())
 			}
-			return fmt.Sprintf("left with %d", status.ExitStatus())
+			return fmt.Sprintf("exited with code %d", status.ExitStatus())
 		case time.Since(began) >= limit:
-			return "still there"
+			return "still running"
 		}
 		time.Sleep(min(pause, limit))
 	}

@@ -146,7 +146,7 @@ func join(c *apiv1.Condition, f Finding, severity apiv1.ConditionSeverity) {
 func unused(inv *nodev1.GpuInventory) []*apiv1.Condition {
 	c := &apiv1.Condition{
 		Owner: Check, Code: codeGone, Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED,
-		Reason: "GPUs were removed or MIG instances destroyed, and their numbers are not used", Clears: "new ones take the numbers",
+		Reason: "GPUs were removed or MIG instances destroyed, and their numbers are not used", Clears: "new devices reuse the numbers",
 	}
 	byNumber := ByNumber(inv)
 	for n := range Entries(inv) {

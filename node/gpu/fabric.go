@@ -15,7 +15,7 @@ func (j *judge) fabric(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 	case nodev1.GpuFabric_GPU_FABRIC_NOT_STARTED, nodev1.GpuFabric_GPU_FABRIC_IN_PROGRESS:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerSite, Code: CodeFabric,
-			Reason: "it has not joined its NVSwitch fabric, so that CUDA programs can't start", Clears: "start the service nvidia-fabricmanager, and wait until it is done",
+			Reason: "it has not joined its NVSwitch fabric, so CUDA programs cannot start", Clears: "start the service nvidia-fabricmanager, and wait until it is done",
 		})
 	case nodev1.GpuFabric_GPU_FABRIC_FAILED:
 		j.on(d, Finding{

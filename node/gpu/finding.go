@@ -73,7 +73,7 @@ const (
 	CodeDriverUnknown   = "GPU_DRIVER_UNKNOWN"
 	codeXidPrefix       = "GPU_XID_"
 	sentenceNotReadYet  = "the node's GPUs have not been read yet"
-	clearsWithNextProbe = "the next reading that succeeds"
+	clearsWithNextProbe = "the next successful reading"
 )
 
 // Finding is one thing that was found out about devices. Of one code and device there is at most one.

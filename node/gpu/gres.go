@@ -68,7 +68,7 @@ func ParseGres(s string) (Gres, error) {
 			}
 			g.Count = uint32(n)
 		default:
-			return wrong("the word %q is not known; Name, Type, File and Count are", key)
+			return wrong("unknown key %q; use Name, Type, File or Count", key)
 		}
 	}
 	if err := g.complete(); err != nil {
@@ -89,11 +89,11 @@ func (g *Gres) complete() error {
 	case len(g.Files) > maxUnits:
 		return fmt.Errorf("%d files; at most %d", len(g.Files), maxUnits)
 	case len(g.Files) == 0 && g.Count == 0:
-		return errors.New("neither file nor count says how many there are")
+		return errors.New("neither File nor Count is given")
 	}
 	for i, f := range g.Files {
 		if !filepath.IsAbs(f) || filepath.Clean(f) != f {
-			return fmt.Errorf("file %q is no plain absolute path", f)
+			return fmt.Errorf("file %q is not a plain absolute path", f)
 		}
 		if slices.Contains(g.Files[:i], f) {
 			return fmt.Errorf("file %s is given twice", f)
@@ -116,7 +116,7 @@ func (g Gres) Check(stat func(string) (fs.FileInfo, error)) error {
 			return fmt.Errorf("%w %s: device file %s: %w", ErrGres, g.Name, f, err)
 		}
 		if info.Mode()&os.ModeDevice == 0 {
-			return fmt.Errorf("%w %s: %s is no device file", ErrGres, g.Name, f)
+			return fmt.Errorf("%w %s: %s is not a device file", ErrGres, g.Name, f)
 		}
 	}
 	return nil

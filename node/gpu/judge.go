@@ -114,7 +114,7 @@ func (j *judge) whole() {
 			j.findings = append(j.findings, Finding{
 				Verdict: OK, Severity: SeverityInfo, Owner: OwnerSite, Code: CodeUnlisted,
 				Reason: fmt.Sprintf("the machine has %d GPUs on its PCI bus, and the driver lists %d", inv.GetPciGpus(), listed),
-				Clears: "look in the kernel's log why the driver leaves GPUs out; one that is passed to a virtual machine is normal",
+				Clears: "check the kernel log for why the driver omits GPUs; this is expected for a GPU passed through to a virtual machine",
 			})
 		}
 		return
@@ -127,7 +127,7 @@ func (j *judge) whole() {
 	case nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_TIMEOUT:
 		u.Code = CodeProbeTimeout
 	case nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_STUCK:
-		u.Code, u.Clears = CodeProbeStuck, "the stuck probes end, usually only by a reboot of the node"
+		u.Code, u.Clears = CodeProbeStuck, "the stuck probes exit, which usually requires a reboot of the node"
 	case nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NOT_BUILT, nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NO_LIBRARY,
 		nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NO_DRIVER, nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_VERSION_MISMATCH,
 		nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NO_PERMISSION:
@@ -150,7 +150,7 @@ func (j *judge) device(d *nodev1.GpuDevice) {
 	case d.Missing:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeMissing, EndsWork: true, Reason: d.Fault,
-			Clears: "the driver lists it again (reboot the node); if it was taken out for good, drain and resume the node",
+			Clears: "the driver lists it again (reboot the node); if it was removed permanently, drain and resume the node",
 		})
 	case d.Lost:
 		j.lost(d, d.Fault)
@@ -195,7 +195,7 @@ func (j *judge) memory(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 	if r.GetRemapFailed() {
 		hardware(Finding{
 			Verdict: Failed, Severity: SeverityFailed, Code: CodeRemapFailed,
-			Reason: "a faulty memory row could not be replaced", Clears: "replace the board: its spare rows are used up",
+			Reason: "a faulty memory row could not be remapped", Clears: "replace the board: its spare rows are used up",
 		})
 	}
 	if r.GetSramThresholdExceeded() {
@@ -207,7 +207,7 @@ func (j *judge) memory(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 	if r.GetRemapPending() {
 		hardware(Finding{
 			Verdict: Degraded, Severity: SeverityDegraded, Code: CodeRemapPending,
-			Reason: "a faulty memory row is replaced at the next reset", Clears: clearsRemap,
+			Reason: "a row remapping is pending until the next reset", Clears: clearsRemap,
 		})
 	}
 	if n := r.GetEccUncorrected(); n > 0 {
@@ -223,21 +223,21 @@ var slowdowns = map[nodev1.GpuSlowdown]struct {
 	severity Severity
 	verdict  Verdict
 }{
-	nodev1.GpuSlowdown_GPU_SLOWDOWN_HARDWARE:         {"hardware halves its clocks", SeverityDegraded, Degraded},
-	nodev1.GpuSlowdown_GPU_SLOWDOWN_HARDWARE_THERMAL: {"hardware slows it down because it is too hot", SeverityDegraded, Degraded},
-	nodev1.GpuSlowdown_GPU_SLOWDOWN_POWER_BRAKE:      {"the power supply slows it down", SeverityDegraded, Degraded},
-	nodev1.GpuSlowdown_GPU_SLOWDOWN_SOFTWARE_THERMAL: {"the driver lowers its clocks because it is warm", SeverityInfo, OK},
+	nodev1.GpuSlowdown_GPU_SLOWDOWN_HARDWARE:         {"hardware slowdown is active (clocks halved)", SeverityDegraded, Degraded},
+	nodev1.GpuSlowdown_GPU_SLOWDOWN_HARDWARE_THERMAL: {"hardware thermal slowdown is active", SeverityDegraded, Degraded},
+	nodev1.GpuSlowdown_GPU_SLOWDOWN_POWER_BRAKE:      {"power brake slowdown is active", SeverityDegraded, Degraded},
+	nodev1.GpuSlowdown_GPU_SLOWDOWN_SOFTWARE_THERMAL: {"software thermal slowdown is active", SeverityInfo, OK},
 }
 
 func (j *judge) heat(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
-	const clears = "it is forgotten 5 minutes after it was last seen; look after cooling and power"
+	const clears = "clears 5 minutes after it was last seen; check cooling and power"
 	expires := j.now.Add(slowedHolds)
 	var hot []string
 	if r.TemperatureC != nil && r.SlowdownC != nil && r.GetSlowdownC() > 0 && r.GetTemperatureC() >= r.GetSlowdownC() {
-		hot = append(hot, fmt.Sprintf("%d °C, it slows down from %d °C", r.GetTemperatureC(), r.GetSlowdownC()))
+		hot = append(hot, fmt.Sprintf("%d °C, slowdown threshold %d °C", r.GetTemperatureC(), r.GetSlowdownC()))
 	}
 	if r.MemoryTemperatureC != nil && r.MemoryMaxC != nil && r.GetMemoryMaxC() > 0 && r.GetMemoryTemperatureC() >= r.GetMemoryMaxC() {
-		hot = append(hot, fmt.Sprintf("memory at %d °C, it may be at %d °C", r.GetMemoryTemperatureC(), r.GetMemoryMaxC()))
+		hot = append(hot, fmt.Sprintf("memory at %d °C, maximum %d °C", r.GetMemoryTemperatureC(), r.GetMemoryMaxC()))
 	}
 	if len(hot) > 0 {
 		j.on(d, Finding{

@@ -31,10 +31,10 @@ func load(path, boot string) (*nodev1.GpuMemory, error) {
 		return m, nil
 	}
 	if err != nil {
-		return m, fmt.Errorf("read what is remembered of the GPUs: %w", err)
+		return m, fmt.Errorf("read the saved GPU state: %w", err)
 	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(text, m); err != nil {
-		return &nodev1.GpuMemory{}, fmt.Errorf("read what is remembered of the GPUs in %s: %w", path, err)
+		return &nodev1.GpuMemory{}, fmt.Errorf("read the saved GPU state in %s: %w", path, err)
 	}
 	if m.BootId != boot {
 		m.Xids, m.InventoryTime = nil, nil // However recent the inventory is, the node waits for a reading before it joins.
@@ -49,10 +49,10 @@ func load(path, boot string) (*nodev1.GpuMemory, error) {
 func save(path string, m *nodev1.GpuMemory) error {
 	text, err := protojson.Marshal(m)
 	if err != nil {
-		return fmt.Errorf("remember the GPUs: %w", err)
+		return fmt.Errorf("save the GPU state: %w", err)
 	}
 	if err := atomicfile.WriteDurable(path, text, 0o600); err != nil {
-		return fmt.Errorf("remember the GPUs: %w", err)
+		return fmt.Errorf("save the GPU state: %w", err)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func Open(cfg Config) *Monitor {
 	if cfg.Memory != "" {
 		kept, err := load(cfg.Memory, cfg.BootID)
 		if err != nil {
-			cfg.Log.Warn("numbers of GPUs may change, and errors be forgotten", "error", err)
+			cfg.Log.Warn("GPU numbers may change, and recorded errors may be lost", "error", err)
 		}
 		m.facts.Inventory, m.facts.Xids = kept.Inventory, kept.Xids
 		m.readAt = kept.InventoryTime.AsTime()
@@ -104,7 +104,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		m.cfg.Log.Warn("the GPU probe gives no answers; it is started again", "reason", unknown.Sentence, "again_in", pause)
+		m.cfg.Log.Warn("the GPU probe is not responding; restarting it", "reason", unknown.Sentence, "again_in", pause)
 		m.unknown(unknown)
 		if answered {
 			pause = retryMin
@@ -145,7 +145,7 @@ func (m *Monitor) follow(ctx context.Context, p *child) (bool, error) {
 		}
 		event := &nodev1.GpuEvent{}
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(line, event); err != nil {
-			return answered, fmt.Errorf("what it wrote can't be understood: %w", err)
+			return answered, fmt.Errorf("its output is invalid: %w", err)
 		}
 		m.take(event, time.Now())
 		answered = true
@@ -164,16 +164,16 @@ func (m *Monitor) ended(p *child, err error) *nodev1.GpuUnknown {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return &nodev1.GpuUnknown{
 			Code:     nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_TIMEOUT,
-			Sentence: fmt.Sprintf("unknown: the GPU probe did not answer within %v and was ended (%s)", m.cfg.Timeout, how),
+			Sentence: fmt.Sprintf("unknown: the GPU probe did not answer within %v and was killed (%s)", m.cfg.Timeout, how),
 		}
 	case errors.Is(err, io.EOF):
 		return &nodev1.GpuUnknown{
 			Code:     nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE,
-			Sentence: fmt.Sprintf("unknown: the GPU probe ended by itself (%s)", how),
+			Sentence: fmt.Sprintf("unknown: the GPU probe exited unexpectedly (%s)", how),
 		}
 	default:
 		return &nodev1.GpuUnknown{
-			Code: nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE, Sentence: fmt.Sprintf("unknown: the GPU probe was ended (%s): %v", how, err),
+			Code: nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE, Sentence: fmt.Sprintf("unknown: the GPU probe was killed (%s): %v", how, err),
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (m *Monitor) take(e *nodev1.GpuEvent, now time.Time) {
 		}
 	default:
 		// A newer probe says what we do not know; it shows at least that it lives.
-		m.cfg.Log.Debug("the GPU probe said something unknown")
+		m.cfg.Log.Debug("the GPU probe sent an unknown message")
 	}
 	m.judge(now)
 }
@@ -274,7 +274,7 @@ func (m *Monitor) writeLocked(after time.Time) {
 	m.wroteAt = time.Now()
 	memory := &nodev1.GpuMemory{BootId: m.cfg.BootID, Inventory: m.facts.Inventory, InventoryTime: timestamppb.New(m.readAt), Xids: m.facts.Xids}
 	if err := save(m.cfg.Memory, memory); err != nil {
-		m.cfg.Log.Warn("after a restart numbers of GPUs may change, and errors be forgotten", "error", err)
+		m.cfg.Log.Warn("after a restart GPU numbers may change, and recorded errors may be lost", "error", err)
 		return
 	}
 	m.unwritten = false
@@ -393,7 +393,7 @@ type UnreadError struct {
 
 // Error returns a sentence.
 func (e *UnreadError) Error() string {
-	return fmt.Sprintf("ask who uses the GPUs: GPUs %v could not be read", e.GPUs)
+	return fmt.Sprintf("list GPU processes: GPUs %v could not be read", e.GPUs)
 }
 
 // Processes asks who uses the GPUs. Errors say why that is not known; they never mean that nobody does. With an
@@ -401,7 +401,7 @@ func (e *UnreadError) Error() string {
 func (m *Monitor) Processes(ctx context.Context) ([]*nodev1.GpuProcess, error) {
 	p, err := m.children.start(append([]string{"processes", "--attached"}, m.cfg.Args...)...)
 	if err != nil {
-		return nil, fmt.Errorf("ask who uses the GPUs: %w", err)
+		return nil, fmt.Errorf("list GPU processes: %w", err)
 	}
 	stop := context.AfterFunc(ctx, p.interrupt)
 	line, err := p.next(time.Now().Add(m.cfg.Timeout))
@@ -417,11 +417,11 @@ func (m *Monitor) Processes(ctx context.Context) ([]*nodev1.GpuProcess, error) {
 	how := p.end(patience)
 	switch {
 	case ctx.Err() != nil && err != nil:
-		return nil, fmt.Errorf("ask who uses the GPUs: %w", ctx.Err())
+		return nil, fmt.Errorf("list GPU processes: %w", ctx.Err())
 	case err != nil:
-		return nil, fmt.Errorf("ask who uses the GPUs: the probe gave no answer (%s): %w", how, err)
+		return nil, fmt.Errorf("list GPU processes: the probe did not respond (%s): %w", how, err)
 	case answer.Unknown != nil:
-		return nil, fmt.Errorf("ask who uses the GPUs: %s", answer.Unknown.Sentence)
+		return nil, fmt.Errorf("list GPU processes: %s", answer.Unknown.Sentence)
 	case len(answer.Unread) > 0:
 		return answer.Processes, &UnreadError{GPUs: answer.Unread}
 	}

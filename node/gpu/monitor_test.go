@@ -87,7 +87,7 @@ func TestAKilledProbeIsGoneWhenRunReturns(t *testing.T) {
 }
 
 func TestADeadProbeMeansUnknownAndSaysHowItDied(t *testing.T) {
-	for way, want := range map[string]string{"die": "left with 3: the library ended us", "garbage": "can't be understood"} {
+	for way, want := range map[string]string{"die": "exited with code 3: the library ended us", "garbage": "its output is invalid"} {
 		b := newBench(t, way, nil)
 		b.run()
 		f := find(b.await(way, func(f []Finding) bool {

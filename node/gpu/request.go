@@ -46,7 +46,7 @@ func ParseRequest(s string) (Request, error) {
 			}
 			r.Count, rest = uint32(count), rest[:n-1]
 		} else if n == 2 {
-			return wrong("%q is no count", last)
+			return wrong("%q is not a count", last)
 		}
 	}
 	if len(rest) == 1 {

@@ -28,7 +28,7 @@ func TestRequestsAreRead(t *testing.T) {
 
 func TestWrongRequestsAreRefusedWithTheFault(t *testing.T) {
 	for s, fault := range map[string]string{
-		"": "name", ":4": "name", "gpu:": "type", "gpu:h100:": "no count", "gpu:h100:x": "no count", "gpu:1:2": "two counts",
+		"": "name", ":4": "name", "gpu:": "type", "gpu:h100:": "not a count", "gpu:h100:x": "not a count", "gpu:1:2": "two counts",
 		"gpu:a:b:c": "three parts", "gpu:99999999": "more than", "gpu:h 100:1": "type", "gpu:-1": "type", "g/pu": "name",
 	} {
 		got, err := ParseRequest(s)
@@ -71,7 +71,7 @@ func TestWrongDeclarationsAreRefusedWithTheFault(t *testing.T) {
 		"": "name is missing", "Count=1": "name is missing", "Name=ib": "how many", "Name=gpu Count=1": "detected",
 		"Name=ib Name=ib Count=1": "twice", "Name=ib File=uverbs0": "absolute", "Name=ib File=/dev/../x": "absolute",
 		"Name=ib File=/dev/a,/dev/a": "twice", "Name=ib File=/dev/a Count=2": "there are 1 files", "Name=ib Count=0": "not a number",
-		"Name=ib Cores=1 Count=1": "not known", "Name=ib Count": "WORD=VALUE", "Name=ib File=/dev/x[3-1]": "", "Name=ib File=/dev/x[0-9999]": "at most",
+		"Name=ib Cores=1 Count=1": "unknown key", "Name=ib Count": "WORD=VALUE", "Name=ib File=/dev/x[3-1]": "", "Name=ib File=/dev/x[0-9999]": "at most",
 	} {
 		if got, err := ParseGres(s); !errors.Is(err, ErrGres) || !strings.Contains(err.Error(), fault) {
 			t.Errorf("%q gives %+v, %v; the fault is %q", s, got, err, fault)
@@ -84,7 +84,7 @@ func TestDeclaredFilesMustBeDevices(t *testing.T) {
 	if err := os.WriteFile(plain, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for file, fault := range map[string]string{"/dev/null": "", plain: "no device file", plain + "x": "no such file"} {
+	for file, fault := range map[string]string{"/dev/null": "", plain: "not a device file", plain + "x": "no such file"} {
 		err := Gres{Name: "x", Files: []string{file}}.Check(os.Stat)
 		if fault == "" && err != nil || fault != "" && (err == nil || !strings.Contains(err.Error(), fault)) {
 			t.Errorf("%s: %v, want %q", file, err, fault)

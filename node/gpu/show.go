@@ -99,7 +99,7 @@ func Left(inv *nodev1.GpuInventory, processes []*nodev1.GpuProcess, owned func(p
 		if f == nil {
 			f = &Finding{
 				Verdict: Failed, Severity: SeverityFailed, Owner: OwnerSite, Code: CodeProcessLeft, UUID: p.Uuid, Devices: numbers,
-				Reason: fmt.Sprintf("GPU %d is used by processes of no job:", p.Index), Clears: "the processes end",
+				Reason: fmt.Sprintf("GPU %d is used by processes outside any job:", p.Index), Clears: "the processes exit",
 			}
 			byDevice[key] = f
 		}
@@ -133,7 +133,7 @@ func numbersOf(inv *nodev1.GpuInventory, p *nodev1.GpuProcess) []uint32 {
 
 func describe(p *nodev1.GpuProcess) string {
 	if p.Pid == 0 {
-		return "one of another pid namespace"
+		return "a process in another pid namespace"
 	}
 	words := []string{fmt.Sprintf("%d", p.Pid)}
 	if p.Command != "" {

@@ -37,14 +37,14 @@ const (
 
 // What clears errors.
 const (
-	clearsApp    = "nothing has to be done to the node: look for the fault in the program first"
-	clearsNote   = "it is forgotten after 10 minutes; if it comes often, ask the vendor"
-	clearsReset  = "reset the GPU (nvidia-smi --gpu-reset) or reboot the node; if it comes back, ask the vendor"
-	clearsReboot = "reboot the node; if it comes back, have the GPU's seat, power and board checked"
+	clearsApp    = "no action is needed on the node: check the application first"
+	clearsNote   = "clears after 10 minutes; if it recurs often, contact the vendor"
+	clearsReset  = "reset the GPU (nvidia-smi --gpu-reset) or reboot the node; if it recurs, contact the vendor"
+	clearsReboot = "reboot the node; if it recurs, have the GPU's seating, power and board checked"
 	clearsRemap  = "reset the GPU when it is idle, so that the remapped rows are used"
-	clearsLink   = "reset the GPUs of the link or reboot the node; if it comes back, have cables and seats of the board checked"
+	clearsLink   = "reset the GPUs of the link or reboot the node; if it recurs, have the cables and board seating checked"
 
-	clearsConditional = "it is forgotten after 10 minutes; if the GPU needs a reset, the driver says so (" + CodeRecovery + ")"
+	clearsConditional = "clears after 10 minutes; if the GPU needs a reset, the driver reports that (" + CodeRecovery + ")"
 	clearsRetired     = "reset the GPU when it is idle"
 	clearsPower       = "connect the GPU's power cables, then boot the node"
 )
@@ -143,7 +143,7 @@ var xids = []Xid{
 	conditional(149, "NVLink error (NETIR)"),
 	link(150, "NVLink error (MSE)"),
 	{151, "keys could not be rotated", OwnerHardware, SeverityFailed, true, clearsReboot, 0},
-	note(154, "what the driver wants done with the GPU changed"),
+	note(154, "the GPU recovery action changed"),
 	reset(155, "NVLink error found by software"),
 	{156, "a part of the GPU was retired", OwnerHardware, SeverityFailed, false, clearsRetired, 0},
 	note(157, "a part of the GPU could not be retired"),

@@ -63,7 +63,7 @@ func New(cfg Config) *Checks {
 		due: map[string]time.Time{}, told: map[string]time.Time{}, quiet: time.Now(), prologs: map[attemptKey]*prolog{},
 	}
 	if err := c.load(); err != nil {
-		cfg.Log.Warn("what checks found before is forgotten", "error", err)
+		cfg.Log.Warn("earlier health check results are lost", "error", err)
 	}
 	c.tidy()
 	return c
@@ -291,7 +291,7 @@ func (c *Checks) check(ctx context.Context, h *apiv1.HealthCheck, word string, m
 	}
 	found := Parse(r.code, r.output, time.Now(), Defaults{
 		Owner: h.Name, Code: codeFailed, Severity: severity, EndsWork: h.EndsWork, GPU: c.cfg.GPU,
-		Clears: "the next run of the check that succeeds",
+		Clears: "the next successful run of the check",
 	})
 	c.say(h.Name, found, r.took)
 	c.replaceFound(h.Name, found)
@@ -307,7 +307,7 @@ func (c *Checks) say(name string, found []*apiv1.Condition, took time.Duration) 
 		c.cfg.Log.Debug("a check has run", "check", name, "took", took, "findings", len(found))
 		return
 	}
-	c.cfg.Log.Info("a check found something else than before", "check", name, "took", took, "findings", len(found))
+	c.cfg.Log.Info("a health check result changed", "check", name, "took", took, "findings", len(found))
 	for _, f := range found {
 		c.cfg.Log.Warn("found", "check", name, "code", f.Code, "severity", f.Severity, "reason", f.Reason)
 	}
@@ -330,11 +330,11 @@ func (c *Checks) unknown(name string, why error) {
 	kept := slices.DeleteFunc(slices.Clone(c.found[name]), func(f *apiv1.Condition) bool { return f.Code == codeUnknown })
 	c.mu.Unlock()
 	if tell {
-		c.cfg.Log.Warn("a check gives no verdict; what it found before stays", "check", name, "error", why)
+		c.cfg.Log.Warn("a health check was inconclusive; its previous result is kept", "check", name, "error", why)
 	}
 	c.replaceFound(name, append(kept, &apiv1.Condition{
 		Owner: name, Code: codeUnknown, Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, Reason: Line(why.Error()),
-		Clears: "the next run of the check that gives a verdict", Since: timestamppb.New(now),
+		Clears: "the next conclusive run of the check", Since: timestamppb.New(now),
 	}))
 }
 

@@ -146,11 +146,11 @@ func (c *Checks) prolog(ctx context.Context, program string, env []string, timeo
 	r := c.run.run(ctx, ownerProlog, []string{program}, env, timeout)
 	switch {
 	case r.cut:
-		return fmt.Errorf("the prolog %s was not over in time: %w", program, ctx.Err())
+		return fmt.Errorf("the prolog %s timed out: %w", program, ctx.Err())
 	case r.why != nil:
-		return fmt.Errorf("the prolog %s gave no verdict: %w", program, r.why)
+		return fmt.Errorf("the prolog %s was inconclusive: %w", program, r.why)
 	}
-	d := Defaults{Owner: ownerProlog, Code: "PROLOG_FAILED", GPU: c.cfg.GPU, Clears: "a prolog that succeeds",
+	d := Defaults{Owner: ownerProlog, Code: "PROLOG_FAILED", GPU: c.cfg.GPU, Clears: "a successful prolog",
 		Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED}
 	found := Parse(r.code, r.output, time.Now(), d)
 	if r.code == 0 {
@@ -230,9 +230,9 @@ func (c *Checks) epilog(ctx context.Context, program string, env []string, timeo
 	if r.cut {
 		return false
 	}
-	const clears = "an epilog that succeeds; an operator may resume the node before"
+	const clears = "a successful epilog, or an operator resuming the node"
 	if r.why != nil { // An epilog cleans up: one that did not come to its end may have left something, but nobody knows.
-		c.replaceFound(ownerEpilog, []*apiv1.Condition{{Owner: ownerEpilog, Code: "EPILOG_UNKNOWN", Reason: Line("the epilog gave no verdict: " + r.why.Error()),
+		c.replaceFound(ownerEpilog, []*apiv1.Condition{{Owner: ownerEpilog, Code: "EPILOG_UNKNOWN", Reason: Line("the epilog was inconclusive: " + r.why.Error()),
 			Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, Clears: clears, Since: timestamppb.Now()}})
 		return true
 	}

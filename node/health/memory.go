@@ -28,11 +28,11 @@ func (c *Checks) load() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read what checks found before: %w", err)
+		return fmt.Errorf("read earlier health check results: %w", err)
 	}
 	kept := &nodev1.SyncRequest{} // its list of conditions is what there is to keep
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, kept); err != nil {
-		return fmt.Errorf("read what checks found before: %w", err)
+		return fmt.Errorf("read earlier health check results: %w", err)
 	}
 	for _, condition := range kept.Conditions {
 		c.found[condition.Owner] = append(c.found[condition.Owner], condition)
@@ -51,7 +51,7 @@ func (c *Checks) save() {
 		err = replace(filepath.Join(c.cfg.Dir, findingsFile), data)
 	}
 	if err != nil {
-		c.cfg.Log.Warn("what checks found may be forgotten at the agent's next start", "error", err)
+		c.cfg.Log.Warn("health check results may be lost when the agent restarts", "error", err)
 	}
 }
 
@@ -92,14 +92,14 @@ func (c *Checks) prologOf(key attemptKey) prologState {
 
 func (c *Checks) markProlog(key attemptKey, word string) error {
 	if err := replace(c.prologFile(key), fmt.Appendf(nil, "%s %s\n", c.cfg.BootID, word)); err != nil {
-		return fmt.Errorf("note that the prolog was begun: %w", err)
+		return fmt.Errorf("record the start of the prolog: %w", err)
 	}
 	return nil
 }
 
 func (c *Checks) forgetProlog(key attemptKey) {
 	if err := os.Remove(c.prologFile(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.cfg.Log.Warn("the note of a prolog could not be removed", "job", key.job, "error", err)
+		c.cfg.Log.Warn("could not remove the prolog's start marker", "job", key.job, "error", err)
 	}
 }
 

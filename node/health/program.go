@@ -60,7 +60,7 @@ func (r *runner) run(ctx context.Context, name string, argv, env []string, timeo
 	pid := r.stuck[name]
 	r.mu.Unlock()
 	if pid != 0 {
-		return run{why: fmt.Errorf("%w: process %d of the run before can't be killed and still exists", ErrUnknown, pid)}
+		return run{why: fmt.Errorf("%w: process %d of the previous run can't be killed and still exists", ErrUnknown, pid)}
 	}
 	if len(argv) == 0 {
 		return run{why: fmt.Errorf("%w: no program is named", ErrUnknown)}
@@ -127,7 +127,7 @@ func verdictOf(cmd *exec.Cmd, err error, output []byte, took time.Duration) run 
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
 		return run{output: output, took: took}
 	case !errors.As(err, &exit):
-		return run{why: fmt.Errorf("%w: its end can't be read: %w", ErrUnknown, err), output: output, took: took}
+		return run{why: fmt.Errorf("%w: its exit status can't be read: %w", ErrUnknown, err), output: output, took: took}
 	case cmd.ProcessState.ExitCode() < 0:
 		return run{why: fmt.Errorf("%w: it was ended by %v", ErrUnknown, exit), output: output, took: took}
 	}

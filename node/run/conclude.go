@@ -56,7 +56,7 @@ func conclude(ctx context.Context, dir string, abandon bool) (*supervisorv1.Step
 			return nil, fmt.Errorf("concluding the step in %s: %w", dir, err)
 		}
 		state.Phase = supervisorv1.Phase_PHASE_FAILED
-		state.Sentence = "The supervisor ended before the step was started; its log in " + dir + " says more."
+		state.Sentence = "The supervisor exited before the step was started; see its log in " + dir + " for details."
 	case err != nil:
 		return nil, fmt.Errorf("concluding the step in %s: %w", dir, err)
 	case planErr != nil:
@@ -73,7 +73,7 @@ func conclude(ctx context.Context, dir string, abandon bool) (*supervisorv1.Step
 		lost(state, plan)
 		if err != nil {
 			state.Stuck = StuckProcesses(stuck)
-			state.Sentence = "The supervisor of this step was lost, and processes of it do not end: " + strings.ToValidUTF8(cgroup.Describe(stuck), "?") + "."
+			state.Sentence = "The supervisor of this step was lost, and some of its processes cannot be killed: " + strings.ToValidUTF8(cgroup.Describe(stuck), "?") + "."
 		}
 	}
 	if err := WriteResult(dir, state); err != nil {

@@ -171,7 +171,7 @@ func Alive(dir string) (bool, error) {
 		return false, err
 	}
 	if err := f.Close(); err != nil {
-		return false, fmt.Errorf("asking whether a supervisor lives in %s: %w", dir, err)
+		return false, fmt.Errorf("checking for a running supervisor in %s: %w", dir, err)
 	}
 	return false, nil
 }

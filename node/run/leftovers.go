@@ -16,7 +16,7 @@ import (
 )
 
 // ErrUnkillable means that a process was still there when the time was over, though it was sent KILL.
-var ErrUnkillable = errors.New("a process does not die")
+var ErrUnkillable = errors.New("a process cannot be killed")
 
 // KillLeftovers kills every process that carries the cookie in its environment, whoever started it and wherever it
 // hangs in the process tree, and returns their number when none is left. Without root it sees only processes of the

@@ -81,7 +81,7 @@ func (p *Pool) Fill() {
 	for !p.closed && len(p.idle) < p.size {
 		s, err := p.start()
 		if err != nil {
-			p.log.Warn("no supervisor could be started ahead; the next step waits for one of its own", "program", p.program, "err", err)
+			p.log.Warn("could not pre-start a supervisor; the next step will start its own", "program", p.program, "err", err)
 			return
 		}
 		p.idle = append(p.idle, s)
@@ -109,7 +109,7 @@ func (s *spare) release() { _ = s.socket.Close() }
 func (p *Pool) start() (*spare, error) {
 	origin, err := os.Stat(p.program)
 	if err != nil {
-		return nil, fmt.Errorf("looking at the supervisor's program: %w", err)
+		return nil, fmt.Errorf("checking the supervisor binary: %w", err)
 	}
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -158,7 +158,7 @@ func (p *Pool) Launch(ctx context.Context, dir string, plan *supervisorv1.StepPl
 			if s.give(dir, fds) {
 				return nil
 			}
-			p.log.Warn("an idle supervisor has ended; another one is started", "pid", s.cmd.Process.Pid)
+			p.log.Warn("an idle supervisor exited; starting another", "pid", s.cmd.Process.Pid)
 		}
 		return spawn(dir, p.program, fds)
 	})
@@ -201,7 +201,7 @@ func AwaitHanded() (*Handed, error) {
 		case n == 0:
 			return nil, nil
 		case n > idleArgument || flags&(unix.MSG_CTRUNC|unix.MSG_TRUNC) != 0:
-			return nil, errors.New("waiting for a step: a message that is too long came")
+			return nil, errors.New("waiting for a step: the message is too long")
 		}
 		fds, err := handedFDs(rights[:rn])
 		if err != nil {
@@ -220,11 +220,11 @@ func handedFDs(rights []byte) ([]int, error) {
 		return nil, err
 	}
 	if len(messages) != 1 {
-		return nil, fmt.Errorf("%d control messages came, not one", len(messages))
+		return nil, fmt.Errorf("received %d control messages instead of one", len(messages))
 	}
 	fds, err := unix.ParseUnixRights(&messages[0])
 	if err == nil && len(fds) != 3 {
-		err = fmt.Errorf("%d descriptors came, not three", len(fds))
+		err = fmt.Errorf("received %d descriptors instead of three", len(fds))
 	}
 	return fds, err
 }

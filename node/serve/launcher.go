@@ -88,7 +88,7 @@ func (l *launchers) cut(key stepKey) bool {
 func (l *launchers) forget(path string, until int64) {
 	if err := run.ForgetSpool(path, until); err != nil {
 		l.warned.Do(func() {
-			l.log.Warn("output that was delivered cannot be removed from the disk", "file", path, "err", err)
+			l.log.Warn("could not remove delivered output from the disk", "file", path, "err", err)
 		})
 	}
 }

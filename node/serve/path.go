@@ -129,7 +129,7 @@ func (w *walker) enter(name string) error {
 }
 
 // errForeignLink means that a link on the way belongs to another user.
-var errForeignLink = errors.New("it is a symbolic link of another user")
+var errForeignLink = errors.New("it is a symbolic link owned by another user")
 
 func (w *walker) link(fd int, at string, owner uint32) error {
 	if owner != 0 && owner != w.uid {

@@ -24,7 +24,7 @@ func (s *peerService) Lease(context.Context, *nodev1.LeaseRequest) (*nodev1.Leas
 	left, known := s.host.Lease()
 	if !known {
 		return nil, rpc.Refuse(connect.CodeUnavailable, ReasonLeaseUnknown, "node "+s.name,
-			"the agent of node "+s.name+" has just begun and has no lease yet; ask again when it would have one")
+			"the agent of node "+s.name+" has just started and has no lease yet; try again shortly")
 	}
 	// Rounded up: 0 means none.
 	return &nodev1.LeaseResponse{Node: s.name, LeftMs: uint64((left + 999999) / 1000000)}, nil

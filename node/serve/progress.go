@@ -17,7 +17,7 @@ const ReasonAttemptUnknown = "ATTEMPT_UNKNOWN"
 
 // Errors of Host.Heartbeat.
 var (
-	ErrNoAttempt = errors.New("the attempt does not run here")
+	ErrNoAttempt = errors.New("the attempt is not running on this node")
 	ErrNotOwner  = errors.New("the job belongs to another user")
 )
 
@@ -28,18 +28,18 @@ type progressService struct{ host Host }
 func (s progressService) Heartbeat(ctx context.Context, req *nodev1.HeartbeatRequest) (*nodev1.HeartbeatResponse, error) {
 	cred, ok := ctx.Value(credentialsKey{}).(*unix.Ucred)
 	if !ok {
-		return nil, rpc.Refuse(connect.CodeUnauthenticated, rpc.ReasonUnauthenticated, "", "the kernel did not say who is calling")
+		return nil, rpc.Refuse(connect.CodeUnauthenticated, rpc.ReasonUnauthenticated, "", "could not get the caller's credentials from the kernel")
 	}
 	notice, err := s.host.Heartbeat(cred.Uid, req)
 	job := fmt.Sprintf("job %d", req.GetJobId())
 	switch {
 	case errors.Is(err, ErrNotOwner):
-		return nil, rpc.Refuse(connect.CodePermissionDenied, ReasonNotOwner, job, job+" belongs to another user: only its own processes can tell its progress")
+		return nil, rpc.Refuse(connect.CodePermissionDenied, ReasonNotOwner, job, job+" belongs to another user: only its own processes can report its progress")
 	case errors.Is(err, ErrNoAttempt):
 		return nil, rpc.Refuse(connect.CodeNotFound, ReasonAttemptUnknown, job, fmt.Sprintf(
-			"attempt %d of %s does not run on this node; call from a task of the job, with its MUSTER_JOB_ID and MUSTER_ATTEMPT", req.GetAttempt(), job))
+			"attempt %d of %s is not running on this node; call from a task of the job, with its MUSTER_JOB_ID and MUSTER_ATTEMPT", req.GetAttempt(), job))
 	case err != nil:
-		return nil, fmt.Errorf("hear a heartbeat of %s: %w", job, err)
+		return nil, fmt.Errorf("record a heartbeat of %s: %w", job, err)
 	}
 	return &nodev1.HeartbeatResponse{Notice: notice}, nil
 }

@@ -64,10 +64,10 @@ func (s *nodeService) place(job, attempt uint32) (Place, error) {
 	p, ok, err := s.host.Place(job, attempt)
 	if !ok {
 		return p, rpc.Refuse(connect.CodeNotFound, ReasonJobNotHere, about,
-			fmt.Sprintf("job %d does not run on node %s: it has not begun there, has ended, or has other nodes", job, s.host.Status().GetNode()))
+			fmt.Sprintf("job %d is not running on node %s: it has not started there, has ended, or runs on other nodes", job, s.host.Status().GetNode()))
 	}
 	if err != nil {
-		return p, fmt.Errorf("find the place of job %d: %w", job, err)
+		return p, fmt.Errorf("find the directories of job %d: %w", job, err)
 	}
 	return p, nil
 }
@@ -89,7 +89,7 @@ func (s *nodeService) PutFile(ctx context.Context, req *nodev1.PutFileRequest) (
 	}
 	switch {
 	case len(req.GetData()) > maxFilePiece:
-		return nil, invalid(fmt.Sprintf("a piece of a file has %d bytes; the limit is %d", len(req.GetData()), maxFilePiece))
+		return nil, invalid(fmt.Sprintf("a file chunk has %d bytes; the limit is %d", len(req.GetData()), maxFilePiece))
 	case !goodPath(req.GetPath()):
 		return nil, invalid(fmt.Sprintf("%q is not the absolute path of a file, without . and .., of at most %d bytes", req.GetPath(), maxPath))
 	case !transferName.MatchString(req.GetTransfer()):
@@ -97,7 +97,7 @@ func (s *nodeService) PutFile(ctx context.Context, req *nodev1.PutFileRequest) (
 	case req.GetOffset() > 1<<62 || req.GetMode() > 0o777:
 		return nil, invalid("the offset or the mode is out of range")
 	case req.GetAbort() && (req.GetEnd() || len(req.GetData()) > 0):
-		return nil, invalid("a transfer is given up, or it goes on")
+		return nil, invalid("a request cannot both abort and continue a transfer")
 	}
 	release, err := s.puts.Acquire(ctx)
 	if err != nil {
@@ -126,8 +126,8 @@ func (s *nodeService) PutFile(ctx context.Context, req *nodev1.PutFileRequest) (
 
 // Errors of transfers.
 var (
-	errUnknownTransfer = errors.New("nothing of this transfer is here")
-	errHash            = errors.New("the file that arrived has another SHA-256 than the one that was sent")
+	errUnknownTransfer = errors.New("this node has no record of the transfer")
+	errHash            = errors.New("the SHA-256 of the received file differs from that of the sent file")
 	errOccupied        = errors.New("it exists")
 )
 
@@ -139,15 +139,15 @@ func (s *nodeService) refusePut(req *nodev1.PutFileRequest, err error) error {
 	}
 	switch {
 	case errors.Is(err, unix.ENOSPC):
-		return refuse(connect.CodeResourceExhausted, ReasonNoSpace, "no space is left for %s; free some there, or send it to another place", req.GetPath())
+		return refuse(connect.CodeResourceExhausted, ReasonNoSpace, "no space is left for %s; free disk space, or choose another destination", req.GetPath())
 	case errors.Is(err, unix.EDQUOT):
-		return refuse(connect.CodeResourceExhausted, ReasonNoSpace, "the user's quota is used up for %s; free some there, or send it to another place", req.GetPath())
+		return refuse(connect.CodeResourceExhausted, ReasonNoSpace, "the user's disk quota is exceeded for %s; free disk space, or choose another destination", req.GetPath())
 	case errors.Is(err, errOccupied):
 		return refuse(connect.CodeAlreadyExists, ReasonFileExists, "%s exists; replace it with --force", req.GetPath())
 	case errors.Is(err, errUnknownTransfer):
 		return refuse(connect.CodeFailedPrecondition, ReasonTransferUnknown, "%v", err)
 	case errors.Is(err, errHash):
-		return refuse(connect.CodeDataLoss, ReasonHashMismatch, "%s: %v; nothing of it was kept", req.GetPath(), err)
+		return refuse(connect.CodeDataLoss, ReasonHashMismatch, "%s: %v; the partial file was removed", req.GetPath(), err)
 	}
 	var errno unix.Errno
 	if errors.As(err, &errno) || errors.Is(err, errForeignLink) || errors.Is(err, rights.ErrNotRegular) {

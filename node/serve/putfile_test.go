@@ -175,7 +175,7 @@ func TestLinksOfOthersAreNotFollowed(t *testing.T) {
 		os.Symlink(target, p.at("planted")), os.Lchown(p.at("planted"), theirs, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.put(&nodev1.PutFileRequest{Path: "/tmp/planted/file", Data: []byte("x")}); rpc.Reason(err) != ReasonPathRefused || !strings.Contains(rpc.Sentence(err), "symbolic link of another user") {
+	if _, err := p.put(&nodev1.PutFileRequest{Path: "/tmp/planted/file", Data: []byte("x")}); rpc.Reason(err) != ReasonPathRefused || !strings.Contains(rpc.Sentence(err), "symbolic link owned by another user") {
 		t.Errorf("a link that somebody else planted: %v", err)
 	}
 	// A hidden name that somebody else took is not written through either.

@@ -62,7 +62,7 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	defer r.wg.Done()
 	name, role, ok, err := rpc.PeerOfConnection(req.TLS)
 	if err != nil || !ok || role != rpc.RoleNode {
-		http.Error(w, "only nodes of the cluster are let through, by their certificate", http.StatusForbidden)
+		http.Error(w, "only nodes with a certificate of this cluster may use the relay", http.StatusForbidden)
 		return
 	}
 	if _, members := r.host.Cluster(); !slices.Contains(members, req.Host) {
@@ -73,24 +73,24 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
 	default:
-		http.Error(w, fmt.Sprintf("%d connections are being let through; ask another node", maxRelays), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf("the relay is full with %d connections; try another node", maxRelays), http.StatusServiceUnavailable)
 		return
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), relayDial)
 	controller, err := new(net.Dialer).DialContext(ctx, "tcp", req.Host)
 	cancel()
 	if err != nil {
-		http.Error(w, "this node does not reach the controller either: "+err.Error(), http.StatusBadGateway)
+		http.Error(w, "this node cannot reach the controller either: "+err.Error(), http.StatusBadGateway)
 		return
 	}
 	defer controller.Close()
 	caller, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil { // HTTP/2: only whole connections are let through
-		http.Error(w, "ask by HTTP/1.1", http.StatusHTTPVersionNotSupported)
+		http.Error(w, "use HTTP/1.1", http.StatusHTTPVersionNotSupported)
 		return
 	}
 	defer caller.Close()
-	r.log.Info("a node that does not reach the controllers is let through", "caller", name, "controller", req.Host)
+	r.log.Info("relaying for a node that cannot reach the controllers", "caller", name, "controller", req.Host)
 	if _, err := io.WriteString(caller, "HTTP/1.1 200 Connection established\r\n\r\n"); err != nil {
 		return
 	}

@@ -141,7 +141,7 @@ func (s *nodeService) Status(context.Context, *nodev1.StatusRequest) (*nodev1.St
 func (s *nodeService) WriteInput(ctx context.Context, req *nodev1.WriteInputRequest) (*nodev1.WriteInputResponse, error) {
 	if len(req.GetData()) > maxPiece {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, subject(req.GetJobId(), req.GetStepId()),
-			fmt.Sprintf("a piece of input has %d bytes; the limit is %d", len(req.GetData()), maxPiece))
+			fmt.Sprintf("an input chunk has %d bytes; the limit is %d", len(req.GetData()), maxPiece))
 	}
 	step, err := s.await(ctx, req.GetJobId(), req.GetAttempt(), req.GetStepId(), 0)
 	if err != nil {
@@ -152,7 +152,7 @@ func (s *nodeService) WriteInput(ctx context.Context, req *nodev1.WriteInputRequ
 	}
 	if len(req.GetData()) > 0 && s.launchers.cut(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()}) {
 		return nil, rpc.Refuse(connect.CodeDataLoss, "INPUT_CUT", subject(req.GetJobId(), req.GetStepId()),
-			fmt.Sprintf("the input of step %d.%d was ended early: node %s had not heard of its srun for %v", req.GetJobId(), req.GetStepId(), s.host.Status().GetNode(), launcherGone))
+			fmt.Sprintf("the input of step %d.%d was closed early: node %s had no contact with its srun for %v", req.GetJobId(), req.GetStepId(), s.host.Status().GetNode(), launcherGone))
 	}
 	taken, err := s.host.Input(ctx, req.GetJobId(), step.Attempt, req.GetStepId(), req.GetOffset(), req.GetData(), req.GetEnd())
 	switch {
@@ -186,7 +186,7 @@ func (s *nodeService) ResizeTerminal(ctx context.Context, req *nodev1.ResizeTerm
 			fmt.Sprintf("step %s of job %d has ended", stepName(req.GetStepId()), req.GetJobId()))
 	case errors.Is(err, ErrNoTerminal):
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, ReasonNoTerminal, subject(req.GetJobId(), req.GetStepId()),
-			fmt.Sprintf("step %s of job %d was started by an older version, which knows no terminals", stepName(req.GetStepId()), req.GetJobId()))
+			fmt.Sprintf("step %s of job %d was started by an older version without terminal support", stepName(req.GetStepId()), req.GetJobId()))
 	case errors.Is(err, ErrNoStep):
 		return nil, s.unknown(req.GetJobId(), req.GetStepId())
 	case err != nil:
@@ -219,7 +219,7 @@ func (s *nodeService) await(ctx context.Context, job, attempt, id uint32, wait t
 
 func (s *nodeService) unknown(job, id uint32) error {
 	return rpc.Refuse(connect.CodeNotFound, ReasonStepUnknown, subject(job, id),
-		fmt.Sprintf("node %s has no step %s of job %d: it has not begun there, ran elsewhere, or its output was removed after a while",
+		fmt.Sprintf("node %s has no step %s of job %d: it has not started there, ran elsewhere, or its output has expired",
 			s.host.Status().GetNode(), stepName(id), job))
 }
 

@@ -12,7 +12,7 @@ func (s *nodeService) GetUsage(ctx context.Context, req *nodev1.GetUsageRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.requireReader(ctx, req.GetJobId(), place.Owner, "see what it uses"); err != nil {
+	if err := s.requireReader(ctx, req.GetJobId(), place.Owner, "see its resource usage"); err != nil {
 		return nil, err
 	}
 	tasks, counted := s.host.Usage(req.GetJobId(), req.StepId)

@@ -94,7 +94,7 @@ type vouchService struct {
 func (v *vouchService) Vouch(ctx context.Context, _ *nodev1.VouchRequest) (*nodev1.VouchResponse, error) {
 	cred, ok := ctx.Value(credentialsKey{}).(*unix.Ucred)
 	if !ok {
-		return nil, rpc.Refuse(connect.CodeUnauthenticated, rpc.ReasonUnauthenticated, "", "the kernel did not say who is calling")
+		return nil, rpc.Refuse(connect.CodeUnauthenticated, rpc.ReasonUnauthenticated, "", "could not get the caller's credentials from the kernel")
 	}
 	now := time.Now()
 	expires := timestamppb.New(now.Add(rpc.TokenLifetime))

@@ -168,7 +168,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			return b.name == name
 		})
 		if i < 0 {
-			return nil, fmt.Errorf("there is no benchmark %q; there are %s", name, strings.Join(Names(true), ", "))
+			return nil, fmt.Errorf("unknown benchmark %q; use one of %s", name, strings.Join(Names(true), ", "))
 		}
 		if err := one(ctx, o, name, filepath.Join(dir, name), report, benchmarks[i].benchmark); err != nil {
 			return report, fmt.Errorf("benchmark %s: %w", name, err)

@@ -60,7 +60,7 @@ func (c *checker) read(in io.Reader) error {
 			return fmt.Errorf("a line has no rank's label: %q", text[:min(len(text), 100)])
 		}
 		if c.want = line(c.want[:0], rank, c.next[rank]); !bytes.Equal(rest, c.want) {
-			return fmt.Errorf("line %d of rank %d is torn or another one: %q, not %q", c.next[rank], rank, rest[:min(len(rest), 100)], c.want[:100])
+			return fmt.Errorf("line %d of rank %d is corrupt: %q, not %q", c.next[rank], rank, rest[:min(len(rest), 100)], c.want[:100])
 		}
 		c.next[rank]++
 	}
@@ -70,7 +70,7 @@ func (c *checker) read(in io.Reader) error {
 func (c *checker) check(lines int) error {
 	for rank, n := range c.next {
 		if n != lines {
-			return fmt.Errorf("of rank %d came %d lines of %d", rank, n, lines)
+			return fmt.Errorf("rank %d delivered %d lines of %d", rank, n, lines)
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ func list(ctx context.Context, r *run) error {
 		return err
 	}
 	defer api.Close()
-	r.say("submitting %d jobs that wait", r.Pending)
+	r.say("submitting %d pending jobs", r.Pending)
 	const batch = 500
 	calls := (r.Pending + batch - 1) / batch
 	if _, err := parallel(ctx, 4, func(ctx context.Context, caller int) (int, error) {

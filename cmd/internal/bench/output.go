@@ -114,7 +114,7 @@ func (r *run) watchSupervisors(ctx context.Context) func() float64 {
 		for rest(ctx, memoryLook) == nil {
 			pids, err := r.supervisors()
 			if err != nil {
-				r.say("cannot look at the supervisors: %v", err)
+				r.say("cannot inspect the supervisors: %v", err)
 				return
 			}
 			for _, pid := range pids {

@@ -48,7 +48,7 @@ type planned struct {
 // plan measures in CPU time what the leader does from a changed state to its commands: it takes the changes into the planner's view, plans, and translates
 // the decisions back.
 func plan(ctx context.Context, r *run) error {
-	r.say("%d nodes with %d GPUs, full, and %d jobs that wait", planNodes, planGPUs, planPending)
+	r.say("%d nodes with %d GPUs, full, and %d pending jobs", planNodes, planGPUs, planPending)
 	p := newPlanned(ctx)
 	p.fill()
 	full := len(p.placed)
@@ -60,11 +60,11 @@ func plan(ctx context.Context, r *run) error {
 	}))
 	r.add("after_one_end", "CPU ms", 5, false, p.measure(r.Repeat, planPasses, p.end))
 	if p.err == nil && len(p.placed) <= full-r.Repeat*planPasses {
-		return errors.New("jobs ended, and nothing followed them")
+		return errors.New("jobs ended, but no pending job started")
 	}
 	_, all := p.reading(p.elect)
 	r.tell("new_leader_in_all", "CPU ms", all)
-	r.say("%d jobs that wait", planMany)
+	r.say("%d pending jobs", planMany)
 	p.queue(planMany)
 	r.add("pass_over_1000000_jobs", "CPU ms", 1000, false, p.measure(r.Repeat, 3, p.end))
 	longest, _ := p.reading(func() {

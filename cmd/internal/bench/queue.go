@@ -98,7 +98,7 @@ func (r *run) passes(ctx context.Context, api *client.Client) error {
 		}
 		answer, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 		if err != nil {
-			return fmt.Errorf("look at the planner: %w", err)
+			return fmt.Errorf("get scheduler statistics: %w", err)
 		}
 		if s := answer.GetScheduler(); s.GetPasses() > seen {
 			seen = s.GetPasses()

@@ -174,7 +174,8 @@ func (r *run) wideBatch(ctx context.Context, api *client.Client) error {
 		began, ended = append(began, first-from), append(ended, last-from)
 		submitted = append(submitted, step.GetLastExecTime().AsTime().Sub(begin).Seconds())
 		total = append(total, took.Seconds())
-		r.say("sbatch for %d nodes, run %d of %d: script began after %.2f s, last exec of its srun after %.2f s, its exit after %.2f s, job over after %.2f s, skew %.0f ms",
+		r.say("sbatch for %d nodes, run %d of %d: script started after %.2f s, last exec of its srun after %.2f s, its exit after %.2f s, job "+
+			"ended after %.2f s, skew %.0f ms",
 			nodes, i+1, r.Repeat, first-from, submitted[i], last-from, total[i], float64(step.GetStartSkewUs())/1000)
 	}
 	r.tell("sbatch_script_began", "s", began...)

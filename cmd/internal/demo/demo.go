@@ -85,7 +85,7 @@ func Run(ctx context.Context, o Options) (err error) {
 			if err == nil {
 				err = os.RemoveAll(s.Dir)
 			} else {
-				fmt.Fprintf(o.Out, "\nData and logs stay in %s\n", s.Dir)
+				fmt.Fprintf(o.Out, "\nData and logs are kept in %s\n", s.Dir)
 			}
 		}()
 	}
@@ -121,7 +121,7 @@ func (s *show) up(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.say("  ready after %.1f s; %s leads\n\n", time.Since(began).Seconds(), leader)
+	s.say("  ready after %.1f s; %s is the leader\n\n", time.Since(began).Seconds(), leader)
 	variables, err := s.cluster.Env("n4") // not the node whose agent dies: its user is somewhere else
 	if err != nil {
 		return err
@@ -285,7 +285,7 @@ func (s *show) kill(ctx context.Context, target string) error {
 		return err
 	}
 	f.restored = time.Since(dead)
-	s.say("  %s was started again and serves after %.1f s\n", action.Name, f.restored.Seconds())
+	s.say("  %s was restarted and is serving after %.1f s\n", action.Name, f.restored.Seconds())
 	if f.later, err = s.awaitStep(ctx, f.step+goesOn); err != nil {
 		return err
 	}
@@ -299,7 +299,7 @@ func (s *show) kill(ctx context.Context, target string) error {
 	if !f.same {
 		same = "are NOT the same"
 	}
-	s.say("  the training is at step %d, its %d processes %s; longest pause between two lines of it: %d ms (usual: %d)\n\n",
+	s.say("  the training is at step %d, its %d processes %s; longest pause between two output lines: %d ms (usual: %d)\n\n",
 		f.later, tasks, same, f.silence.Milliseconds(), s.listener.usual().Milliseconds())
 	s.failures = append(s.failures, f)
 	return nil
@@ -311,7 +311,7 @@ func (s *show) finish(ctx context.Context) error {
 	for {
 		var err error
 		if answer, err = s.client.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: s.job}); err != nil {
-			return fmt.Errorf("look at job %d: %w", s.job, err)
+			return fmt.Errorf("get job %d: %w", s.job, err)
 		}
 		st := answer.Job.Status
 		if st.State >= apiv1.JobState_JOB_STATE_COMPLETED && !st.Completing {
@@ -334,14 +334,14 @@ func (s *show) finish(ctx context.Context) error {
 		untrue = append(untrue, probeErr.Error())
 	}
 	st := answer.Job.Status
-	s.say("\nJob %d: %s, exit code %d:%d, %d attempt, %d restarts; %.1f %% of digits it never saw are read right\n", s.job,
+	s.say("\nJob %d: %s, exit code %d:%d, %d attempt, %d restarts; %.1f %% accuracy on held-out digits\n", s.job,
 		strings.TrimPrefix(st.State.String(), "JOB_STATE_"), st.ExitCode, st.ExitSignal, len(answer.Attempts), st.Restarts, 100*o.accuracy)
 	if probeErr == nil {
-		s.say("%d requests of another user were acknowledged meanwhile; every one of them is there, none twice\n", probes)
+		s.say("%d requests of another user were acknowledged meanwhile; none was lost or duplicated\n", probes)
 	}
 	s.say("The training wrote a line every %d ms.\n", s.listener.usual().Milliseconds())
 	if len(untrue) > 0 {
-		return fmt.Errorf("not as claimed:\n  - %s", strings.Join(untrue, "\n  - "))
+		return fmt.Errorf("the demo's checks failed:\n  - %s", strings.Join(untrue, "\n  - "))
 	}
 	return nil
 }
@@ -362,8 +362,8 @@ func (s *show) check(answer *apiv1.GetJobResponse, o output) (untrue []string) {
 	claim(o.accuracy >= goodModel, "the model reads %.1f %% of the digits, less than %.0f %%", 100*o.accuracy, 100*goodModel)
 	claim(len(s.failures) == 3, "%d processes were killed", len(s.failures))
 	for _, f := range s.failures {
-		claim(f.same, "after the end of the %s the tasks were other processes", f.what)
-		claim(f.later >= f.step+goesOn, "after the end of the %s the training stood still at step %d", f.what, f.later)
+		claim(f.same, "after the %s was killed the tasks were different processes", f.what)
+		claim(f.later >= f.step+goesOn, "after the %s was killed the training stalled at step %d", f.what, f.later)
 	}
 	return untrue
 }

@@ -47,8 +47,8 @@ func TestAnUntrueClaimIsNamed(t *testing.T) {
 		"step 10 follows step 10":   {job(nothing), repeated, fine},
 		"last step in its output":   {job(nothing), slow, fine},
 		"reads 50.0 %":              {job(nothing), dumb, fine},
-		"other processes":           {job(nothing), good, []failure{fine[0], fine[1], {what: "c", step: 1, later: 100}}},
-		"stood still":               {job(nothing), good, []failure{fine[0], fine[1], {what: "c", step: 90, later: 100, same: true}}},
+		"different processes":       {job(nothing), good, []failure{fine[0], fine[1], {what: "c", step: 1, later: 100}}},
+		"stalled":                   {job(nothing), good, []failure{fine[0], fine[1], {what: "c", step: 90, later: 100, same: true}}},
 		"2 processes were killed":   {job(nothing), good, fine[:2]},
 	} {
 		untrue := (&show{failures: c.failures}).check(c.job, c.out)

@@ -118,7 +118,7 @@ func (p *probe) settle(ctx context.Context) (count int, err error) {
 	seen := map[uint32]bool{}
 	for _, a := range p.acks {
 		if seen[a.job] {
-			return len(p.acks), fmt.Errorf("job id %d was given out twice", a.job)
+			return len(p.acks), fmt.Errorf("job id %d was assigned twice", a.job)
 		}
 		if !exists[a.job] {
 			return len(p.acks), fmt.Errorf("job %d was acknowledged and is lost", a.job)
@@ -127,7 +127,7 @@ func (p *probe) settle(ctx context.Context) (count int, err error) {
 	}
 	// The last submission may have been interrupted when the demo ended: it is stored or not, and nobody was told.
 	if extra := len(exists) - len(seen); extra > 1 {
-		return len(p.acks), fmt.Errorf("%d jobs exist that nobody was told of", extra)
+		return len(p.acks), fmt.Errorf("%d jobs exist whose submission was never acknowledged", extra)
 	}
 	_, err = p.client.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{
 		RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{Names: []string{probeName}, Active: true},

@@ -60,7 +60,7 @@ func Class(c apiv1.FailureClass) string { return allClasses.word(c) }
 
 // Again says that a job begins again, and why if that is known.
 func Again(job uint32, why string) string {
-	text := fmt.Sprintf("job %d begins again", job)
+	text := fmt.Sprintf("job %d restarts", job)
 	if why != "" {
 		text += ": " + why
 	}
@@ -93,7 +93,7 @@ func formatWords(between string) string { return formats.words(between) }
 func ParseFormat(word string) (apiv1.CheckpointFormat, error) {
 	format, ok := formats.value(word)
 	if !ok {
-		return 0, fmt.Errorf("the layout %q is not known: there are %s", word, formats.words(", "))
+		return 0, fmt.Errorf("unknown layout %q: use one of %s", word, formats.words(", "))
 	}
 	return format, nil
 }

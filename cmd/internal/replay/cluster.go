@@ -53,7 +53,7 @@ func ReadCluster(path string) (*simulate.Cluster, error) {
 	}
 	c, err := parseCluster(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s is no cluster: %w", path, err)
+		return nil, fmt.Errorf("%s is not a valid cluster file: %w", path, err)
 	}
 	return c, nil
 }
@@ -111,7 +111,7 @@ func parseCluster(text []byte) (*simulate.Cluster, error) {
 
 func (g *group) nodes() ([]*apiv1.NodeSpec, error) {
 	if g.CPUs == 0 {
-		return nil, fmt.Errorf("cpus is needed")
+		return nil, fmt.Errorf("cpus is required")
 	}
 	if g.CPUs > maxNodeCPUs || g.GPUs > maxNodeGPUs {
 		return nil, fmt.Errorf("a node has at most %d CPUs and %d GPUs, not %d and %d", maxNodeCPUs, maxNodeGPUs, g.CPUs, g.GPUs)
@@ -151,7 +151,7 @@ func ReadPolicy(path string, c *simulate.Cluster) error {
 	}
 	policy := &apiv1.Settings{}
 	if err := protojson.Unmarshal(bytes.TrimSpace(text), policy); err != nil {
-		return fmt.Errorf("%s is no policy: %w", path, err)
+		return fmt.Errorf("%s is not a valid policy file: %w", path, err)
 	}
 	if c.Configuration.Settings == nil {
 		c.Configuration.Settings = &apiv1.Settings{}

@@ -50,7 +50,7 @@ const elementsMost = 100_000
 func submission(line, dir string, users map[string]uint32) ([]trace.Job, error) {
 	at := strings.LastIndexByte(line, '#')
 	if at < 0 || !strings.Contains(line[at:], "run=") {
-		return nil, fmt.Errorf(`it does not say how long the job ran: end it with "# run=SECONDS"`)
+		return nil, fmt.Errorf(`the run time is missing: end the line with "# run=SECONDS"`)
 	}
 	comment := line[at+1:]
 	words, err := directive.Words("the trace", 0, line[:at])
@@ -69,7 +69,7 @@ func submission(line, dir string, users map[string]uint32) ([]trace.Job, error) 
 		case "run":
 			seconds, err := strconv.ParseFloat(value, 64)
 			if err != nil || !(seconds >= 0 && seconds < 1<<32) {
-				return nil, fmt.Errorf("run=%s is no number of seconds", value)
+				return nil, fmt.Errorf("run=%s is not a number of seconds", value)
 			}
 			j.Run = time.Duration(seconds * float64(time.Second))
 		case "user":
@@ -78,7 +78,7 @@ func submission(line, dir string, users map[string]uint32) ([]trace.Job, error) 
 			}
 			j.User = users[value]
 		default:
-			return nil, fmt.Errorf("%q is not known: there are run= and user=", word)
+			return nil, fmt.Errorf("unknown key %q: use run= or user=", word)
 		}
 	}
 	spec, err := sbatch.Spec(&session.Session{
@@ -90,9 +90,9 @@ func submission(line, dir string, users map[string]uint32) ([]trace.Job, error) 
 	}
 	switch {
 	case spec.BeginTime != nil || spec.Deadline != nil:
-		return nil, errors.New("the simulator has its own time: leave --begin and --deadline out, and write a later time in front of the line")
+		return nil, errors.New("the simulator uses virtual time: omit --begin and --deadline, and give the line a later submit time")
 	case spec.ArrayThrottle != 0:
-		return nil, errors.New("each element of an array is simulated as a job of its own: leave the %N of --array out")
+		return nil, errors.New("each array element is simulated as a separate job: omit the %N of --array")
 	case spec.TimeLimitS != 0:
 		j.LimitS = spec.TimeLimitS
 	}
@@ -125,5 +125,5 @@ func moment(text string) (time.Duration, error) {
 			return time.Duration(at.Unix()) * time.Second, nil
 		}
 	}
-	return 0, fmt.Errorf("%q is no time: write seconds, or 2026-01-31T12:00:00", text)
+	return 0, fmt.Errorf("invalid time %q: use seconds, or 2026-01-31T12:00:00", text)
 }

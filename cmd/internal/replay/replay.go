@@ -50,13 +50,13 @@ const (
 
 func (o *Options) checkTimes() error {
 	if o.MTTF != 0 && (o.MTTF < minMTTF || o.MTTF > maxSpan) {
-		return fmt.Errorf("--mttf %v: write 0, or a time from %v to %.0fh", o.MTTF, minMTTF, maxSpan.Hours())
+		return fmt.Errorf("--mttf %v: use 0, or a time from %v to %.0fh", o.MTTF, minMTTF, maxSpan.Hours())
 	}
 	if o.Repair < 0 || o.Repair > maxSpan {
-		return fmt.Errorf("--repair %v: write a time from 0 to %.0fh", o.Repair, maxSpan.Hours())
+		return fmt.Errorf("--repair %v: use a time from 0 to %.0fh", o.Repair, maxSpan.Hours())
 	}
 	if o.Window < 0 || o.Window > maxSpan {
-		return fmt.Errorf("--window %v: write a time from 0 to %.0fh", o.Window, maxSpan.Hours())
+		return fmt.Errorf("--window %v: use a time from 0 to %.0fh", o.Window, maxSpan.Hours())
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (o *Options) load() (*simulate.Config, error) {
 	case o.Limits == "exact":
 		w.Estimate(1)
 	case err != nil || !(factor >= 1 && factor <= 1000):
-		return nil, fmt.Errorf("--limits=%s: write trace, exact, or a factor from 1 to 1000", o.Limits)
+		return nil, fmt.Errorf("--limits=%s: use trace, exact, or a factor from 1 to 1000", o.Limits)
 	default:
 		w.Estimate(factor)
 	}
@@ -168,7 +168,7 @@ func parseTrace(in *bufio.Reader, dir string, c *simulate.Cluster) (*trace.Workl
 		}
 		break
 	}
-	return nil, fmt.Errorf("it is no trace: there are SWF, CSV with a line of names, and lines TIME sbatch …")
+	return nil, fmt.Errorf("unknown trace format: use SWF, CSV with a header line, or lines TIME sbatch …")
 }
 
 // textbooks replays the jobs through the reference policies, on a machine that is one number of units.
@@ -176,7 +176,7 @@ func textbooks(cfg *simulate.Config) (map[string]simulate.Service, error) {
 	units := cfg.Cluster.Units(cfg.Workload.Unit)
 	for i := range cfg.Workload.Jobs {
 		if j := &cfg.Workload.Jobs[i]; j.Size == 0 || j.Size > units {
-			return nil, fmt.Errorf("--textbook knows sizes only, and job %d has none or is larger than the cluster: leave the option out, or the job", j.ID)
+			return nil, fmt.Errorf("--textbook needs job sizes, and job %d has none or is larger than the cluster: omit the option, or remove the job", j.ID)
 		}
 	}
 	all := map[string]simulate.Service{}

@@ -57,13 +57,13 @@ func TestWrongFilesSayWhatIsWrong(t *testing.T) {
 		"no nodes":        {`{"cluster_name":"x"}`, "", `no field "nodes"`},
 		"a field":         {`{"nodes":[{"names":"n1","cpu":4}]}`, "", `unknown field "cpu"`},
 		"a setting":       {`{"setings":{},"nodes":[{"names":"n1","cpus":4}]}`, "", `unknown field "setings"`},
-		"no CPUs":         {`{"nodes":[{"names":"n1"}]}`, "", "cpus is needed"},
+		"no CPUs":         {`{"nodes":[{"names":"n1"}]}`, "", "cpus is required"},
 		"too many":        {`{"nodes":[{"names":"n[1-900000]","cpus":4}]}`, "", "at most"},
-		"no run time":     {cluster, "0 sbatch -N1 x\n", `line 1: it does not say how long the job ran`},
-		"a word":          {cluster, "0 sbatch -N1 x # run=5 cpus=3\n", `"cpus=3" is not known`},
+		"no run time":     {cluster, "0 sbatch -N1 x\n", `line 1: the run time is missing`},
+		"a word":          {cluster, "0 sbatch -N1 x # run=5 cpus=3\n", `unknown key "cpus=3"`},
 		"an option":       {cluster, "0 sbatch --nods=1 x # run=5\n", "nods"},
-		"a time":          {cluster, "noon sbatch -N1 x # run=5\n", `"noon" is no time`},
-		"no trace":        {cluster, "hello\n", "it is no trace"},
+		"a time":          {cluster, "noon sbatch -N1 x # run=5\n", `invalid time "noon"`},
+		"no trace":        {cluster, "hello\n", "unknown trace format"},
 		"GPUs for nobody": {cluster, "submit,run,gpus\n1,2,3\n", "no node of the cluster has one"},
 	} {
 		dir := t.TempDir()

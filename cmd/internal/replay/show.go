@@ -36,7 +36,7 @@ func Facts(r *simulate.Report) [][2]string {
 	}
 	if r.NodeFailures > 0 {
 		facts = append(facts, [2]string{"failures", fmt.Sprintf("%d nodes died and ended %d attempts", r.NodeFailures, r.Interrupted)},
-			[2]string{"goodput", fmt.Sprintf("%s of the time of %s was useful; %.0f hours were done again", percent(r.Goodput.Effective), units(r), r.Goodput.Recomputed)})
+			[2]string{"goodput", fmt.Sprintf("%s of the time of %s was useful; %.0f hours were recomputed", percent(r.Goodput.Effective), units(r), r.Goodput.Recomputed)})
 	}
 	for _, name := range []string{"easy", "easy_exact", "fcfs"} {
 		if t, ok := r.Textbook[name]; ok {
@@ -71,8 +71,8 @@ func (o *Options) draw(cfg *simulate.Config, result *simulate.Result, r *simulat
 	from, to := result.Busiest(window)
 	picture := plot.Picture([]plot.Panel{
 		{Title: units(r) + " in use", Points: used, Top: 1, Percent: true, Right: r.SpanS},
-		{Title: "jobs that wait", Points: waits, Right: r.SpanS},
-		{Title: fmt.Sprintf("what ran on %d %s when most waited (a colour for each job)", r.Units, units(r)),
+		{Title: "pending jobs", Points: waits, Right: r.SpanS},
+		{Title: fmt.Sprintf("jobs on %d %s at the peak of the queue (one colour per job)", r.Units, units(r)),
 			Cells: result.Chart(cfg.Cluster, r.Unit, from, to, chartRows, chartColumns), Left: from.Seconds(), Right: to.Seconds()},
 	})
 	if o.Picture != "" {

@@ -81,7 +81,7 @@ func encode(p []insn) []byte {
 }
 
 // errNoDeviceProgram means that this process, or this kernel, has no such programs.
-var errNoDeviceProgram = errors.New("the kernel does not take BPF programs from this process")
+var errNoDeviceProgram = errors.New("this process may not load BPF programs")
 
 // loadDevices gives the program to the kernel.
 func loadDevices(r *DeviceRules) (*os.File, error) {
@@ -106,7 +106,7 @@ func loadDevices(r *DeviceRules) (*os.File, error) {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.ENOSYS):
 		return nil, fmt.Errorf("%w: %w", errNoDeviceProgram, err)
 	case err != nil:
-		return nil, fmt.Errorf("giving the kernel a program about devices: %w", err)
+		return nil, fmt.Errorf("loading the BPF device filter: %w", err)
 	}
 	return os.NewFile(uintptr(fd), "bpf"), nil
 }

@@ -58,14 +58,14 @@ func Detect(d Detection) (*Hierarchy, []string) {
 // without is the sentence for a machine that offers nothing.
 func without(err error) string {
 	why := strings.ReplaceAll(err.Error(), "\n", "; ")
-	return "no cgroup: process groups and rlimits only, so nothing keeps jobs to their memory, CPUs and devices (" + why + ")"
+	return "no cgroup: process groups and rlimits only, so jobs' memory, CPU and device limits are not enforced (" + why + ")"
 }
 
 // mounts finds where hierarchies are mounted, by controller.
 func (d Detection) mounts() (map[string]string, error) {
 	b, err := os.ReadFile(filepath.Join(d.Proc, "self/mounts"))
 	if err != nil {
-		return nil, fmt.Errorf("finding where control groups are mounted: %w", err)
+		return nil, fmt.Errorf("finding the cgroup mounts: %w", err)
 	}
 	mounts := make(map[string]string)
 	for line := range strings.Lines(string(b)) {

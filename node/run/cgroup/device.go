@@ -107,7 +107,7 @@ func (g *Group) setDevices(r *DeviceRules) (string, error) {
 	if g.h.version == V2 {
 		err := attachDevices(dir, r)
 		if errors.Is(err, errNoDeviceProgram) {
-			return "devices cannot be kept from jobs in cgroup2: " + err.Error(), nil
+			return "device access cannot be restricted in cgroup2: " + err.Error(), nil
 		}
 		return "", err
 	}

@@ -67,7 +67,7 @@ func field(dir, file, word string) uint64 {
 // makeDir makes one group; one that exists is as good.
 func makeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("making a control group: %w", err)
+		return fmt.Errorf("creating a cgroup: %w", err)
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func procs(pids []int, dir string) ([]int, error) {
 		return pids, nil
 	}
 	if err != nil {
-		return pids, fmt.Errorf("listing the processes of a control group: %w", err)
+		return pids, fmt.Errorf("listing the processes of a cgroup: %w", err)
 	}
 	for word := range bytes.FieldsSeq(b) {
 		// 0 is a process that this process's namespace cannot name.
@@ -106,7 +106,7 @@ func below(dir string) ([]string, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("listing control groups: %w", err)
+		return nil, fmt.Errorf("listing cgroups: %w", err)
 	}
 	var dirs []string
 	for _, e := range entries {

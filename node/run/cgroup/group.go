@@ -103,7 +103,7 @@ func (g *Group) Descriptor() (*os.File, error) {
 	}
 	f, err := os.OpenFile(g.dirs[Unified], unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
-		return nil, fmt.Errorf("opening a control group: %w", err)
+		return nil, fmt.Errorf("opening a cgroup: %w", err)
 	}
 	return f, nil
 }
@@ -161,12 +161,12 @@ func (g *Group) killAll() error {
 		fresh := false
 		for _, pid := range pids {
 			if pid == os.Getpid() {
-				return fmt.Errorf("killing a control group: this process (%d) is in it", pid)
+				return fmt.Errorf("killing a cgroup: this process (%d) is in it", pid)
 			}
 			fresh = fresh || !sent[pid]
 			sent[pid] = true
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
-				return fmt.Errorf("killing process %d of a control group: %w", pid, err)
+				return fmt.Errorf("killing process %d of a cgroup: %w", pid, err)
 			}
 		}
 		if !fresh {
@@ -193,7 +193,7 @@ func (g *Group) freeze(v2, v1 string) error {
 	if dir := g.list(); !exists(dir, "cgroup.procs") {
 		return fmt.Errorf("freezing %s: %w", dir, fs.ErrNotExist)
 	}
-	return fmt.Errorf("freezing a control group: %w", errors.ErrUnsupported)
+	return fmt.Errorf("freezing a cgroup: %w", errors.ErrUnsupported)
 }
 
 // Destroy kills everything in the group and removes it. It returns the processes that do not end, with an error, when
@@ -264,7 +264,7 @@ func removeTree(dir string) error {
 
 func removeDir(dir string) error {
 	if err := unix.Rmdir(dir); err != nil && !gone(err) {
-		return fmt.Errorf("removing the control group %s: %w", dir, err)
+		return fmt.Errorf("removing the cgroup %s: %w", dir, err)
 	}
 	return nil
 }

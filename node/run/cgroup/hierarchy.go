@@ -52,11 +52,11 @@ func New(version Version, roots map[string]string) (*Hierarchy, error) {
 	case version == V1 && len(roots) > 0:
 		for controller := range roots {
 			if !slices.Contains(listed, controller) {
-				return nil, fmt.Errorf("control groups: there is no controller %q in version 1", controller)
+				return nil, fmt.Errorf("cgroups: there is no controller %q in version 1", controller)
 			}
 		}
 	default:
-		return nil, fmt.Errorf("control groups of version %d with %d roots are not understood", version, len(roots))
+		return nil, fmt.Errorf("cgroups of version %d with %d roots are not supported", version, len(roots))
 	}
 	return &Hierarchy{version: version, roots: maps.Clone(roots)}, nil
 }

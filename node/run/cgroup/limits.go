@@ -66,9 +66,9 @@ func (g *Group) Apply(l Limits) (missing []string, err error) {
 const (
 	noCPUSet  = "no cgroup controller cpuset: jobs are only bound to their CPUs, which they can change"
 	noCPU     = "no cgroup controller cpu: jobs that share CPUs share them by process, not by allocation"
-	noMemory  = "no cgroup controller memory: jobs are not kept to their memory"
+	noMemory  = "no cgroup controller memory: jobs' memory limits are not enforced"
 	noPIDs    = "no cgroup controller pids: the number of processes is not limited"
-	noDevices = "no cgroup controller devices: jobs can open devices that are not theirs"
+	noDevices = "no cgroup controller devices: jobs can open devices that are not allocated to them"
 )
 
 // dir is the directory in which a controller's files are; empty if there is none.
@@ -204,7 +204,7 @@ func (h *Hierarchy) Missing() []string {
 		case h.version == V2 && slices.Contains(controllers, c.controller):
 		case h.version == V2 && c.controller == Devices:
 			if err := deviceProgramWorks(); err != nil {
-				missing = append(missing, "devices cannot be kept from jobs in cgroup2: "+err.Error())
+				missing = append(missing, "device access cannot be restricted in cgroup2: "+err.Error())
 			}
 		default:
 			missing = append(missing, c.sentence)

@@ -89,7 +89,7 @@ func TestVerdictSaysWhatIsKnown(t *testing.T) {
 	for want, o := range map[string]cgroup.OOM{
 		"rank 3 was killed for memory: its step used 8,192 of 8,192 MiB on n2; ask for more with --mem":   {PeakBytes: 8192 << 20, LimitBytes: 8192 << 20},
 		"rank 3 was killed for memory: its step used all of its 8,192 MiB on n2; ask for more with --mem": {LimitBytes: 8192 << 20},
-		"rank 3 was killed for memory: n2 had none left, and its step, which had used 1,234,567 MiB there, had no limit; ask for as much as it needs with --mem": {
+		"rank 3 was killed for memory: n2 ran out of memory, and its step, which used 1,234,567 MiB there, had no limit; request the memory it needs with --mem": {
 			PeakBytes: 1234567 << 20},
 	} {
 		if got := o.Verdict(3, "n2"); got != want {

@@ -52,7 +52,7 @@ func (o OOM) Verdict(rank uint32, node string) string {
 	who := fmt.Sprintf("rank %d was killed for memory: ", rank)
 	switch {
 	case o.LimitBytes == 0:
-		return who + fmt.Sprintf("%s had none left, and its step, which had used %s MiB there, had no limit; ask for as much as it needs with --mem",
+		return who + fmt.Sprintf("%s ran out of memory, and its step, which used %s MiB there, had no limit; request the memory it needs with --mem",
 			node, mib(o.PeakBytes))
 	case o.PeakBytes == 0:
 		return who + fmt.Sprintf("its step used all of its %s MiB on %s; ask for more with --mem", mib(o.LimitBytes), node)

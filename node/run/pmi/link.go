@@ -204,7 +204,7 @@ func (l *link) receive(max int) (kind, []byte, error) {
 	}
 	code, body := b.Bytes()[:sha256.Size], b.Bytes()[sha256.Size:]
 	if !hmac.Equal(code, keyed(l.recvKey, binary.BigEndian.AppendUint64(nil, l.received), body)) {
-		return 0, nil, errors.New("a frame was changed on its way")
+		return 0, nil, errors.New("a frame was modified in transit")
 	}
 	l.received++
 	return kind(body[0]), body[1:], nil

@@ -275,13 +275,13 @@ func (r *Root) look() *Failure {
 		if i == 0 || p.link != nil {
 			continue
 		}
-		bound, how := r.c.Times.Absent, "did not begin to take part in the exchange of MPI addresses"
+		bound, how := r.c.Times.Absent, "did not join the exchange of MPI addresses"
 		if p.had {
 			bound, how = r.c.Times.Lost, "is lost: its connection to the exchange of MPI addresses ended"
 		}
 		left := bound - time.Since(p.since)
 		if left <= 0 {
-			return &Failure{Rank: -1, Sentence: fmt.Sprintf("node %s %s, and %s were not enough to make another",
+			return &Failure{Rank: -1, Sentence: fmt.Sprintf("node %s %s, and did not reconnect within %s",
 				r.c.Name(i), how, bound)}
 		}
 		if next < 0 || left < next {

@@ -233,7 +233,7 @@ func (s *Server) enter(rank uint32) (<-chan struct{}, error) {
 	f := s.now
 	if f.entered[rank] {
 		s.mu.Unlock()
-		return nil, malformedf("it enters a barrier in which it is already")
+		return nil, malformedf("it entered the same barrier twice")
 	}
 	f.entered[rank] = true
 	failure := s.inVain()
@@ -393,7 +393,7 @@ func (c *client) serve() {
 	how := "has closed its connection to the process manager"
 	if bad := (*malformed)(nil); errors.As(err, &bad) {
 		c.s.c.Log.Warn("a task does not speak PMI", "rank", c.rank, "error", err)
-		how = "said something to the process manager that is not PMI (" + bad.text + ")"
+		how = "sent a message to the process manager that is not PMI (" + bad.text + ")"
 	} else if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 		c.s.c.Log.Info("a task's connection broke", "rank", c.rank, "error", err)
 	}
@@ -447,7 +447,7 @@ func (c *client) later(done <-chan struct{}, answer func() []byte) error {
 		select {
 		case <-done:
 			if err := c.write(answer()); err != nil {
-				c.s.c.Log.Debug("a task did not take its answer", "rank", c.rank, "error", err) // its reader finds out
+				c.s.c.Log.Debug("a task did not read its response", "rank", c.rank, "error", err) // its reader finds out
 			}
 		case <-c.s.ctx.Done():
 		}

@@ -160,7 +160,7 @@ func TestANodeThatStaysAwayEndsTheStepAfterItsTimeOnly(t *testing.T) {
 			ended <- err
 		}()
 		f := <-failures
-		if took := time.Since(began); took < testTimes.Absent || !strings.Contains(f.Sentence, "node n2 did not begin") {
+		if took := time.Since(began); took < testTimes.Absent || !strings.Contains(f.Sentence, "node n2 did not join") {
 			t.Errorf("after %s: %+v", took, f)
 		}
 		root.Close()

@@ -44,7 +44,7 @@ func (d Device) mount() error {
 		return err
 	}
 	if err := stopPropagation(dir); err != nil {
-		return fmt.Errorf("keeping a mount at %s from the node: %w", dir, err)
+		return fmt.Errorf("making the mount at %s private: %w", dir, err)
 	}
 	if err := unix.Mount("muster", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NOEXEC, "mode=0755,size=4k"); err != nil {
 		return fmt.Errorf("mounting a tmpfs at %s: %w", dir, err)

@@ -168,7 +168,7 @@ func separate(isolate bool) error {
 		return nil
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-		return fmt.Errorf("keeping mounts from the node: %w", err)
+		return fmt.Errorf("making mounts private: %w", err)
 	}
 	return nil
 }

@@ -116,7 +116,7 @@ func canRun(pid int) bool {
 
 func (w *watchdog) startKeeper() {
 	limitLog()
-	w.log.Warn("the agent is away; a lease keeper is started", "silent_for", w.silent)
+	w.log.Warn("the agent is down; starting a lease keeper", "silent_for", w.silent)
 	cmd := exec.Command(filepath.Join(w.dir, ProgramName), KeeperVerb, "--dir", filepath.Dir(w.dir))
 	cmd.Env = []string{searchPath}
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
@@ -124,7 +124,7 @@ func (w *watchdog) startKeeper() {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	w.board.page.keeperFor.Store(w.heartbeat)
 	if err := cmd.Start(); err != nil {
-		w.log.Error("the lease keeper cannot be started; it is tried again", "error", err)
+		w.log.Error("could not start the lease keeper; retrying", "error", err)
 		w.forgetKeeper()
 		return
 	}

@@ -46,7 +46,7 @@ func (a *alive) serve(answer string, log *slog.Logger) {
 			return
 		}
 		if err != nil { // out of descriptors, for example
-			log.Warn("accepting somebody who asks whether the step is alive", "error", err)
+			log.Warn("accepting a liveness probe connection", "error", err)
 			time.Sleep(alivePause)
 			continue
 		}
@@ -54,7 +54,7 @@ func (a *alive) serve(answer string, log *slog.Logger) {
 			_, err = fmt.Fprint(conn, answer)
 		}
 		if err = errors.Join(err, conn.Close()); err != nil {
-			log.Debug("answering that the step is alive", "error", err)
+			log.Debug("answering a liveness probe", "error", err)
 		}
 	}
 }

@@ -185,7 +185,7 @@ func (p *program) problem(timeoutMS uint32) string {
 func (s *supervisor) unsurrounded(i int, p *program, why error) {
 	t := s.tasks[i]
 	sentence := fmt.Sprintf("%s: %s", p.what(), reason(why))
-	s.log.Warn("a program around a task failed", "rank", t.plan.GetRank(), "what", sentence)
+	s.log.Warn("a task prolog or epilog failed", "rank", t.plan.GetRank(), "what", sentence)
 	s.changed = true
 	if !p.before {
 		s.print(i, s.voice()+sentence)
@@ -238,7 +238,7 @@ func (s *supervisor) tickAsides(now bootTime) {
 		if p := t.aside; p != nil && !p.ended && !p.late && s.suspension.since == 0 && p.until.reached(now) {
 			p.late = true
 			if err := unix.Kill(-p.pid, unix.SIGKILL); err != nil {
-				s.log.Warn("a program around a task cannot be killed", "rank", t.plan.GetRank(), "what", p.what(), "error", err)
+				s.log.Warn("a task prolog or epilog cannot be killed", "rank", t.plan.GetRank(), "what", p.what(), "error", err)
 			}
 		}
 	}

@@ -93,7 +93,7 @@ func trusted(nc net.Conn) error {
 		return errors.Join(err, peerErr)
 	}
 	if peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
-		return fmt.Errorf("user id %d may not speak with this supervisor", peer.Uid)
+		return fmt.Errorf("user id %d may not connect to this supervisor", peer.Uid)
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func (s *supervisor) tickGrace(t bootTime) {
 	if !s.wantsGraceSignal() {
 		return
 	}
-	s.log.Info("the grace period begins: SIGTERM")
+	s.log.Info("the grace period starts: SIGTERM")
 	g.signalled, s.changed = true, true
 	s.terminateTree()
 }

@@ -103,7 +103,7 @@ func (s *supervisor) start(order *supervisorv1.Start) (refusal string) {
 	case s.over():
 		return "STATE: the step ended without a start"
 	case s.plan.GetStopsItself() && (s.deadline == 0 || s.deadline.reached(now())):
-		return "LEASE: the step stops itself and has no lease deadline ahead; extend it first"
+		return "LEASE: the step self-fences and its lease deadline has passed; extend it first"
 	}
 	if _, err := run.MarkStarted("."); errors.Is(err, run.ErrStarted) {
 		return "STATE: " + err.Error()
@@ -168,7 +168,7 @@ func (s *supervisor) executedAll() {
 	}
 	s.ready.closeInputs()
 	if s.unbound {
-		s.log.Info("tasks are not bound to CPUs: the machine does not have those of the plan, or does not let us use them")
+		s.log.Info("tasks are not bound to CPUs: the allocated CPUs do not exist on this machine or are not available")
 	}
 	for _, sentence := range []string{s.ready.sentence, s.cutLimits()} {
 		if sentence != "" {
@@ -234,7 +234,7 @@ func (s *supervisor) print(i int, line string) {
 		stderr = t.out
 	}
 	if !s.notice.write(stderr, line) {
-		s.log.Warn("a line for the user was dropped: its output does not take any", "line", line)
+		s.log.Warn("dropped a message for the user: the step's output is blocked", "line", line)
 	}
 }
 

@@ -37,12 +37,12 @@ func (in *input) accept(r request) (answered bool, refusal string) {
 		return true, ""
 	case in.writing >= 0:
 		if len(in.waiting) >= maxWaitingInputs {
-			return false, "BUSY: too many pieces of stdin are waiting; send the next when the last is answered"
+			return false, "BUSY: too many stdin chunks are queued; wait for a response before sending the next"
 		}
 		in.waiting = append(in.waiting, r)
 		return false, ""
 	case piece.GetOffset() > in.taken:
-		return false, "GAP: the piece begins beyond the offset reached; send from there"
+		return false, "GAP: the chunk starts beyond the current offset; resend from that offset"
 	}
 	in.begin(piece)
 	in.waiting = append([]request{r}, in.waiting...)

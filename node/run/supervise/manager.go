@@ -180,7 +180,7 @@ func (m *manager) exchange() (pmi.Exchange, error) {
 		m.listener, m.star = nil, root
 	} else {
 		if m.root == "" {
-			return nil, fmt.Errorf("it was not told where node %s serves them (is a controller older than this agent?)", m.name(0))
+			return nil, fmt.Errorf("the address of node %s is unknown (is a controller older than this agent?)", m.name(0))
 		}
 		leaf, err := pmi.NewLeaf(c, m.root)
 		if err != nil {
@@ -278,7 +278,7 @@ func (s *supervisor) failed(f pmi.Failure) {
 		s.period.mpiFailure = &f
 		return
 	}
-	s.log.Warn("the MPI processes cannot go on", "why", f.Sentence, "remote", f.Remote)
+	s.log.Warn("the MPI processes cannot continue", "why", f.Sentence, "remote", f.Remote)
 	sentence, line := strings.ToUpper(f.Sentence[:1])+f.Sentence[1:]+".", ""
 	s.say(sentence)
 	if !f.Remote { // the node that found it says it to the user, once, and to the controllers: the exchange may have ended on other nodes

@@ -148,7 +148,7 @@ func TestAStartThatDoesNotSayWhereTheFirstNodeIsEndsTheStep(t *testing.T) {
 	s := launch(t, normal, plan)
 	s.phase(supervisorv1.Phase_PHASE_PREPARED)
 	s.start()
-	if state := s.ended(); !strings.Contains(state.GetSentence(), "was not told where node n1 serves them") {
+	if state := s.ended(); !strings.Contains(state.GetSentence(), "the address of node n1 is unknown") {
 		t.Errorf("%q", state.GetSentence())
 	}
 }

@@ -250,7 +250,7 @@ func becomeUser(plan *supervisorv1.StepPlan) error {
 func becomeRoot() error {
 	keep := ^uintptr(0)
 	if _, _, e := unix.RawSyscall(unix.SYS_SETRESUID, keep, 0, keep); e != 0 {
-		return fmt.Errorf("taking root's identity again, to give the job directories of its own: %w", e)
+		return fmt.Errorf("regaining root to set up the job's private directories: %w", e)
 	}
 	if _, _, e := unix.RawSyscall(unix.SYS_SETRESGID, keep, 0, keep); e != 0 {
 		return fmt.Errorf("taking root's group again: %w", e)
@@ -287,7 +287,7 @@ func (p *prepared) openSpools(plan *supervisorv1.StepPlan) (map[string]int, erro
 			p.outputs, spools[name] = append(p.outputs, fd), fd
 			if os.Geteuid() == 0 {
 				if err := unix.Fchown(fd, int(plan.GetUid()), int(plan.GetGid())); err != nil {
-					return nil, fmt.Errorf("giving the way to the spool file %s to the user: %w", name, err)
+					return nil, fmt.Errorf("granting the user access to the directories of spool file %s: %w", name, err)
 				}
 			}
 		}

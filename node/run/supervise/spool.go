@@ -66,7 +66,7 @@ func (s *spools) open(name string, unbuffered bool) (int, error) {
 		one.pipe, end, err = way()
 	}
 	if err != nil {
-		return -1, errors.Join(fmt.Errorf("making the way to the spool file %s: %w", name, err), one.file.Close())
+		return -1, errors.Join(fmt.Errorf("creating the directories of spool file %s: %w", name, err), one.file.Close())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -150,7 +150,7 @@ func (s *supervisor) loop() error {
 		case <-s.alarm.c:
 			s.alarm.fired()
 		case sig := <-ignored:
-			s.log.Info("a signal is not an order to end the step", "signal", sig.String())
+			s.log.Info("ignoring a signal: signals to the supervisor do not stop the step", "signal", sig.String())
 		case act = <-preparation:
 		case act = <-s.asides:
 		case act = <-s.mpi.done():
@@ -298,7 +298,7 @@ func (s *supervisor) tickOrphan(now bootTime) {
 	case s.orphanAt == 0:
 		s.orphanAt = now.add(s.times.Orphan)
 	case s.orphanAt.reached(now):
-		s.fail(&fault{sentence: fmt.Sprintf("No agent came to start the step within %v.", s.times.Orphan)})
+		s.fail(&fault{sentence: fmt.Sprintf("No agent started the step within %v.", s.times.Orphan)})
 	}
 }
 
@@ -359,8 +359,8 @@ func (s *supervisor) complain(t bootTime) {
 	if len(stuck) == 0 {
 		return
 	}
-	if what := "A process does not end though it was sent KILL: " + cgroup.Describe(stuck) + "."; what != s.sentence {
-		s.log.Error("processes do not end", "what", cgroup.Describe(stuck))
+	if what := "A process did not exit after SIGKILL: " + cgroup.Describe(stuck) + "."; what != s.sentence {
+		s.log.Error("processes did not exit", "what", cgroup.Describe(stuck))
 		s.sentence, s.changed = what, true // TERM and limits have been said in the output.
 	}
 	sleeping := !slices.ContainsFunc(stuck, func(p cgroup.Process) bool { return p.State != uninterruptible })
@@ -431,7 +431,7 @@ func (s *supervisor) ended(i int, exit *apiv1.TaskExit, used *unix.Rusage) {
 	}
 	t.exit.OutOfMemory = true
 	verdict := s.ready.groups.verdict(t.plan.GetRank(), s.plan.GetNode())
-	s.log.Warn("a task was killed for memory", "rank", t.plan.GetRank(), "verdict", verdict)
+	s.log.Warn("a task was OOM-killed", "rank", t.plan.GetRank(), "verdict", verdict)
 	s.say(strings.ToUpper(verdict[:1]) + verdict[1:] + ".")
 	s.print(i, s.voice()+verdict)
 }
@@ -526,13 +526,13 @@ func (s *supervisor) record() {
 	linger := s.times.Linger
 	err := s.write(".", result)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.log.Error("the step's directory is gone, and with it whoever could ask for the result", "error", err)
+		s.log.Error("the step's directory is gone, so its result cannot be reported", "error", err)
 		linger, err = 0, nil
 	}
 	if err != nil {
 		s.log.Error("the result cannot be written", "error", err)
 		s.phase = supervisorv1.Phase_PHASE_ENDING
-		s.trouble = fmt.Sprintf("All processes ended, but the result cannot be written (%s); it is tried again every %v.",
+		s.trouble = fmt.Sprintf("All processes exited, but the result cannot be written (%s); retrying every %v.",
 			errnoText(err), s.times.WriteAgain)
 		s.writeAgain = t.add(s.times.WriteAgain)
 	} else {

@@ -53,7 +53,7 @@ func (s *supervisor) resume() {
 		return
 	}
 	stood := time.Duration(now() - s.suspension.since)
-	s.log.Info("the step goes on", "after", stood)
+	s.log.Info("the step is resumed", "after", stood)
 	s.suspension, s.changed = suspension{before: s.suspension.before + stood}, true
 	for _, t := range s.tasks {
 		if t.aside != nil && t.aside.until != 0 {

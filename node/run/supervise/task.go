@@ -216,7 +216,7 @@ func unprotect(log *slog.Logger) {
 		err = os.WriteFile(scoreFile, []byte("0"), 0)
 	}
 	if err != nil {
-		log.Warn("tasks are as protected from running out of memory as the agent", "error", err)
+		log.Warn("tasks inherit the agent's protection from the OOM killer", "error", err)
 	}
 }
 
@@ -226,6 +226,6 @@ func protect(log *slog.Logger) {
 		return
 	}
 	if err := os.WriteFile(scoreFile, []byte("-900"), 0); err != nil {
-		log.Info("the supervisor is not protected from running out of memory", "error", err)
+		log.Info("the supervisor is not protected from the OOM killer", "error", err)
 	}
 }

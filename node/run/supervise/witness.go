@@ -49,13 +49,13 @@ func (s *supervisor) tickWitness(now bootTime) {
 		return
 	}
 	if s.witness.pid != 0 {
-		s.log.Warn("the witness took too long", "pid", s.witness.pid)
+		s.log.Warn("the witness timed out", "pid", s.witness.pid)
 		s.stopWitness()
 		return
 	}
 	s.witness.began = now
 	if err := s.askWitness(now); err != nil {
-		s.log.Warn("the witness cannot be asked: the step ends at its deadline unless an agent moves it", "error", err)
+		s.log.Warn("the witness is unavailable: the step is killed at its lease deadline unless an agent extends it", "error", err)
 	}
 }
 
@@ -78,7 +78,7 @@ func (s *supervisor) askWitness(now bootTime) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("starting the witness %s: %w", plan.GetCommand()[0], err), read.Close())
 	}
-	s.log.Info("no agent has moved the lease deadline; the witness is asked", "left", time.Duration(s.deadline-now), "pid", pid)
+	s.log.Info("no agent has extended the lease deadline; running the witness", "left", time.Duration(s.deadline-now), "pid", pid)
 	s.witness.pid, s.witness.output, s.tree.other = pid, read, pid
 	s.witness.until = now.add(max(milliseconds(uint64(plan.GetTimeoutMs())), time.Millisecond))
 	return nil
@@ -93,7 +93,7 @@ func (s *supervisor) witnessEnded(pid int, status unix.WaitStatus) bool {
 	s.witness.pid, s.witness.output, s.tree.other = 0, nil, 0
 	defer output.Close()
 	if status != 0 {
-		s.log.Info("the witness found no reason to go on", "exit", exitOf(status))
+		s.log.Info("the witness did not extend the lease deadline", "exit", exitOf(status))
 		return true
 	}
 	b := make([]byte, maxWitnessed)
@@ -104,12 +104,12 @@ func (s *supervisor) witnessEnded(pid int, status unix.WaitStatus) bool {
 	}
 	deadline, parseErr := strconv.ParseInt(strings.TrimSuffix(string(b[:n]), "\n"), 10, 64)
 	if err = errors.Join(err, parseErr); err != nil {
-		s.log.Warn("the witness said no deadline", "error", err)
+		s.log.Warn("the witness printed no deadline", "error", err)
 		return true
 	}
 	if bootTime(deadline) > s.deadline {
 		s.deadline, s.witnessed, s.changed = bootTime(deadline), bootTime(deadline), true
-		s.log.Info("other nodes have no lease either: the step goes on", "left", time.Duration(s.deadline-now()))
+		s.log.Info("other nodes have no lease either: the step continues", "left", time.Duration(s.deadline-now()))
 	}
 	return true
 }

@@ -192,7 +192,7 @@ func TestAJobThatAskedForItBeginsAgainBeforeTheSameTerminal(t *testing.T) {
 			c.Change(21, func(j *apiv1.Job) { j.Status.State = apiv1.JobState_JOB_STATE_FAILED })
 		}()
 		got := try(t, c, nil, "--on-failure=user-code:in-place:1", "x")
-		if got.Code != 3 || strings.Count(got.Stderr, "job 21 begins again") != 1 || strings.Count(got.Stderr, "Exited with exit code 3") != 2 {
+		if got.Code != 3 || strings.Count(got.Stderr, "job 21 restarts") != 1 || strings.Count(got.Stderr, "Exited with exit code 3") != 2 {
 			t.Errorf("%+v", got)
 		}
 		if spec := c.Submitted[0].GetSpec(); !spec.GetRequeue() || spec.GetAutomaticRecovery() {

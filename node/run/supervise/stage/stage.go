@@ -108,7 +108,7 @@ func (p *Plan) enter() *Failure {
 			err = errors.Join(err, unix.Close(fd))
 		}
 		if err != nil {
-			return failure("entering the control group "+file, err)
+			return failure("entering the cgroup "+file, err)
 		}
 	}
 	// Entering a group may have widened what the thread was bound to.
