@@ -21,7 +21,7 @@ type Policy struct {
 // Plan decides for each entry that is not pruned whether retention removes it, and says why. The decisions are in the ledger's order.
 //
 // A complete checkpoint is removed only if its run has Keep newer steps that each replace everything that was saved at its step. See
-// docs/checkpoints.md for the rules.
+// docs/reference/checkpoint-layouts.md for the rules.
 func Plan(ledger []*apiv1.Checkpoint, policy Policy) []*apiv1.RetentionDecision {
 	saves := locateSaves(ledger, policy.Job)
 	resumed := Candidates(ledger, nil)
