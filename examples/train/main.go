@@ -55,7 +55,7 @@ func parse(args []string) (options, error) {
 	flags := flag.NewFlagSet("train", flag.ContinueOnError)
 	flags.StringVar(&o.dir, "dir", "checkpoints", "`directory` of the checkpoints, shared by all processes' rank 0")
 	flags.StringVar(&o.from, "from", "", "checkpoint `file` to begin from (default: $MUSTER_CHECKPOINT_PATH, or else the newest complete one in --dir)")
-	flags.IntVar(&o.steps, "steps", 1500, "steps in all, those before a resume included")
+	flags.IntVar(&o.steps, "steps", 1500, "total steps, including those before a resume")
 	flags.IntVar(&o.batch, "batch", 240, "images of a step, over all processes")
 	flags.IntVar(&o.hidden, "hidden", 96, "hidden units")
 	flags.Uint64Var(&o.seed, "seed", 1, "decides the first weights and the order of the data")

@@ -22,12 +22,12 @@ func destroyGroups(ctx context.Context, plan *supervisorv1.StepPlan) ([]cgroup.P
 	}
 	h, err := cgroup.New(cgroup.Version(where.GetVersion()), roots)
 	if err != nil {
-		return nil, fmt.Errorf("removing the step's control groups: %w", err)
+		return nil, fmt.Errorf("removing the step's cgroups: %w", err)
 	}
 	name := cgroup.Name{Job: where.GetJobId(), Attempt: where.GetAttempt(), Step: where.GetStepId(), IsStep: true}
 	stuck, err := h.Find(name).Destroy(ctx)
 	if err != nil {
-		return stuck, fmt.Errorf("removing the step's control groups: %w", err)
+		return stuck, fmt.Errorf("removing the step's cgroups: %w", err)
 	}
 	return nil, nil
 }

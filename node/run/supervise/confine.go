@@ -37,18 +37,18 @@ func confine(plan *supervisorv1.StepPlan) (*confinement, error) {
 	}
 	h, err := cgroup.New(cgroup.Version(where.GetVersion()), roots)
 	if err != nil {
-		return nil, fmt.Errorf("the step's control groups: %w", err)
+		return nil, fmt.Errorf("the step's cgroups: %w", err)
 	}
 	job, err := h.Job(where.GetJobId(), where.GetAttempt())
 	if err != nil {
-		return nil, fmt.Errorf("the job's control groups: %w", err)
+		return nil, fmt.Errorf("the job's cgroups: %w", err)
 	}
 	c := new(confinement)
 	if err := c.limit(job, where.GetJob()); err != nil {
 		return nil, fmt.Errorf("limiting the job: %w", err)
 	}
 	if c.step, err = h.Step(where.GetJobId(), where.GetAttempt(), where.GetStepId()); err != nil {
-		return nil, fmt.Errorf("the step's control groups: %w", err)
+		return nil, fmt.Errorf("the step's cgroups: %w", err)
 	}
 	if err := c.limit(c.step, where.GetStep()); err != nil {
 		return c, fmt.Errorf("limiting the step: %w", err)
@@ -56,7 +56,7 @@ func confine(plan *supervisorv1.StepPlan) (*confinement, error) {
 	for _, t := range plan.GetTasks() {
 		group, err := c.step.Task(t.GetRank())
 		if err != nil {
-			return c, fmt.Errorf("the control groups of rank %d: %w", t.GetRank(), err)
+			return c, fmt.Errorf("the cgroups of rank %d: %w", t.GetRank(), err)
 		}
 		c.tasks = append(c.tasks, group)
 	}
@@ -103,7 +103,7 @@ func (c *confinement) kill(log *slog.Logger) {
 	}
 	if err := c.step.Kill(); err != nil && !c.denied {
 		c.denied = true
-		log.Error("the step's control group cannot be killed; its processes are killed one by one", "error", err)
+		log.Error("the step's cgroup cannot be killed; killing its processes one by one", "error", err)
 	}
 }
 
@@ -129,6 +129,6 @@ func (c *confinement) remove(log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), removeTimeout)
 	defer cancel()
 	if stuck, err := c.step.Remove(ctx); err != nil {
-		log.Warn("the step's control groups are left to the agent", "stuck", cgroup.Describe(stuck), "error", err)
+		log.Warn("leaving the step's cgroups for the agent to remove", "stuck", cgroup.Describe(stuck), "error", err)
 	}
 }

@@ -71,7 +71,7 @@ func Table() *option.Table {
 		{Long: "parsable", Short: 'p', Arity: none, Help: "columns with | after each"},
 		{Long: "parsable2", Short: 'P', Arity: none, Help: "columns with | between them"},
 		{Long: "partition", Short: 'r', Arity: required, Meta: "NAMES", Help: "jobs of these partitions"},
-		{Long: "qos", Short: 'q', Arity: required, Meta: "NAMES", Help: "jobs of these qualities of service"},
+		{Long: "qos", Short: 'q', Arity: required, Meta: "NAMES", Help: "jobs with these QOS"},
 		{Long: "reason", Short: 'R', Arity: required, Meta: "REASONS", Help: "jobs with these reasons"},
 		{Long: "starttime", Short: 'S', Arity: required, Meta: "TIME", Help: "jobs since then"},
 		{Long: "state", Short: 's', Arity: required, Meta: "STATES", Help: "jobs in these states at that time"},

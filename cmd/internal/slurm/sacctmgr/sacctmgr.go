@@ -38,7 +38,7 @@ func Table() *option.Table {
 	}}
 }
 
-const purpose = `Keeps accounts, users and qualities of service.
+const purpose = `Manages accounts, users and QOS.
 
   add account|user|qos NAMES [KEY=VALUE...]
   modify account|user|qos [where] NAMES [KEY=VALUE...] set KEY=VALUE...

@@ -49,7 +49,7 @@ func Table() *option.Table {
 		{Long: "name", Short: 'n', Arity: required, Meta: "NAME", Help: "jobs of this name", Env: "SCANCEL_NAME"},
 		{Long: "nodelist", Short: 'w', Arity: required, Meta: "HOSTS", Help: "jobs on these nodes"},
 		{Long: "partition", Short: 'p', Arity: required, Meta: "NAME", Help: "jobs of this partition", Env: "SCANCEL_PARTITION"},
-		{Long: "qos", Short: 'q', Arity: required, Meta: "NAME", Help: "jobs of this quality of service", Env: "SCANCEL_QOS"},
+		{Long: "qos", Short: 'q', Arity: required, Meta: "NAME", Help: "jobs with this QOS", Env: "SCANCEL_QOS"},
 		{Long: "quiet", Short: 'Q', Arity: none, Help: "no messages"},
 		{Long: "reservation", Short: 'R', Arity: required, Meta: "NAME", Help: "jobs that run in this reservation"},
 		{Long: "sibling", Arity: required, Refused: "there is one cluster here, and no federation"},

@@ -70,7 +70,7 @@ var verbs = []verb{
 	{name: "completing", refuse: "use squeue --states=COMPLETING"},
 	{name: "create", run: createReservation},
 	{name: "delete", run: deleteReservation},
-	{name: "errnumstr", refuse: "errors carry a sentence and a reason code instead of a number"},
+	{name: "errnumstr", refuse: "errors carry a message and a reason code instead of a number"},
 	{name: "fsdampeningfactor", refuse: "fair share is by Fair Tree, which has no such factor"},
 	{name: "listjobs", refuse: "use squeue --nodelist"},
 	{name: "listpids", refuse: "the agent knows its processes; use `muster nodes`"},
@@ -87,7 +87,7 @@ var verbs = []verb{
 	{name: "shutdown", refuse: "stop controllers with the service manager of their hosts"},
 	{name: "suspend", run: suspend},
 	{name: "takeover", refuse: "controllers agree on a leader by themselves; move it with `muster cluster transfer`"},
-	{name: "token", refuse: "the agent vouches for users"},
+	{name: "token", refuse: "the node's agent authenticates users"},
 	{name: "top", run: top},
 	{name: "wait_job", refuse: "a job's processes start only when all its nodes are ready"},
 }

@@ -34,7 +34,7 @@ func Table() *option.Table {
 		{Long: "only-job-state", Arity: none, Help: "ask for states only", Harmless: "every answer is complete"},
 		{Long: "partition", Short: 'p', Arity: required, Meta: "NAMES", Help: "jobs of these partitions", Env: "SQUEUE_PARTITION"},
 		{Long: "priority", Short: 'P', Arity: none, Help: "a line for each partition that a waiting job names", Env: "SQUEUE_PRIORITY"},
-		{Long: "qos", Short: 'q', Arity: required, Meta: "NAMES", Help: "jobs of these qualities of service", Env: "SQUEUE_QOS"},
+		{Long: "qos", Short: 'q', Arity: required, Meta: "NAMES", Help: "jobs with these QOS", Env: "SQUEUE_QOS"},
 		{Long: "reservation", Short: 'R', Arity: required, Meta: "NAME", Help: "jobs that run in this reservation"},
 		{Long: "sibling", Arity: none, Help: "jobs of the federation's clusters", Harmless: oneCluster, Env: "SQUEUE_SIBLING"},
 		{Long: "sort", Short: 'S', Arity: required, Meta: "LETTERS", Help: "order, as P,t,-p", Env: "SQUEUE_SORT"},
