@@ -1,10 +1,9 @@
 package environ
 
 import (
-	"cmp"
 	"path/filepath"
-	"strconv"
-	"strings"
+
+	"github.com/muster-hpc/muster/ops/filepattern"
 )
 
 // Names are what the letters of a filename pattern stand for.
@@ -29,82 +28,16 @@ type Names struct {
 	Restarts uint32
 }
 
-// noArrayTask is %a of a job that is not part of an array.
-const noArrayTask = "4294967294"
-
-// maxPad is the widest zero padding, as in Slurm.
-const maxPad = 10
-
 // Expand replaces the letters of a filename pattern. A number between % and a letter that stands for a number pads with
 // zeros. A backslash anywhere turns replacement off and is removed. Unknown letters stay as they are.
 func (n Names) Expand(pattern string) string {
-	if strings.Contains(pattern, `\`) {
-		return strings.ReplaceAll(pattern, `\`, "")
+	values := filepattern.Values{
+		JobID: n.JobID, ArrayJob: n.ArrayJob, ArrayTask: n.ArrayTask,
+		StepID: n.StepID, IsBatchStep: n.StepID == BatchStep,
+		JobName: n.JobName, User: n.User, Restarts: n.Restarts,
+		Task: &filepattern.Task{Node: n.Node, NodeIndex: n.NodeIndex, Rank: n.Rank},
 	}
-	var b strings.Builder
-	for i := 0; i < len(pattern); i++ {
-		if pattern[i] != '%' {
-			b.WriteByte(pattern[i])
-			continue
-		}
-		end := i + 1
-		for end < len(pattern) && pattern[end] >= '0' && pattern[end] <= '9' {
-			end++
-		}
-		if end == len(pattern) {
-			b.WriteString(pattern[i:])
-			break
-		}
-		pad, err := strconv.Atoi(pattern[i+1 : end])
-		if err != nil {
-			pad = 0
-		}
-		if text, ok := n.letter(pattern[end], min(pad, maxPad)); ok {
-			b.WriteString(text)
-		} else {
-			b.WriteString(pattern[i : end+1])
-		}
-		i = end
-	}
-	return b.String()
-}
-
-func (n Names) letter(letter byte, pad int) (string, bool) {
-	number := func(v uint32) string { return leftPad(strconv.FormatUint(uint64(v), 10), pad) }
-	step := "batch"
-	if n.StepID != BatchStep {
-		step = number(n.StepID)
-	}
-	switch letter {
-	case '%':
-		return "%", true
-	case 'j':
-		return number(n.JobID), true
-	case 'A':
-		return number(cmp.Or(n.ArrayJob, n.JobID)), true
-	case 'a':
-		if n.ArrayJob != 0 {
-			return number(n.ArrayTask), true
-		}
-		return noArrayTask, true
-	case 'J':
-		return number(n.JobID) + "." + step, true
-	case 's':
-		return step, true
-	case 'N':
-		return n.Node, true
-	case 'n':
-		return number(n.NodeIndex), true
-	case 'r':
-		return number(n.Restarts), true
-	case 't':
-		return number(n.Rank), true
-	case 'u':
-		return n.User, true
-	case 'x':
-		return n.JobName, true
-	}
-	return "", false
+	return values.Expand(pattern)
 }
 
 // Path expands a pattern and makes it absolute below dir. An empty pattern stays empty.

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -69,7 +70,7 @@ func (r *run) readStdin() error {
 		return err
 	case in.none:
 		spec.StdinPath = os.DevNull
-	case submit.OfTasks(in.file):
+	case filepattern.IsPerTask(in.file):
 		spec.StdinPath = in.file
 	case in.file != "":
 		st.stdin, st.stdinFile = true, in.file
@@ -91,7 +92,7 @@ func (r *run) readStdin() error {
 // direct decides who writes what tasks say.
 func (r *run) direct(out, errs target) error {
 	st, spec := &r.streams, r.spec
-	byNodes := submit.OfTasks(out.file)
+	byNodes := filepattern.IsPerTask(out.file)
 	if byNodes && errs.file == "" && !errs.none {
 		return refused("--error=%s is not supported yet when --output is a file of each task or node: name a file for --error too", r.options.Text("error"))
 	}
@@ -106,7 +107,7 @@ func (r *run) direct(out, errs target) error {
 	} else {
 		st.stdoutFile = out.file
 	}
-	if submit.OfTasks(errs.file) {
+	if filepattern.IsPerTask(errs.file) {
 		if spec.StderrPath = errs.file; !byNodes && out.none {
 			spec.StdoutPath = os.DevNull
 		}
@@ -296,14 +297,14 @@ func (r *run) openFiles(step *apiv1.Step, appendTo bool) (*files, error) {
 	return f, nil
 }
 
-func (r *run) fileNames(step *apiv1.Step) submit.FileNames {
+func (r *run) fileNames(step *apiv1.Step) filepattern.Values {
 	number := func(variable string) uint32 { return uint32(max(0, count(r.s.Get(variable)))) }
 	name := r.s.Get("SLURM_JOB_NAME")
 	if r.job == 0 || name == "" {
 		name = r.spec.GetName()
 	}
-	return submit.FileNames{
-		Job: step.GetJobId(), Step: step.GetId(), ArrayJob: number("SLURM_ARRAY_JOB_ID"), ArrayTask: r.s.Get("SLURM_ARRAY_TASK_ID"),
-		Name: name, User: r.s.UserName(r.s.UID), Restarts: number("SLURM_RESTART_COUNT"),
+	return filepattern.Values{
+		JobID: step.GetJobId(), StepID: step.GetId(), ArrayJob: number("SLURM_ARRAY_JOB_ID"), ArrayTask: number("SLURM_ARRAY_TASK_ID"),
+		JobName: name, User: r.s.UserName(r.s.UID), Restarts: number("SLURM_RESTART_COUNT"),
 	}
 }

@@ -83,26 +83,3 @@ func FuzzPrograms(f *testing.F) {
 		}
 	})
 }
-
-func TestFilenamePatterns(t *testing.T) {
-	names := FileNames{Job: 12, Step: 3, Name: "name", User: "me", Restarts: 2}
-	array := FileNames{Job: 12, Step: 3, ArrayJob: 10, ArrayTask: "7"}
-	for pattern, want := range map[string][2]string{
-		"%j-%A-%a":    {"12-12-4294967294", "12-10-7"},
-		"%J %s %4s":   {"12.3 3 0003", "12.3 3 0003"},
-		"%x_%u_%r_%%": {"name_me_2_%", "__0_%"},
-		"%04j%99j":    {"00120000000012", "00120000000012"},
-		`a\%j`:        {"a%j", "a%j"},
-		"%t%N%q%5":    {"%t%N%q%5", "%t%N%q%5"},
-		"%":           {"%", "%"},
-	} {
-		if got, inArray := names.Expand(pattern), array.Expand(pattern); got != want[0] || inArray != want[1] {
-			t.Errorf("%q: %q, %q", pattern, got, inArray)
-		}
-	}
-	for pattern, want := range map[string]bool{"%t": true, "a.%4t": true, "%N": true, "%n.x": true, "%j_%s": false, "%%t": false, `\%t`: false, "t": false, "": false} {
-		if OfTasks(pattern) != want {
-			t.Errorf("%q: %v", pattern, !want)
-		}
-	}
-}
