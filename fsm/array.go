@@ -6,6 +6,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -58,7 +59,7 @@ func (m *Machine) parted(from uint32, rest indexes.Set) {
 	job := m.s.Job(from)
 	m.holdBlobs(job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
 	m.holdBlobs(ownOutputs(job)...)
-	if m.faults.KeepPlacedElements {
+	if planted.Active(m.faults.KeepPlacedElements) {
 		return
 	}
 	var high indexes.Set
@@ -110,7 +111,7 @@ func (m *Machine) checkElement(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetai
 		return refuse("DEADLINE_MISSED", subject, "job %d can't end before its deadline any more", job.Id)
 	}
 	array, most := job.Status.ArrayJobId, job.Spec.ArrayThrottle
-	if placed := m.s.ArrayUse(array).Placed; array != 0 && most != 0 && job.Status.State == jobPending && placed >= most && !m.faults.IgnoreThrottle {
+	if placed := m.s.ArrayUse(array).Placed; array != 0 && most != 0 && job.Status.State == jobPending && placed >= most && !planted.Active(m.faults.IgnoreThrottle) {
 		return refuse("ARRAY_LIMIT", subject, "%d elements of array %d have nodes; %d may at a time", placed, array, most)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -26,7 +27,7 @@ const (
 
 // attemptOf returns the attempt whose present placement a fence names, or nil.
 func (m *Machine) attemptOf(job uint32, f *apiv1.Fence) *apiv1.Attempt {
-	if m.faults.IgnoreFence {
+	if planted.Active(m.faults.IgnoreFence) {
 		return m.s.Attempt(job, m.s.Job(job).GetStatus().GetAttempt())
 	}
 	a := m.s.Attempt(job, f.GetAttempt())
@@ -68,7 +69,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		return refused(refuse("ATTEMPT_NOT_PREPARING", jobSubject(c.JobId), "attempt %d of job %d is not preparing any more", a.Number, c.JobId))
 	}
 	for before := range m.s.Unconcluded(c.JobId) {
-		if before.Number < a.Number && !m.faults.StartUnaccounted {
+		if before.Number < a.Number && !planted.Active(m.faults.StartUnaccounted) {
 			return refused(refuse("ATTEMPT_UNACCOUNTED", jobSubject(c.JobId),
 				"attempt %d of job %d is not accounted for on every node", before.Number, c.JobId))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/fsm/accounts"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -31,7 +32,7 @@ func (m *Machine) chargeUse(a *apiv1.Attempt, until *timestamppb.Timestamp, over
 		due++
 	}
 	charged := int64(tally.Charged(a))
-	if over && m.faults.ChargeTwice {
+	if over && planted.Active(m.faults.ChargeTwice) {
 		charged = 0
 	}
 	due = max(due, 0) - charged

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -54,7 +55,7 @@ func (m *Machine) writer(job uint32, f *apiv1.Fence) (*apiv1.Attempt, *apiv1.Err
 		return nil, staleFence(job, f)
 	case a.StartTime == nil:
 		return nil, stale("attempt %d of job %d was never started; it cannot have written a checkpoint", a.Number, job)
-	case m.faults.AcceptAccounted:
+	case planted.Active(m.faults.AcceptAccounted):
 		return a, nil
 	case a.State == attemptEnded:
 		return nil, stale("attempt %d of job %d is over and accounted for on every node: what is written in its name now is not resumed from", a.Number, job)
@@ -133,7 +134,7 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	if a == nil {
 		return nil
 	}
-	if _, index := holding(a, node); (index < 0 || !slices.Contains(a.Unaccounted, node)) && !m.faults.AcceptAccounted {
+	if _, index := holding(a, node); (index < 0 || !slices.Contains(a.Unaccounted, node)) && !planted.Active(m.faults.AcceptAccounted) {
 		return nil
 	}
 	e := seen.Checkpoint
@@ -232,7 +233,7 @@ func (m *Machine) resumePoint(job *apiv1.Job, r *logv1.ResumeCheck) (*apiv1.Resu
 	torn := false
 	for i, path := range r.GetTorn() {
 		at := recovery.Find(ledger, path)
-		if at < 0 || ledger[at].Torn || m.faults.ResumeTorn {
+		if at < 0 || ledger[at].Torn || planted.Active(m.faults.ResumeTorn) {
 			continue
 		}
 		torn = true

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -377,7 +378,7 @@ func (m *Machine) reassess(job *apiv1.Job) {
 	for _, c := range all {
 		if !c.Never {
 			result, from := verdictOn(&m.s.View, job, &c)
-			if result == fulfilled || m.faults.IgnoreDependencies {
+			if result == fulfilled || planted.Active(m.faults.IgnoreDependencies) {
 				producers = append(producers, m.producers(job, c)...)
 				done++
 				if later(from, begin) {

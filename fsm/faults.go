@@ -1,7 +1,9 @@
 package fsm
 
 // Faults are bugs planted on purpose, one for each guarantee that tests must be able to see broken: a test of a guarantee
-// counts only if it fails when the bug is there. They are for tests of the tests; no program sets any.
+// counts only if it fails when the bug is there.
+// They take effect only in builds without the tag "release", and the set is frozen:
+// plant new bugs with `go test -overlay`. See package planted.
 type Faults struct {
 	// SkipRequestIDs executes a request again when its id comes again (breaks G1).
 	SkipRequestIDs bool
@@ -45,5 +47,5 @@ type Faults struct {
 	ResumeEarly bool
 }
 
-// WithFaults plants bugs in a new machine. Only tests use it.
+// WithFaults plants bugs in a new machine, for tests. It has no effect under the build tag "release".
 func WithFaults(f Faults) Option { return func(m *Machine) { m.faults = f } }

@@ -11,6 +11,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -40,7 +41,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.cmd = cmd
 	m.rev = &apiv1.Revision{Incarnation: incarnation, Index: index, Ordinal: ordinal}
 
-	if m.faults.UnknownIsNoOp && cmd.Op == nil {
+	if planted.Active(m.faults.UnknownIsNoOp) && cmd.Op == nil {
 		return &logv1.Result{Revision: m.rev}, nil
 	}
 	if refusal := m.gate(cmd, term); refusal != nil {
@@ -69,7 +70,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.settle()
 	m.resumeLenders()
 	result.Revision = m.rev
-	if cmd.RequestId != "" && m.s.Bootstrapped() && !m.faults.SkipRequestIDs {
+	if cmd.RequestId != "" && m.s.Bootstrapped() && !planted.Active(m.faults.SkipRequestIDs) {
 		if err := m.remember(id, cmd, result); err != nil {
 			return nil, err
 		}
@@ -109,7 +110,7 @@ func (m *Machine) gate(cmd *logv1.Command, term uint64) *apiv1.ErrorDetail {
 
 // recall looks for the answer to a request that came before. At most one of answer and refusal is set.
 func (m *Machine) recall(cmd *logv1.Command) (id state.RequestID, answer *logv1.Result, refusal *apiv1.ErrorDetail) {
-	if cmd.RequestId == "" || m.faults.SkipRequestIDs {
+	if cmd.RequestId == "" || planted.Active(m.faults.SkipRequestIDs) {
 		return id, nil, nil
 	}
 	subject := "request " + cmd.RequestId

@@ -6,6 +6,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 )
 
@@ -33,7 +34,7 @@ func checkGres(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {
 
 // usable checks that nothing is taken that is out of use because of a condition.
 func (c *placementCheck) usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {
-	if c.m.faults.PlaceUnusable {
+	if planted.Active(c.m.faults.PlaceUnusable) {
 		return nil
 	}
 	for _, d := range []struct {

@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -224,7 +225,7 @@ func (m *Machine) recentHealthDrains() []*timestamppb.Timestamp {
 // mayDrainByHealth reports whether checks may drain one more node within this hour: a check that goes mad must not empty the cluster.
 func (m *Machine) mayDrainByHealth() bool {
 	most := max(1, uint64(m.s.NodeCount())*uint64(m.s.Settings().HealthDrainPercent)/100)
-	return uint64(len(m.recentHealthDrains())) < most || m.faults.DrainWithoutLimit
+	return uint64(len(m.recentHealthDrains())) < most || planted.Active(m.faults.DrainWithoutLimit)
 }
 
 // endByCondition ends the work that a new condition is about. A condition that lasts ended it when it came; and what an operator lets run in

@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -167,7 +168,7 @@ func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, error) {
 	if err := proto.Unmarshal(entry, batch); err != nil {
 		return nil, whole(fmt.Errorf("cannot be decoded: %w", err))
 	}
-	if err := clean(batch); err != nil && !m.faults.UnknownIsNoOp {
+	if err := clean(batch); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
 		return nil, whole(err)
 	}
 	if len(batch.Commands) == 0 {
@@ -177,7 +178,7 @@ func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, error) {
 		return nil, whole(fmt.Errorf("it comes after entry %d, which has been applied", last.GetIndex()))
 	}
 	for i, cmd := range batch.Commands {
-		if err := m.known(cmd); err != nil && !m.faults.UnknownIsNoOp {
+		if err := m.known(cmd); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
 			return nil, &EntryError{index, i, operation(cmd), err}
 		}
 	}

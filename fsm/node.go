@@ -10,6 +10,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 )
 
 const (
@@ -203,7 +204,7 @@ func (m *Machine) endOnNode(n *apiv1.Node, sentence string, gone uint32) {
 func (m *Machine) endOnSilence(n *apiv1.Node, sentence string) {
 	for _, a := range m.liveOn(n.Number) {
 		switch {
-		case m.s.Job(a.JobId).Spec.AutomaticRecovery || m.faults.EndOnSilence:
+		case m.s.Job(a.JobId).Spec.AutomaticRecovery || planted.Active(m.faults.EndOnSilence):
 			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 		case a.State == attemptPreparing:
 			// A launch that failed is tried again also for a job that may not be repeated. The node is not charged: it is down already.

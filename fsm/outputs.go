@@ -11,6 +11,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/dependency"
 )
@@ -35,7 +36,7 @@ func (m *Machine) publishOutputs(p *logv1.PublishOutputs) *logv1.Result {
 	switch {
 	case a == nil || a.State != attemptRunning:
 		return refused(refuse("JOB_NOT_RUNNING", jobSubject(job.Id), "job %d does not run; only a running job publishes outputs", job.Id))
-	case p.Attempt != 0 && p.Attempt != a.Number && !m.faults.IgnoreFence:
+	case p.Attempt != 0 && p.Attempt != a.Number && !planted.Active(m.faults.IgnoreFence):
 		return refused(refuse("FENCE_STALE", jobSubject(job.Id),
 			"attempt %d of job %d is over, and what it published is forgotten: attempt %d runs", p.Attempt, job.Id, a.Number))
 	}
@@ -139,7 +140,7 @@ func (m *Machine) dropOutputs(shas ...string) {
 
 // forgetOutputs drops what an attempt published that did not end well. The caller stores the attempt.
 func (m *Machine) forgetOutputs(a *apiv1.Attempt) {
-	if m.faults.KeepFailedOutputs {
+	if planted.Active(m.faults.KeepFailedOutputs) {
 		return
 	}
 	m.dropOutputs(a.OutputsBlob)

@@ -10,6 +10,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -94,14 +95,14 @@ func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.At
 	}
 	early := beginsEarly(job, current)
 	switch {
-	case job.Status.State != jobPending && !early && !m.faults.StartUnaccounted:
+	case job.Status.State != jobPending && !early && !planted.Active(m.faults.StartUnaccounted):
 		return refuse("JOB_NOT_PENDING", subject, "job %d does not wait any more", job.Id)
 	case job.Status.Held != 0:
 		return refuse("JOB_HELD", subject, "job %d is held", job.Id)
 	case p.Attempt != job.Status.Attempt+1 || p.PlacementNumber != 1:
 		return refuse("ATTEMPT_STALE", subject, "job %d has had %d attempts; attempt %d, placement %d cannot follow",
 			job.Id, job.Status.Attempt, p.Attempt, p.PlacementNumber)
-	case current != nil && current.State != attemptEnded && !early && !m.faults.StartUnaccounted:
+	case current != nil && current.State != attemptEnded && !early && !planted.Active(m.faults.StartUnaccounted):
 		return refuse("ATTEMPT_UNACCOUNTED", subject, "attempt %d of job %d is not accounted for on every node", current.Number, job.Id)
 	case state.Ended(job.Status.State):
 		return refuse("JOB_ENDED", subject, "job %d has ended", job.Id)
@@ -207,7 +208,7 @@ func (c *placementCheck) learn(job *apiv1.Job, p *logv1.Place, last *apiv1.Attem
 		}
 	}
 	for a := range c.m.s.Unconcluded(job.Id) {
-		if a.Number == p.Attempt || c.m.faults.StartUnaccounted {
+		if a.Number == p.Attempt || planted.Active(c.m.faults.StartUnaccounted) {
 			continue
 		}
 		if c.busy == nil {
@@ -308,7 +309,7 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 	if len(c.suspends) > 0 || len(n.CpusLentMask) > 0 {
 		cpus, others = c.withoutLenders(n, cpus, others)
 	}
-	if c.m.faults.GiveKept {
+	if planted.Active(c.m.faults.GiveKept) {
 		for _, o := range n.Owners {
 			if l := keptOn(c.m.s.Attempt(state.UnpackAttempt(o)), n.Number); l != nil {
 				cpus, gpus = shape.Without(cpus, l.CpuMask), shape.Without(gpus, l.GpuMask)

@@ -7,6 +7,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/reserve"
@@ -86,7 +87,7 @@ func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv
 // checkMadeWay checks that an attempt is still to be ended for a job, and that its time is over.
 func (m *Machine) checkMadeWay(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.ErrorDetail {
 	n := NoticeOf(a)
-	if m.faults.PreemptInVain {
+	if planted.Active(m.faults.PreemptInVain) {
 		return nil
 	}
 	switch {

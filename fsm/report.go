@@ -9,6 +9,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -29,7 +30,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 		return refused(refuse("TOO_MANY", "reports", "%d reports came at once; at most %d may", len(r.Reports), maxReports))
 	}
 	n := m.s.Node(r.Node)
-	if n == nil || (n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)) && !m.faults.IgnoreFence {
+	if n == nil || (n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)) && !planted.Active(m.faults.IgnoreFence) {
 		return &logv1.Result{}
 	}
 	result := &logv1.Result{}
@@ -65,7 +66,7 @@ func (m *Machine) attemptReaped(node uint32, line *logv1.TaskReport) {
 		m.leftoverReaped(node, line)
 		return
 	}
-	if _, index := holding(a, node); index < 0 && !m.faults.IgnoreFence {
+	if _, index := holding(a, node); index < 0 && !planted.Active(m.faults.IgnoreFence) {
 		return
 	}
 	if !slices.Contains(a.Unaccounted, node) {

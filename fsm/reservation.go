@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -327,7 +328,7 @@ type reserved struct {
 
 // reservedFor says in which reservation a job is placed, or refuses it. old is the attempt if it gets another placement: that stays where it was.
 func (m *Machine) reservedFor(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) (*reserved, *apiv1.ErrorDetail) {
-	if m.s.Level() < level.Reservations || m.faults.IgnoreReservations {
+	if m.s.Level() < level.Reservations || planted.Active(m.faults.IgnoreReservations) {
 		return nil, nil
 	}
 	subject := jobSubject(job.Id)

@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -26,7 +27,7 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 		}
 		return &shape.Layout{Placement: placement, Tasks: tasks}, nil
 	}
-	if !m.faults.StepsShareDevices {
+	if !planted.Active(m.faults.StepsShareDevices) {
 		m.holds(a, shares)
 	}
 	parts := []shape.Part{{Resources: spec.Resources, Options: spec.TaskOptions}}

@@ -10,6 +10,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -118,7 +119,7 @@ func (m *Machine) resumeLenders() {
 			continue
 		}
 		if left := borrowers(&m.s.View, a); len(left) < len(a.Suspension.GetForJobs()) {
-			if m.faults.ResumeEarly {
+			if planted.Active(m.faults.ResumeEarly) {
 				left = nil
 			}
 			m.suspend(a, left, a.Suspension.ByOperator)

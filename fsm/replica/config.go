@@ -65,7 +65,8 @@ type Config struct {
 	Faults Faults
 }
 
-// Faults are bugs that tests plant to prove that they would be noticed.
+// Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
+// The set is frozen: plant new bugs with `go test -overlay`. See package planted.
 type Faults struct {
 	// ReadThroughVerifyLeader makes ReadIndex trust hashicorp/raft's VerifyLeader instead of committing a barrier.
 	ReadThroughVerifyLeader bool

@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/muster-hpc/muster/fsm/planted"
 )
 
 // ReadIndex returns an index that includes everything that was acknowledged, by any leader, before the call. Wait for it with WaitIndex,
@@ -109,7 +111,7 @@ func (m *Member[V]) runBarriers() {
 // confirm makes sure that this member leads, and that all that was committed before is applied here.
 func (m *Member[V]) confirm() (uint64, error) {
 	var err error
-	if m.cfg.Faults.ReadThroughVerifyLeader {
+	if planted.Active(m.cfg.Faults.ReadThroughVerifyLeader) {
 		err = m.raft.VerifyLeader().Error()
 	} else {
 		err = m.raft.Barrier(enqueueTimeout).Error()

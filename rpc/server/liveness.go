@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/planted"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
@@ -152,7 +153,7 @@ func (s *Server) reportLiveness(batch []*queuedBeat) {
 		s.log.Debug("liveness was not acknowledged", "beats", len(beats), "error", err)
 		return
 	}
-	if !s.faults.GrantUncommitted {
+	if !planted.Active(s.faults.GrantUncommitted) {
 		if _, err := s.replica.WaitIndex(ctx, response.Index); err != nil {
 			s.log.Debug("the entry of a liveness batch was not applied in time", "index", response.Index, "error", err)
 			return

@@ -59,7 +59,8 @@ type Control interface {
 	AskPlan(context.Context, *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error)
 }
 
-// Faults are bugs that tests plant to prove that they would be noticed.
+// Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
+// The set is frozen: plant new bugs with `go test -overlay`. See package planted.
 type Faults struct {
 	// AnswerBelowSeen answers a Sync from a state below what the agent has seen.
 	AnswerBelowSeen bool

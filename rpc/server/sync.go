@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -147,7 +148,7 @@ func (s *Server) endingStreams(next http.Handler) http.Handler {
 // seen returns a view at or above what the agent has seen. A controller that lags says so: an answer from an older state
 // could order what is over.
 func (s *Server) seen(ctx context.Context, seen *apiv1.Revision) (*fsm.View, error) {
-	if view := s.replica.View(); s.faults.AnswerBelowSeen || fsm.CompareRevisions(view.Revision(), seen) >= 0 {
+	if view := s.replica.View(); planted.Active(s.faults.AnswerBelowSeen) || fsm.CompareRevisions(view.Revision(), seen) >= 0 {
 		return view, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, behindWait)

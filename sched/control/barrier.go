@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -156,7 +157,7 @@ func (g *gate) due(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.C
 	switch {
 	case missing == 0 && !key.isStep && follows(v, key):
 		return nil, barrierIdle // The end of the attempt before is a change, and wakes the barrier.
-	case missing == 0 || g.r.cfg.Faults.StartUnprepared:
+	case missing == 0 || planted.Active(g.r.cfg.Faults.StartUnprepared):
 		return g.start(key, w, nodes), 0
 	case at.Sub(w.begun()) >= timeout:
 		return g.giveUp(v, key, w, nodes, timeout), 0

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/planted"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -262,7 +263,7 @@ func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*pe
 	if found {
 		r.found.raise()
 	}
-	if c.cfg.Faults.GrantWithoutCommit {
+	if planted.Active(c.cfg.Faults.GrantWithoutCommit) {
 		response.Index = v.Revision().GetIndex()
 	} else if response.Index, err = r.committed(ctx, patience); err != nil {
 		return nil, err

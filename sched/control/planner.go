@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/planted"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -216,7 +217,7 @@ func (r *reign) carrying(v *fsm.View, d *sched.Decisions) (commands []*logv1.Com
 	for i := range d.Placements {
 		w := &d.Placements[i]
 		commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)
-		if r.cfg.Faults.PlaceTwice {
+		if planted.Active(r.cfg.Faults.PlaceTwice) {
 			commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)
 		}
 	}
