@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,10 +17,14 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/node/bind"
-	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/blobs"
+	"github.com/muster-hpc/muster/node/internal/conditions"
+	"github.com/muster-hpc/muster/node/internal/confine"
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/retention"
 	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/progress"
@@ -114,28 +116,27 @@ type Agent struct {
 	// supervisors launches them; own says that the pool is the agent's.
 	supervisors *run.Pool
 	own         bool
-	// topology is where the node's CPUs are; devicesKept: accelerators can be kept from those who do not have them.
-	topology    bind.Topology
-	devicesKept bool
+	isolation   confine.Node
+	binder      binder
+	blobs       *blobs.Fetcher
 	// forceAfter and stuckAfter are the constants, and pulse is made of them; tests have less patience.
 	forceAfter, stuckAfter time.Duration
 	pulse                  pulse
 
-	// health runs a site's programs; ailments are what else is the case on the node.
-	health   *health.Checks
-	ailments ailments
+	// conditions collects what selfCheck, gpus and storage find. health runs the site's programs and keeps their results itself.
+	conditions *conditions.Set
+	selfCheck  *conditions.SelfCheck
+	gpus       *gpuwatch.Watcher
+	health     *health.Checks
+	retest     *conditions.Retest
 	// storage checks the directories of jobs.
 	storage *storage.Monitor
 	// ledger looks after the checkpoints of jobs, nil if nobody does; progress hears their heartbeats.
 	ledger   *ledger.Keeper
 	progress *progress.Watch
 
-	// test is how far the checks are that follow on a failure of the node.
-	test test
-
-	// work wakes the loop that reconciles; news wakes the loop that speaks with controllers; look that which looks at the agent's
-	// surroundings; used says that a job has left, and resumed that an operator put the node back to work, to that which watches accelerators.
-	work, news, look, used, resumed chan struct{}
+	// work wakes the loop that reconciles; news has a Sync sent at once.
+	work, news wake.Signal
 	// wg counts what Run started and waits for.
 	wg sync.WaitGroup
 
@@ -155,15 +156,10 @@ type Agent struct {
 	outage     outageState
 	// inquiries are the questions about peers that are asked now; asked wakes who looks into them.
 	inquiries []*inquiry
-	asked     chan struct{}
+	asked     wake.Signal
 	// highest is the highest job id of attempts that were forgotten: a restored cluster must not give it out again.
-	highest uint32
-	// keep bounds what is kept of what is over. sweep looks at that when it fires; sweepDue says that it did; sweepAt is the number of
-	// attempts and steps at which that is done at once.
-	keep     keep
-	sweep    *time.Timer
-	sweepDue bool
-	sweepAt  int
+	highest   uint32
+	retention *retention.Policy
 }
 
 // attemptKey names one placement of one attempt.
@@ -214,10 +210,9 @@ var ErrDirInUse = errors.New("another agent uses the directory")
 func Open(cfg Config) (*Agent, error) {
 	a := &Agent{
 		cfg: cfg, log: cfg.Log.With("node", cfg.Spec.GetName()), boot: cfg.Boot,
-		work: make(chan struct{}, 1), news: make(chan struct{}, 1), look: make(chan struct{}, 1), used: make(chan struct{}, 1), resumed: make(chan struct{}, 1), changed: make(chan struct{}),
+		work: wake.NewSignal(), news: wake.NewSignal(), changed: make(chan struct{}),
 		alone: alone{wake: make(chan struct{}, 1), stop: func() {}}, asked: make(chan struct{}, 1),
-		attempts: make(map[attemptKey]*attempt), sweepAt: keepCount + keepCount/10,
-		keep:       keep{keepFinished, keepCount, keepBytes},
+		attempts:   make(map[attemptKey]*attempt),
 		forceAfter: forceAfter, stuckAfter: stuckAfter, pulse: pulse{pulseEvery, commandTimeout, pulsePatience},
 	}
 	if a.boot == nil {
@@ -229,12 +224,15 @@ func Open(cfg Config) (*Agent, error) {
 	if a.supervisors = cfg.Supervisors; a.supervisors == nil {
 		a.supervisors, a.own = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log), true
 	}
-	a.topology = topologyOf(cfg.Spec, cfg.BindCPUs)
-	a.devicesKept = cfg.Groups != nil && !slices.ContainsFunc(cfg.Groups.Missing(), func(s string) bool { return strings.Contains(s, "devices") })
-	a.test.due = make(chan struct{}, 1)
+	a.isolation = confine.Node{Spec: cfg.Spec, Cgroups: cfg.Groups, Private: cfg.Private, BindCPUs: cfg.BindCPUs}
+	a.binder = newBinder(a.isolation)
+	a.conditions = conditions.NewSet(a.news.Notify, a.log)
+	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)
+	a.blobs = &blobs.Fetcher{Cache: &a.cfg.Blobs.cache, Refusal: cfg.Refusal, Log: a.log,
+		GetBlob: func(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error) {
+			return a.way().GetBlob(ctx, req)
+		}}
 	a.lease.sent = make(map[uint64]time.Duration)
-	a.ailments.byOwner, a.ailments.judged = map[string][]*apiv1.Condition{}, map[string]bool{}
-	a.storage = storage.New(func(outages []*apiv1.Condition) { a.found(storage.Owner, outages) })
 	if err := a.open(); err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
@@ -278,29 +276,13 @@ func (a *Agent) open() error {
 		a.log.Warn("the end of the journal was damaged and cut off; the ends of steps are taken from their directories",
 			"offset", damage.Offset, "bytes", damage.Bytes, "why", damage.Why)
 	}
-	_, err = os.Stat(filepath.Join(a.cfg.Dir, drainedFile))
-	a.ailments.drained = err == nil
-	a.health = health.New(health.Config{
-		Dir: filepath.Join(a.cfg.Dir, "health"), Node: a.cfg.Spec.GetName(), BootID: boot, Commands: a.cfg.Commands, GPU: a.gpuNumber, Log: a.log,
-		Changed: func() { a.poke(a.news) },
-		Visible: func(gpus []int) string { return environ.Visible(a.cfg.Spec.GetGpus(), a.gpuFailed(), gpus) },
-	})
+	a.openHealth(boot)
 	a.loadWitness()
 	if err := a.load(); err != nil {
 		return err
 	}
 	a.openRecovery()
 	return nil
-}
-
-// gpuNumber finds an accelerator by its unique id.
-func (a *Agent) gpuNumber(uuid string) (uint32, bool) {
-	for _, g := range a.cfg.Spec.GetGpus() {
-		if g.GetUuid() != "" && g.GetUuid() == uuid {
-			return g.GetIndex(), true
-		}
-	}
-	return 0, false
 }
 
 // openDir makes a directory through which users reach the agent's socket and their scripts: others may pass through, but
@@ -360,7 +342,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	defer a.stopTimers()
 	defer cancel()
 	if !a.isKeeper() {
-		a.tidy(ctx)
+		a.isolation.RemoveStale(ctx, a.unreapedAttempts(), a.log)
 	}
 	a.adopt(ctx)
 	a.mu.Lock()
@@ -369,7 +351,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	if a.cfg.Peers != nil {
 		a.wg.Go(func() { a.aloneLoop(ctx) })
 		a.wg.Go(func() { a.questionLoop(ctx) })
-		a.poke(a.alone.wake) // nobody knows when the lease of the life before was over
+		a.alone.wake.Notify() // nobody knows when the lease of the life before was over
 	}
 	if err := a.join(ctx); err != nil {
 		return quiet(ctx, err)
@@ -382,9 +364,9 @@ func (a *Agent) serve(ctx context.Context) error {
 	a.wg.Go(func() { a.saveMembershipLoop(ctx) })
 	if !a.isKeeper() {
 		a.wg.Go(func() { a.health.Run(ctx) })
-		a.wg.Go(func() { a.testLoop(ctx) })
+		a.wg.Go(func() { a.retest.Run(ctx, a.checkAfterFailure, a.news.Notify) })
 	}
-	a.wg.Go(func() { a.selfLoop(ctx) })
+	a.wg.Go(func() { a.selfCheck.Run(ctx) })
 	a.wg.Go(func() { a.storage.Run(ctx) })
 	a.wg.Go(func() { a.progress.Run(ctx) })
 	if a.ledger != nil {
@@ -396,13 +378,13 @@ func (a *Agent) serve(ctx context.Context) error {
 	var other atomic.Bool
 	if a.cfg.Accelerators != nil {
 		a.wg.Go(func() {
-			if a.gpuLoop(ctx) {
+			if a.gpus.Run(ctx) {
 				other.Store(true)
 				cancel()
 			}
 		})
 	}
-	a.poke(a.work)
+	a.work.Notify()
 	err := a.syncLoop(ctx)
 	if other.Load() {
 		return ErrInventoryChanged
@@ -439,9 +421,7 @@ func (a *Agent) stopTimers() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.stopped = true
-	if a.sweep != nil {
-		a.sweep.Stop()
-	}
+	a.retention.Stop()
 	if a.lease.watch != nil {
 		a.lease.watch.Stop()
 	}
@@ -455,20 +435,12 @@ func (a *Agent) stopTimers() {
 	}
 }
 
-// poke wakes a loop; several pokes before it looks are one.
-func (a *Agent) poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // touch tells readers and the loop that reconciles that something on the node has changed. The controllers learn of it
 // with the next Sync: readiness and reports are all that they wait for (announce). a.mu must be held.
 func (a *Agent) touch() {
 	a.show()
 	a.busyNow()
-	a.poke(a.work)
+	a.work.Notify()
 }
 
 // show tells readers of output that something has changed. a.mu must be held.
@@ -480,23 +452,11 @@ func (a *Agent) show() {
 // announce is touch for what the controllers wait for: they are told at once. a.mu must be held.
 func (a *Agent) announce() {
 	a.touch()
-	a.poke(a.news)
+	a.news.Notify()
 }
 
 func (a *Agent) fault(point string) {
 	if a.cfg.Fault != nil {
 		a.cfg.Fault(point)
-	}
-}
-
-// sleep waits; false if ctx ended before.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }

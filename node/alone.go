@@ -13,7 +13,10 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
+	"github.com/muster-hpc/muster/node/internal/protofile"
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/witness"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // WitnessFile in the agent's directory has a WitnessRecord.
@@ -29,7 +32,7 @@ const leastHold = 12
 // alone is what the agent knows for the time without a lease. Guarded by Agent.mu, except wake.
 type alone struct {
 	// wake says that the lease is over, or was never had.
-	wake chan struct{}
+	wake wake.Signal
 	// record is what is on disk, too.
 	record *nodev1.WitnessRecord
 	// since is when this life of the agent began, on the boot-time clock.
@@ -43,7 +46,7 @@ type alone struct {
 // loadWitness reads what an earlier life knew of the other nodes.
 func (a *Agent) loadWitness() {
 	a.alone.since, a.alone.record = a.boot(), new(nodev1.WitnessRecord)
-	if err := readRecord(filepath.Join(a.cfg.Dir, WitnessFile), a.alone.record); err != nil {
+	if err := protofile.Read(filepath.Join(a.cfg.Dir, WitnessFile), a.alone.record); err != nil {
 		a.alone.record = new(nodev1.WitnessRecord) // the next Sync brings it
 	}
 }
@@ -67,7 +70,7 @@ func (a *Agent) keepWitness(book *nodev1.PeerBook, settings *apiv1.Settings) {
 	a.alone.record = next
 	data, err := proto.Marshal(next)
 	if err == nil {
-		err = replaceFile(filepath.Join(a.cfg.Dir, WitnessFile), data, false)
+		err = atomicfile.Write(filepath.Join(a.cfg.Dir, WitnessFile), data, 0o600)
 	}
 	if err != nil {
 		a.log.Warn("the addresses of other nodes could not be written; without the agent, supervisors ask the nodes known before", "err", err)
@@ -106,7 +109,7 @@ func (a *Agent) aloneLoop(ctx context.Context) {
 	window := time.Duration(a.alone.record.GetFenceWindowMs()) * time.Millisecond
 	a.mu.Unlock()
 	if !a.outage.inherited { // otherwise the deadline may be close
-		sleep(ctx, window/3) // an agent that was started again has a lease in a moment
+		wake.Sleep(ctx, window/3) // an agent that was started again has a lease in a moment
 	}
 	for {
 		select {
@@ -137,7 +140,7 @@ func (a *Agent) askPeers(ctx context.Context) (again bool) {
 	if ok {
 		a.goOn(deadline, record.GetBook())
 	}
-	return sleep(ctx, window/3-(a.boot()-began))
+	return wake.Sleep(ctx, window/3-(a.boot()-began))
 }
 
 // goOn moves the deadline of what stops itself, because the leader replaces no node now. The lease stays over: nothing is started.
@@ -171,7 +174,7 @@ func (a *Agent) pushDeadline(lapsed bool) {
 				a.lapse(s)
 			}
 			s.deadline = a.lease.deadline
-			a.poke(s.kick)
+			s.kick.Notify()
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
 )
@@ -24,7 +25,7 @@ import (
 // startOf is what a step's supervisor is told at the start: everything that nobody knew when the step was prepared.
 func startOf(action Action) *supervisorv1.Start {
 	order, step := action.Order, action.StepOrder
-	start := &supervisorv1.Start{Env: environ.Late(order, step), PmiRoot: managerAddress(step)}
+	start := &supervisorv1.Start{Env: environ.Late(order, step), PmiRoot: mpi.RootAddress(step)}
 	if !jobsProgram(order, step) {
 		return start
 	}

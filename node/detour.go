@@ -10,6 +10,8 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
 )
 
 // Bounds of the way through peers; rows of docs/limits.md.
@@ -89,7 +91,7 @@ func (t *talk) cameAround(x *exchange, err error) bool {
 		d.trying = false
 		if err != nil {
 			d.wait = min(max(2*d.wait, detourMin), detourMax)
-			d.next = a.boot() + jitter(d.wait)
+			d.next = a.boot() + wake.Jitter(d.wait)
 			a.cfg.Detour.Turn()
 			a.log.Debug("no way to a controller through other nodes", "controller", x.address, "retry_in", d.wait, "err", err)
 			return false

@@ -36,7 +36,7 @@ func (a *Agent) orderGrace(at *attempt, n *apiv1.Notice) {
 		untold := n != nil || s.grace.known || s.adopted
 		s.grace = graceOrder{notice: n, known: true, untold: untold}
 		if untold {
-			a.poke(s.kick)
+			s.kick.Notify()
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/retention"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -156,13 +157,10 @@ func TestFinishedAttemptsAreForgottenOldestFirstAndLiveOnesNever(t *testing.T) {
 		at := l.a.attempts[attemptKey{job, 1, 1, 1}]
 		at.record.ReapedTime = timestamppb.New(time.Now().Add(-d))
 	}
-	age(33, keepFinished/2)
-	age(32, 2*keepFinished)
+	age(33, retention.DefaultLimits.Age/2)
+	age(32, 2*retention.DefaultLimits.Age)
 	waitFor(t, func() bool {
-		l.a.mu.Lock()
-		l.a.sweepDue = true // again: the agent may not have read the last answer
-		l.a.mu.Unlock()
-		l.a.poke(l.a.work)
+		l.a.retention.Trigger() // again: the agent may not have read the last answer
 		_, err := os.Stat(filepath.Join(dir, "attempts", "32.1.1.1"))
 		return errors.Is(err, os.ErrNotExist)
 	})

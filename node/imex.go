@@ -37,7 +37,8 @@ func DescribeFabric(spec *apiv1.NodeSpec, inv *nodev1.GpuInventory, useIMEX bool
 	spec.ImexChannels = new(imex.GetChannels())
 }
 
-// fabricLevel is the feature level from which controllers keep what DescribeFabric fills in.
+// fabricLevel is the feature level from which controllers keep what DescribeFabric fills in. The agent may not import
+// package fsm, where the levels are defined.
 const fabricLevel = 8
 
 func describesFabric(spec *apiv1.NodeSpec) bool {
@@ -50,28 +51,19 @@ func fabricWasDropped(spec *apiv1.NodeSpec, joinLevel, currentLevel uint32) bool
 	return describesFabric(spec) && joinLevel < fabricLevel && currentLevel >= fabricLevel
 }
 
-// fabricChanged reports whether an inventory has another NVLink domain or other IMEX channels than DescribeFabric found.
-func fabricChanged(spec *apiv1.NodeSpec, inv *nodev1.GpuInventory) bool {
-	if gpu.NVLinkDomain(inv) != spec.GetNvlinkDomain() {
-		return true
-	}
-	channelsUnused := spec.ImexChannels != nil && spec.GetImexChannels() == 0
-	return !channelsUnused && spec.GetImexChannels() != inv.GetImex().GetChannels()
-}
-
 func channelDevice(imex *nodev1.GpuImex, channel uint32) private.Device {
 	return private.Device{Path: filepath.Join(imex.GetDirectory(), fmt.Sprintf("channel%d", channel)), Major: imex.GetMajor(), Minor: channel}
 }
 
 // imexDevice returns the IMEX channel for the steps of an attempt; nil if it has none, or no GPU on this node. Errors are the node's fault.
-func (a *Agent) imexDevice(order *nodev1.DesiredAttempt) (*supervisorv1.PrivateDevice, error) {
+func imexDevice(gpus Accelerators, order *nodev1.DesiredAttempt) (*supervisorv1.PrivateDevice, error) {
 	channel := order.GetImexChannel()
 	if channel == 0 || notation.Mask(order.GetGpuMask()).Count() == 0 {
 		return nil, nil
 	}
 	var imex *nodev1.GpuImex
-	if a.cfg.Accelerators != nil {
-		inv, _ := a.cfg.Accelerators.Inventory()
+	if gpus != nil {
+		inv, _ := gpus.Inventory()
 		imex = inv.GetImex()
 	}
 	if channel >= imex.GetChannels() {

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
 )
 
 // ErrNotAdmitted is wrapped by the error of Run when no controller will ever admit the agent as it is.
@@ -106,7 +107,7 @@ func (a *Agent) join(ctx context.Context) error {
 		a.mu.Lock()
 		a.control.turn(name)
 		a.mu.Unlock()
-		if !sleep(ctx, jitter(wait)) {
+		if !wake.Sleep(ctx, wake.Jitter(wait)) {
 			return ctx.Err()
 		}
 	}
@@ -128,8 +129,6 @@ func (a *Agent) nameTaken(detail *apiv1.ErrorDetail) {
 	a.log.Warn("the node's name is taken; the agent waits whether the one who has it is gone when its lease is over",
 		"at_most", 2*a.leaseLength(), "said", detail.GetSentence())
 }
-
-func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
 
 func (a *Agent) leaseLength() time.Duration {
 	a.mu.Lock()

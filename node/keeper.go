@@ -16,6 +16,8 @@ import (
 	"github.com/muster-hpc/muster/proto/outage"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run/standby"
 )
 
@@ -69,8 +71,8 @@ func (a *Agent) takeOverFromAgent() error {
 	}
 	away := outage.Condition(a.cfg.Spec.GetCpus())
 	away.Since = timestamppb.Now()
-	a.ailments.say(outage.Owner, []*apiv1.Condition{away})
-	a.ailments.say(ownerGPU, a.cfg.Keeper.GPUConditions)
+	a.conditions.Preset(outage.Owner, []*apiv1.Condition{away})
+	a.conditions.Preset(gpuwatch.Owner, a.cfg.Keeper.GPUConditions)
 	return nil
 }
 
@@ -97,7 +99,7 @@ func (a *Agent) yieldToAgent() error {
 // keeperLoop returns when the keeper is not needed any more.
 func (a *Agent) keeperLoop(ctx context.Context) error {
 	lastNeeded := a.boot()
-	for sleep(ctx, a.outage.board.Timing().Tick()) {
+	for wake.Sleep(ctx, a.outage.board.Timing().Tick()) {
 		if err := a.yieldToAgent(); err != nil {
 			return err
 		}
@@ -127,7 +129,7 @@ func (a *Agent) noteRead(s *step) {
 // the cluster is below the level of keeper addresses) waits for the agent instead. It returns false if ctx ended.
 func (a *Agent) awaitReader(ctx context.Context, s *step) bool {
 	for a.isKeeper() && !a.endMayBeReported(s) {
-		if !sleep(ctx, readerPoll) {
+		if !wake.Sleep(ctx, readerPoll) {
 			return false
 		}
 	}

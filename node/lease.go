@@ -71,7 +71,7 @@ func (a *Agent) leaseOver() {
 		a.watchLease()
 	default:
 		a.lease.lost = true
-		a.poke(a.alone.wake)
+		a.alone.wake.Notify()
 		a.log.Warn("the lease is lost: no controller renewed it; nothing is started until one does, and work that stops itself "+
 			"is ended when its deadline comes, unless other nodes have no lease either", "since_last_grant", (a.boot() - a.lease.grantedAt).Round(time.Millisecond),
 			"deadline_in", (a.lease.deadline - a.boot()).Round(time.Millisecond), "tried", a.lease.tried, "asks_now", a.control.current)
@@ -88,7 +88,7 @@ func (a *Agent) takeGrant(from string, g *nodev1.Grant) {
 	}
 	a.publishLease()
 	if !was {
-		a.poke(a.work) // what waited for a lease may start
+		a.work.Notify() // what waited for a lease may start
 		a.alone.stop()
 	}
 	if a.lease.lost && a.leased() {

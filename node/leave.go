@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // Leave unties the node with an agent directory from its cluster, so that its agent joins whichever cluster it is next pointed at.
@@ -37,11 +39,11 @@ func Leave(dir string) error {
 	}
 	// The cluster goes last: an interrupted call leaves the node in its old cluster.
 	for _, name := range []string{
-		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, drainedFile, WitnessFile, positionFile, clusterFile,
+		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, gpuwatch.DrainedFile, WitnessFile, positionFile, clusterFile,
 	} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("leave the cluster: %w", err)
 		}
 	}
-	return run.SyncDir(dir)
+	return atomicfile.SyncDir(dir)
 }

@@ -40,9 +40,6 @@ const (
 	maxPasses = 64
 	// defaultPrepareTimeout bounds a prepare until a controller has told the cluster's.
 	defaultPrepareTimeout = 60 * time.Second
-	// blobRetryMin and blobRetryMax bound the back-off between tries to fetch a blob.
-	blobRetryMin = 50 * time.Millisecond
-	blobRetryMax = 2 * time.Second
 	// appendRetryMin and appendRetryMax bound the back-off while the journal cannot be written.
 	appendRetryMin = 250 * time.Millisecond
 	appendRetryMax = 10 * time.Second
@@ -67,57 +64,16 @@ const (
 	leftoverTimeout = 10 * time.Second
 	// reserveBytes is the space in the journal set aside for a step before it is prepared.
 	reserveBytes = 32 << 10
-	// keepFinished, keepCount and keepBytes bound what is kept of attempts that are over, and of steps that are over in others: output can be read that long.
-	keepFinished = time.Hour
-	keepCount    = 1000
-	keepBytes    = 10 << 30
-	// sweepEvery is how often finished attempts are looked at, while there are any.
-	sweepEvery = time.Minute
 	// portMin and portMax bound rendezvous ports: below the range from which the kernel takes ports by itself.
 	portMin, portMax = 20000, 31999
 	// portTries bounds the search for a free one.
 	portTries = 200
-	// stepPIDs bounds the processes and threads of a step on a node that has control groups.
-	stepPIDs = 65536
-	// sharesPerCPU is the weight of a job for each of its CPUs, as everybody counts them.
-	sharesPerCPU = 1024
-	// blobCacheCount and blobCacheBytes bound the remembered scripts and environments of a process.
-	blobCacheCount = 64
-	blobCacheBytes = 16 << 20
 	// defaultPrologTimeout bounds each program around a task unless the cluster sets another bound.
 	defaultPrologTimeout = 300 * time.Second
 	// limitSlack is the difference from which a supervisor is told that its time limit was set before the step's start was known.
 	limitSlack = 100 * time.Millisecond
 	// tellAgain is the pause before the log says again why a step is not over.
 	tellAgain = time.Minute
-	// selfEvery is how often the agent looks at its own surroundings; stuckEvery while processes that can't be killed are known.
-	selfEvery  = time.Minute
-	stuckEvery = 5 * time.Second
-	// spoolLeast is the room in the agent's directory below which the node gets no work; spoolLow that below which others are preferred.
-	spoolLeast = 32 << 20
-	spoolLow   = 512 << 20
-	// clockFar is the difference from the controllers' clock that is told, if clockStrikes answers in a row have it.
-	clockFar     = 10 * time.Second
-	clockStrikes = 3
-	// maxStuck bounds the processes that are remembered as not to be killed.
-	maxStuck = 256
-	// maxConditions bounds what a Sync says, as the protocol does; maxGPUConditions is the part of accelerators.
-	maxConditions    = 64
-	maxGPUConditions = 20
-	// healthEvery is how often what is known of accelerators is looked at again: some of it is forgotten by itself.
-	healthEvery = time.Minute
-	// unknownAfter is how long a probe may say nothing before that is told.
-	unknownAfter = time.Minute
-	// inventorySettle is how long the accelerators must be others than before, before the node joins with them.
-	inventorySettle = 10 * time.Second
-	// processesFirst, processesEvery and processesAgain are when the processes on accelerators are asked: after the start, now and then, and
-	// while some of no job are known. processesSettle is the pause after a job has left.
-	processesFirst  = 30 * time.Second
-	processesEvery  = 5 * time.Minute
-	processesAgain  = 15 * time.Second
-	processesSettle = 2 * time.Second
-	// maxAncestors bounds the search for the step that a process belongs to.
-	maxAncestors = 64
 	// maxLastWords bounds what is told of a failed task's standard error, as the protocol does; lastWordsTimeout the reading of it.
 	maxLastWords = 1024
 	// maxBeginning is more than Muster's own line at the beginning of an attempt has, which is not told: a path and a reason are in it.

@@ -15,6 +15,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/protofile"
+	"github.com/muster-hpc/muster/node/internal/wake"
 )
 
 // Files in the agent's directory that tie the node to its cluster.
@@ -46,7 +49,7 @@ type membership struct {
 	// legacy are addresses of controllers that do not know positions, and would refuse a report that comes with one.
 	legacy map[string]bool
 	// changed wakes saveMembershipLoop.
-	changed chan struct{}
+	changed wake.Signal
 	saved   savedMembership
 }
 
@@ -62,7 +65,7 @@ type savedMembership struct {
 func ReadCluster(dir string) (*nodev1.ClusterRecord, error) {
 	record := new(nodev1.ClusterRecord)
 	path := filepath.Join(dir, clusterFile)
-	if err := readRecord(path, record); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := protofile.Read(path, record); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read which cluster the node belongs to: %w; check --controllers and remove %s", err, path)
 	}
 	return record, nil
@@ -79,7 +82,7 @@ func (a *Agent) loadMembership() error {
 	m.foreign, m.legacy, m.changed = map[string]bool{}, map[string]bool{}, make(chan struct{}, 1)
 	if record.GetId() != "" {
 		m.position = new(logv1.Position)
-		if err := readRecord(filepath.Join(a.cfg.Dir, positionFile), m.position); err != nil || m.position.GetClusterId() != record.GetId() {
+		if err := protofile.Read(filepath.Join(a.cfg.Dir, positionFile), m.position); err != nil || m.position.GetClusterId() != record.GetId() {
 			m.position = &logv1.Position{ClusterId: record.GetId()}
 		}
 		m.saved.position = m.position
@@ -163,7 +166,7 @@ func (a *Agent) takeMembership(address string, position *logv1.Position, members
 		m.position = position
 		a.noteIncarnation(before, position)
 		if position.GetLastJobId() != before.GetLastJobId() || !proto.Equal(position.GetTerm(), before.GetTerm()) {
-			a.poke(m.changed)
+			m.changed.Notify()
 		}
 	}
 	if len(members) == 0 && !wasForeign && m.record.GetId() == m.position.GetClusterId() {
@@ -180,7 +183,7 @@ func (a *Agent) takeMembership(address string, position *logv1.Position, members
 		slices.Sort(record.MemberIds)
 	}
 	m.record = record
-	a.poke(m.changed)
+	m.changed.Notify()
 	a.publishControllers()
 }
 
@@ -212,7 +215,7 @@ func (a *Agent) saveMembershipLoop(ctx context.Context) {
 	ticker := time.NewTicker(positionEvery)
 	defer ticker.Stop()
 	defer a.saveMembership()
-	for sleep(ctx, positionSpacing) {
+	for wake.Sleep(ctx, positionSpacing) {
 		select {
 		case <-ctx.Done():
 			return
@@ -241,10 +244,11 @@ func (a *Agent) saveMembership() {
 
 func (a *Agent) saveMessage(name string, message proto.Message, durable bool) bool {
 	path := filepath.Join(a.cfg.Dir, name)
-	data, err := proto.Marshal(message)
-	if err == nil {
-		err = replaceFile(path, data, durable)
+	write := protofile.Write
+	if durable {
+		write = protofile.WriteDurable
 	}
+	err := write(path, message)
 	if err != nil {
 		a.log.Warn("what the node knows of its cluster could not be written; a restarted agent would know less", "path", path, "err", err)
 	}

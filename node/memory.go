@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // The memory reserve is for the kernel, the agent and the supervisors. Its cap keeps round requests (500G of 503G) possible. A row of
@@ -34,7 +35,7 @@ func MemoryReserveMB(dir, bootID string, hostMB uint64) uint64 {
 			return 0
 		}
 		// If this fails, a restart on this boot offers the reserve to jobs, which overcommits nothing.
-		_ = replaceFile(marker, []byte(bootID+"\n"), false)
+		_ = atomicfile.Write(marker, []byte(bootID+"\n"), 0o600)
 	}
 	return min(hostMB*reservePercent/100, maxReserveMB)
 }

@@ -9,13 +9,15 @@ import (
 	"strings"
 	"syscall"
 
+	"google.golang.org/protobuf/proto"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -41,7 +43,7 @@ func (a *Agent) conclude(ctx context.Context, s *step) {
 			return
 		}
 		a.log.Error("the end of a step without supervisor could not be settled; tried again", "step", label(s.key, s.id), "err", err)
-		if !sleep(ctx, attachRetry) {
+		if !wake.Sleep(ctx, attachRetry) {
 			return
 		}
 	}
@@ -71,7 +73,7 @@ func (a *Agent) discard(s *step) {
 func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepState) bool {
 	a.mu.Lock()
 	a.tell(s, state)
-	a.noteStuck(s, state)
+	a.selfCheck.AddStuck(s.describeStuck(state))
 	s.final = state
 	s.startNS = max(s.startNS, state.GetStartBootNs())
 	s.closePort()

@@ -19,7 +19,7 @@ const outputsFile = "outputs.json"
 func (a *Agent) published(ctx context.Context, order *nodev1.DesiredAttempt) ([]environ.Published, error) {
 	var all []environ.Published
 	for _, in := range order.GetJob().GetStatus().GetInputs() {
-		data, err := a.blob(ctx, order.GetJob().GetId(), in.GetBlob())
+		data, err := a.blobs.Fetch(ctx, order.GetJob().GetId(), in.GetBlob())
 		if err != nil {
 			return nil, fmt.Errorf("fetch the outputs of job %d: %w", in.GetJobId(), err)
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
 )
 
 func TestControllersThatAreAllSlowAreGivenLonger(t *testing.T) {
@@ -43,7 +45,7 @@ type slow struct{ Controllers }
 func (s slow) Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
 	deadline, _ := ctx.Deadline()
 	res, err := s.Controllers.Sync(ctx, address, req)
-	if !sleep(ctx, time.Until(deadline)-syncLate+100*time.Millisecond) {
+	if !wake.Sleep(ctx, time.Until(deadline)-syncLate+100*time.Millisecond) {
 		return nil, ctx.Err()
 	}
 	return res, err

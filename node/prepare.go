@@ -19,7 +19,11 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/confine"
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/run"
 )
@@ -31,6 +35,11 @@ const scriptFile = "slurm_script"
 type prepareError struct {
 	sentence   string
 	usersFault bool
+}
+
+// userError marks an error as the fault of the job's user, not of the node.
+func userError(err error) *prepareError {
+	return &prepareError{sentence: err.Error(), usersFault: true}
 }
 
 func (e *prepareError) Error() string { return e.sentence }
@@ -122,7 +131,7 @@ func (a *Agent) giveUp(s *step) {
 	s.failed = &prepareError{sentence: "the step's supervisor did not become ready in time; its log in " + s.dir + " says more"}
 	s.end = &ending{sentence: s.failed.sentence}
 	a.armForce(s, a.forceAfter)
-	a.poke(s.kick)
+	s.kick.Notify()
 }
 
 // prepare does everything that can be done before the tasks are executed, and launches the supervisor.
@@ -156,13 +165,13 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 			return nil, err
 		}
 	}
-	environment, err := a.blob(ctx, order.GetJob().GetId(), src.environmentBlob)
+	environment, err := a.blobs.Fetch(ctx, order.GetJob().GetId(), src.environmentBlob)
 	if err != nil {
 		return nil, fmt.Errorf("fetch the environment: %w", err)
 	}
 	script := ""
 	if src.scriptBlob != "" {
-		text, err := a.blob(ctx, order.GetJob().GetId(), src.scriptBlob)
+		text, err := a.blobs.Fetch(ctx, order.GetJob().GetId(), src.scriptBlob)
 		if err != nil {
 			return nil, fmt.Errorf("fetch the batch script: %w", err)
 		}
@@ -184,16 +193,19 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	l, err := a.layOut(order, order.GetSteps()[0], script)
+	l, err := a.binder.layOut(order, order.GetSteps()[0], script)
 	if err != nil {
 		return nil, err
 	}
 	plan := a.plan(s, src, who, l, environ.Request{User: environ.Split(environment), OutputsFile: outputs, OutputValues: environ.OutputValues(published)})
-	if err := a.confine(s, src, l, plan); err != nil {
+	if err := a.planIsolation(plan, order, src.options, l); err != nil {
 		return nil, err
 	}
-	if err := a.manage(plan, src, order, environ.Split(environment)); err != nil {
-		return nil, err
+	plan.ProcessManager, err = mpi.Plan(mpi.Request{
+		Order: order, Options: src.options, Environment: environ.Split(environment), TaskAddress: a.cfg.Spec.GetTaskAddress(),
+	})
+	if err != nil {
+		return nil, userError(err)
 	}
 	a.mu.Lock()
 	if s.needs, s.needsFor = needs(plan); jobsProgram(order, order.GetSteps()[0]) && len(order.GetJob().GetSpec().GetCheckpoint().GetResumeArgs()) > 0 {
@@ -276,7 +288,7 @@ func (a *Agent) renameFiles(s *step, src source) error {
 	a.nameFiles(s, src)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.writeStep(s.dir, s.record)
+	return writeStep(s.dir, s.record)
 }
 
 func (a *Agent) names(order *nodev1.DesiredAttempt, rank uint32) environ.Names {
@@ -331,7 +343,7 @@ func (a *Agent) makeDir(ctx context.Context, s *step) error {
 			break
 		}
 		// The supervisor of an earlier placement, which has ended, is about to leave.
-		if !sleep(ctx, leavePoll) {
+		if !wake.Sleep(ctx, leavePoll) {
 			return fmt.Errorf("an earlier placement's supervisor is still in %s: %w", s.dir, ctx.Err())
 		}
 	}
@@ -348,7 +360,7 @@ func (a *Agent) makeDir(ctx context.Context, s *step) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.writeStep(s.dir, s.record)
+	return writeStep(s.dir, s.record)
 }
 
 func writeScript(dir string, script []byte, who account) (string, error) {
@@ -372,13 +384,13 @@ func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Req
 		Node: a.cfg.Spec.GetName(), Cluster: a.clusterName(), AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
 		NoticeFile: a.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], User: in.User, Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
-		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.reachable(gpus), GPUFailed: a.gpuFailed(),
+		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.reachable(gpus), GPUFailed: a.conditions.HasFailure(gpuwatch.Owner),
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	limit, warnings := a.timing(s)
 	plan := &supervisorv1.StepPlan{
-		Label: label(s.key, s.id), Uid: who.uid, Gid: who.gid, Groups: who.groups, Umask: src.umask, WorkDir: src.workDir,
+		Label: label(s.key, s.id), Node: a.cfg.Spec.GetName(), Uid: who.uid, Gid: who.gid, Groups: who.groups, Umask: src.umask, WorkDir: src.workDir,
 		TimeLimitMs: uint64(limit / time.Millisecond), Warnings: warnings, KillGraceMs: order.GetKillGraceS() * 1000,
 		StopsItself: order.GetStopsItself(), KillOnBadExit: src.options.GetKillOnBadExit(), Cookie: s.record.GetCookie(),
 		BootId: a.kernelBoot, TaskProgramTimeoutMs: a.taskProgramTimeoutMS(),
@@ -398,4 +410,20 @@ func (a *Agent) taskProgramTimeoutMS() uint32 {
 		return min(s, 86400) * 1000
 	}
 	return uint32(defaultPrologTimeout / time.Millisecond)
+}
+
+// planIsolation adds to a plan what limits the step's processes, and creates the job's private directories.
+func (a *Agent) planIsolation(plan *supervisorv1.StepPlan, order *nodev1.DesiredAttempt, options *apiv1.TaskOptions, l *layout) error {
+	var err error
+	plan.ResourceLimits, err = confine.ResourceLimits(options.GetRlimits())
+	if err != nil {
+		return userError(err)
+	}
+	cpus, gpus, memoryMB := l.own(order)
+	err = a.isolation.AddToPlan(plan, confine.Step{Order: order, CPUs: cpus, GPUs: gpus, MemoryMB: memoryMB, Nice: options.GetNice()})
+	if err != nil {
+		return err
+	}
+	plan.PrivateDevice, err = imexDevice(a.cfg.Accelerators, order)
+	return err
 }

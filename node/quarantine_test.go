@@ -3,12 +3,15 @@ package node
 import (
 	"log/slog"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
@@ -38,14 +41,14 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	if a.quarantined(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers cannot know of it yet")
 	}
-	a.ailments.mu.Lock()
-	noted := len(a.ailments.stuck)
-	a.ailments.mu.Unlock()
-	if noted != 1 {
-		t.Errorf("%d processes are noted", noted)
+	a.selfCheck.Check()
+	found, _ := a.conditions.Of(conditions.OwnerAgent)
+	i := slices.IndexFunc(found, func(c *apiv1.Condition) bool { return c.GetCode() == "TASK_STUCK" })
+	if i < 0 || strings.Count(found[i].GetReason(), "waits in the kernel") != 1 {
+		t.Fatalf("the conditions do not name one process: %v", found)
 	}
-	c := a.ailments.stuckTasks()
-	if c.GetSeverity() != severityFailed || len(c.GetGpuMask()) != 1 || c.GetGpuMask()[0] != 6 {
+	c := found[i]
+	if c.GetSeverity() != conditions.Failed || len(c.GetGpuMask()) != 1 || c.GetGpuMask()[0] != 6 {
 		t.Errorf("the condition is %v", c)
 	}
 	now += a.stuckAfter

@@ -9,6 +9,7 @@ import (
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/witness"
 )
 
@@ -40,7 +41,7 @@ func (a *Agent) asks(questions []*nodev1.PeerQuestion) {
 		}
 		all = append(all, next)
 		if !next.begun {
-			a.poke(a.asked)
+			a.asked.Notify()
 		}
 	}
 	a.inquiries = all
@@ -87,10 +88,10 @@ func (a *Agent) inquire(ctx context.Context, i *inquiry) {
 		if i.finding == nil || i.finding.GetReached() != reached {
 			a.log.Info("looked for a node of which the controllers have not heard", "number", q.GetNode(), "job", q.GetJobId(), "reached", reached)
 			i.finding = &nodev1.PeerFinding{Node: q.GetNode(), Epoch: q.GetEpoch(), JobId: q.GetJobId(), Fence: q.GetFence(), Reached: reached}
-			a.poke(a.news)
+			a.news.Notify()
 		}
 		a.mu.Unlock()
-		if !sleep(ctx, questionAgain) || !a.stillAsked(i) {
+		if !wake.Sleep(ctx, questionAgain) || !a.stillAsked(i) {
 			return
 		}
 	}

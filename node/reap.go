@@ -9,6 +9,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -31,7 +32,7 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 			}
 			a.log.Error("leftovers of an attempt cannot be killed; it is not reported as reaped, and tried again",
 				"job", at.record.GetJobId(), "err", err)
-			if !sleep(ctx, attachRetry) {
+			if !wake.Sleep(ctx, attachRetry) {
 				return
 			}
 		}

@@ -20,7 +20,9 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
+	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // Files in a step's directory beside the supervisor's.
@@ -70,34 +72,10 @@ func loadInstance(path, boot string) (_ *apiv1.Instance, reborn bool, _ error) {
 		return nil, false, fmt.Errorf("the boot id %q is empty or contains blanks", boot)
 	}
 	instance := &apiv1.Instance{BootId: boot, Nonce: rand.Text()}
-	if err := replaceFile(path, []byte(boot+" "+instance.Nonce+"\n"), true); err != nil {
+	if err := atomicfile.WriteDurable(path, []byte(boot+" "+instance.Nonce+"\n"), 0o600); err != nil {
 		return nil, false, fmt.Errorf("write the agent's instance: %w", err)
 	}
 	return instance, len(fields) == 2, nil
-}
-
-// replaceFile writes a file so that a kill leaves either the old or the new one. With durable it survives a crash of
-// the machine as well; records need not, because everything that they speak of is gone after one.
-func replaceFile(path string, data []byte, durable bool) error {
-	temporary := path + ".new"
-	f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err == nil && durable {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(temporary, path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(temporary))
-	}
-	if durable {
-		return run.SyncDir(filepath.Dir(path))
-	}
-	return nil
 }
 
 func attemptFile(r *nodev1.AttemptRecord) string {
@@ -117,7 +95,7 @@ func (a *Agent) writeAttempt(r *nodev1.AttemptRecord) error {
 	if done, err := overwrite(path, data); done || err != nil {
 		return err
 	}
-	if err := replaceFile(path, data, false); err != nil {
+	if err := atomicfile.Write(path, data, 0o600); err != nil {
 		return fmt.Errorf("write an attempt's record: %w", err)
 	}
 	return nil
@@ -148,17 +126,6 @@ func overwrite(path string, data []byte) (done bool, _ error) {
 		return false, nil
 	}
 	return true, nil
-}
-
-func (a *Agent) writeStep(dir string, r *nodev1.StepRecord) error {
-	data, err := proto.Marshal(r)
-	if err != nil {
-		return fmt.Errorf("encode a step's record: %w", err)
-	}
-	if err := replaceFile(filepath.Join(dir, recordFile), data, false); err != nil {
-		return fmt.Errorf("write a step's record: %w", err)
-	}
-	return nil
 }
 
 // markReported notes in a step's directory that its end is in the journal. A lost note costs a second report.
@@ -201,7 +168,7 @@ func (a *Agent) load() error {
 	for _, e := range entries {
 		path := filepath.Join(a.attemptsDir(), e.Name())
 		record := new(nodev1.AttemptRecord)
-		if err := readRecord(path, record); err != nil || record.GetJobId() == 0 || attemptFile(record) != e.Name() {
+		if err := protofile.Read(path, record); err != nil || record.GetJobId() == 0 || attemptFile(record) != e.Name() {
 			a.log.Warn("an attempt's record cannot be read and is removed", "path", path, "err", err)
 			if err := os.Remove(path); err != nil {
 				return fmt.Errorf("remove a damaged record: %w", err)
@@ -241,19 +208,11 @@ func (at *attempt) reportedAs(id uint32, report uint64) {
 	}
 }
 
-func readRecord(path string, into proto.Message) error {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	return proto.Unmarshal(data, into)
-}
-
 // loadStep reads one step's directory. One without a record was being made when the agent was killed, unless something
 // was started there: that is left for people to look at.
 func (a *Agent) loadStep(dir string) error {
 	record := new(nodev1.StepRecord)
-	err := readRecord(filepath.Join(dir, recordFile), record)
+	err := protofile.Read(filepath.Join(dir, recordFile), record)
 	if err != nil || len(record.GetOrder().GetSteps()) != 1 {
 		if _, started := run.ReadStarted(dir); !errors.Is(started, fs.ErrNotExist) {
 			a.log.Error("a step was started here but its record cannot be read; it is left alone", "dir", dir, "err", err)
@@ -312,3 +271,11 @@ func (a *Agent) adopt(ctx context.Context) {
 
 // age is how long ago a wall-clock time was; times in the future count as now.
 func age(t time.Time) time.Duration { return max(0, time.Since(t)) }
+
+// writeStep writes a step's record. Records need not survive a crash of the machine, which ends everything that they describe.
+func writeStep(dir string, record *nodev1.StepRecord) error {
+	if err := protofile.Write(filepath.Join(dir, recordFile), record); err != nil {
+		return fmt.Errorf("write a step's record: %w", err)
+	}
+	return nil
+}

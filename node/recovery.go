@@ -29,7 +29,7 @@ func (a *Agent) openRecovery() {
 		a.ledger = ledger.New(ledger.Config{
 			Dir: filepath.Join(a.reportsDir(), "ledger"), Files: a.cfg.Checkpoints, Report: a.append, Fault: a.fault, Log: a.log,
 			Unsent:  func() []*logv1.TaskReport { return a.journal.Waiting(a.journal.Count()) },
-			Changed: func() { a.poke(a.work); a.poke(a.news) },
+			Changed: func() { a.work.Notify(); a.news.Notify() },
 		})
 		a.ledger.Clean(func(name string) bool {
 			for _, at := range a.attempts {
@@ -273,7 +273,7 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 	}
 	for _, s := range at.steps {
 		s.newLimit = true
-		a.poke(s.kick)
+		s.kick.Notify()
 	}
 }
 
@@ -291,5 +291,5 @@ func (a *Agent) noticeWarning(s *step) *supervisorv1.Warning {
 func (a *Agent) unprepared(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
 	a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(),
 		Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: clip(why.Error()), StorageFault: faultToReport(order, why)}}})
-	a.poke(a.news)
+	a.news.Notify()
 }

@@ -14,6 +14,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/conditions"
 )
 
 // When the controllers find that their state went back in time, they begin a new incarnation. Work of an earlier incarnation that
@@ -189,31 +190,16 @@ func (a *Agent) reportRollback(lost []uint32) {
 	if len(r.ended) > 0 {
 		reason += fmt.Sprintf("; jobs that it did not know were ended here: %v", r.ended[:min(len(r.ended), maxNamedJobs)])
 	}
-	conditions := []*apiv1.Condition{{
-		Owner: ownerHistory, Code: codeRolledBack, Severity: severityInfo, Reason: health.Line(reason), Clears: "see `muster cluster status`",
+	found := []*apiv1.Condition{{
+		Owner: ownerHistory, Code: codeRolledBack, Severity: conditions.Info, Reason: health.Line(reason), Clears: "see `muster cluster status`",
 		Since: timestamppb.New(r.since), Expires: timestamppb.New(r.since.Add(rollbackShownFor)),
 	}}
 	if len(lost) > 0 {
-		conditions = append(conditions, &apiv1.Condition{
-			Owner: ownerHistory, Code: codeUnknownWork, Severity: severityDegraded, Since: timestamppb.New(r.since),
+		found = append(found, &apiv1.Condition{
+			Owner: ownerHistory, Code: codeUnknownWork, Severity: conditions.Degraded, Since: timestamppb.New(r.since),
 			Reason: fmt.Sprintf("jobs that the controllers do not know are being ended: %v", lost[:min(len(lost), maxNamedJobs)]),
 			Clears: "nothing starts here until their processes are gone",
 		})
 	}
-	a.found(ownerHistory, conditions)
-}
-
-// disownSharedDirs keeps the sweep of an attempt from removing step directories that a later incarnation or placement has taken
-// over: their names have only job, attempt and step. a.mu is held.
-func (a *Agent) disownSharedDirs(k past) {
-	for key, other := range a.attempts {
-		if key.job != k.key.job || key.attempt != k.key.attempt || CompareFences(other.record.GetFence(), k.at.record.GetFence()) <= 0 {
-			continue
-		}
-		for _, s := range k.steps() {
-			if other.steps[s.id] != nil {
-				s.dir = ""
-			}
-		}
-	}
+	a.conditions.Replace(ownerHistory, found)
 }

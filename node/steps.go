@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -20,7 +21,7 @@ type step struct {
 	id   uint32
 	key  attemptKey
 	dir  string
-	kick chan struct{}
+	kick wake.Signal
 
 	record *nodev1.StepRecord
 	phase  Phase
@@ -103,7 +104,7 @@ type ending struct {
 func newStep(key attemptKey, record *nodev1.StepRecord, dir string) *step {
 	order := record.GetOrder()
 	return &step{
-		id: order.GetSteps()[0].GetStep().GetId(), key: key, dir: dir, kick: make(chan struct{}, 1),
+		id: order.GetSteps()[0].GetStep().GetId(), key: key, dir: dir, kick: wake.NewSignal(),
 		record: record, phase: PhasePreparing, signalled: record.GetSignalsBefore(), limitS: order.GetTimeLimitS(),
 	}
 }
@@ -133,7 +134,7 @@ func (a *Agent) follow(ctx context.Context, s *step, handle *run.Handle) {
 				if ctx.Err() == nil {
 					a.log.Warn("a supervisor does not answer", "step", label(s.key, s.id), "err", err)
 				}
-				if !sleep(ctx, attachRetry) {
+				if !wake.Sleep(ctx, attachRetry) {
 					return
 				}
 				continue
@@ -164,7 +165,7 @@ func (a *Agent) setHandle(s *step, handle *run.Handle) {
 // listen takes in the supervisor's states and tells it what is ordered; true when the step is over and reported.
 func (a *Agent) listen(ctx context.Context, s *step, handle *run.Handle) (over bool) {
 	a.setHandle(s, handle)
-	a.poke(s.kick)
+	s.kick.Notify()
 	beat := time.NewTimer(max(0, a.pulse.every-a.silence(s)))
 	defer beat.Stop()
 	for {
@@ -224,11 +225,11 @@ func (a *Agent) observe(s *step, state *supervisorv1.StepState) (final bool) {
 		s.phase = PhaseRunning
 		s.stages.mark(stageStarted)
 		if s.grace.untold && was != PhaseRunning {
-			a.poke(s.kick)
+			s.kick.Notify()
 		}
 		if limit, _ := a.timing(s); s.phase != was && ((limit-s.toldLimit).Abs() >= limitSlack || a.noticeWarning(s) != nil) {
 			s.newLimit = true // it was reckoned when nobody knew when the step would start
-			a.poke(s.kick)
+			s.kick.Notify()
 		}
 	case supervisorv1.Phase_PHASE_ENDED, supervisorv1.Phase_PHASE_FAILED:
 		s.stages.mark(stageEnded)
@@ -261,7 +262,7 @@ func (a *Agent) tooOld(s *step, version uint32) {
 		a.cfg.Supervisor, version, s.needsFor, s.needs)}
 	s.end = &ending{sentence: s.failed.sentence}
 	a.armForce(s, a.forceAfter)
-	a.poke(s.kick)
+	s.kick.Notify()
 }
 
 // endsOf returns the ends of the tasks that have ended.
@@ -410,12 +411,12 @@ func (a *Agent) changeLimit(s *step, limitS uint32) {
 	s.limitS, s.newLimit = limitS, true
 	s.record.Order.TimeLimitS = limitS
 	a.saveStep(s)
-	a.poke(s.kick)
+	s.kick.Notify()
 }
 
 // saveStep writes a step's record again. a.mu is held.
 func (a *Agent) saveStep(s *step) {
-	if err := a.writeStep(s.dir, s.record); err != nil {
+	if err := writeStep(s.dir, s.record); err != nil {
 		a.log.Error("a step's record could not be written", "step", label(s.key, s.id), "err", err)
 	}
 }

@@ -200,7 +200,7 @@ func (a *Agent) storageChecked(order *nodev1.DesiredAttempt, check *storageCheck
 	if at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]; at != nil {
 		at.storage = found
 	}
-	a.poke(a.work)
+	a.work.Notify()
 }
 
 // hasStorage reports whether the attempt's directories were found, by this or an earlier life of the agent. Checkpoints are not

@@ -38,9 +38,9 @@ func (a *Agent) tellHalt(ctx context.Context, s *step, handle *run.Handle) {
 	}
 	if a.noticeWarning(s) != nil { // Its time did not stand still.
 		s.newLimit = true
-		a.poke(s.kick)
+		s.kick.Notify()
 	}
-	a.poke(a.work)
+	a.work.Notify()
 }
 
 // noteSuspendedBefore keeps for how long an attempt was suspended before a step of it starts; from then on the supervisor counts. a.mu is held.

@@ -5,101 +5,87 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/node/internal/retention"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
-// keep bounds what is kept of what is over: output can be read that long. Tests keep less.
-type keep struct {
-	// age is how long, count how many attempts and steps, and bytes how much of their files.
-	age   time.Duration
-	count int
-	bytes int64
+// finishedItem is a finished attempt with all its steps, or one finished step of a live attempt.
+type finishedItem struct {
+	key     attemptKey
+	attempt *attempt
+	step    *step // nil for the whole attempt
+	age     time.Duration
 }
 
-// past is something that is over: an attempt with all its steps, or one step of an attempt that goes on.
-type past struct {
-	key   attemptKey
-	at    *attempt
-	step  *step // nil: all of the attempt
-	age   time.Duration
-	bytes int64
-}
-
-// planSweep arranges a look at what is over, if there may be anything, and takes it if it is due. a.mu is held.
-func (a *Agent) planSweep() {
-	if len(a.attempts) == 0 {
+// sweepIfDue forgets the finished items that exceed the retention limits, and removes their files in the background. a.mu is held.
+func (a *Agent) sweepIfDue() {
+	if !a.retention.IsDue(a.countItems()) {
 		return
 	}
-	if a.sweep == nil {
-		a.sweep = time.AfterFunc(sweepEvery, func() {
-			a.mu.Lock()
-			a.sweepDue = true
-			a.mu.Unlock()
-			a.poke(a.work)
-		})
+	finished := a.listFinished()
+	sizes := make([]retention.Item, len(finished))
+	for i, item := range finished {
+		sizes[i] = retention.Item{Age: item.age, Bytes: item.diskUsage()}
 	}
-	if !a.sweepDue && a.held() < a.sweepAt {
-		return
+	expired := finished[:a.retention.Excess(sizes)]
+	for _, item := range expired {
+		a.forget(item)
 	}
-	if a.sweepDue {
-		a.sweepDue, a.sweep = false, nil
-	}
-	gone := a.sweepNow()
-	a.sweepAt = max(a.keep.count, a.held()) + a.keep.count/10
-	if len(gone) > 0 {
-		highest := a.highest
-		a.wg.Go(func() { a.remove(gone, highest) })
-	}
-	if a.sweep == nil && len(a.attempts) > 0 {
-		a.planSweep()
+	a.retention.Swept(a.countItems())
+	if len(expired) > 0 {
+		highestJob := a.highest
+		a.wg.Go(func() { a.removeFiles(expired, highestJob) })
 	}
 }
 
-// held is how many attempts and steps are known. a.mu is held.
-func (a *Agent) held() int {
-	n := len(a.attempts)
+// countItems counts the known steps; an attempt without steps counts as one. a.mu is held.
+func (a *Agent) countItems() int {
+	count := 0
 	for _, at := range a.attempts {
-		n += max(0, len(at.steps)-1) // an attempt of one step is one thing
+		count += max(1, len(at.steps))
 	}
-	return n
+	return count
 }
 
-// finished is what is over, acknowledged and no longer spoken of by the controllers; the oldest first. a.mu is held.
-func (a *Agent) finished() []past {
+// listFinished returns what has ended, is acknowledged and is named by no order, oldest first. a.mu is held.
+func (a *Agent) listFinished() []finishedItem {
 	type stepKey struct {
 		attemptKey
 		step uint32
 	}
-	spoken, named := make(map[attemptKey]bool, len(a.control.desired)), make(map[stepKey]bool)
+	orderedAttempts := make(map[attemptKey]bool, len(a.control.desired))
+	orderedSteps := make(map[stepKey]bool)
 	for _, order := range a.control.desired {
 		key := keyOf(order.GetJob().GetId(), order.GetFence())
-		spoken[key] = true
+		orderedAttempts[key] = true
 		for _, want := range order.GetSteps() {
-			named[stepKey{key, want.GetStep().GetId()}] = true
+			orderedSteps[stepKey{key, want.GetStep().GetId()}] = true
 		}
 	}
-	var over []past
+	var finished []finishedItem
 	for key, at := range a.attempts {
-		if !spoken[key] && a.settledAttempt(at) {
-			over = append(over, past{key: key, at: at, age: a.sinceOver(at)})
+		if !orderedAttempts[key] && a.settledAttempt(at) {
+			finished = append(finished, finishedItem{key: key, attempt: at, age: a.sinceOver(at)})
 			continue
 		}
 		for id, s := range at.steps {
-			if !named[stepKey{key, id}] && a.settledStep(s) {
-				over = append(over, past{key: key, at: at, step: s, age: a.boot() - s.settled})
+			if !orderedSteps[stepKey{key, id}] && a.settledStep(s) {
+				finished = append(finished, finishedItem{key: key, attempt: at, step: s, age: a.boot() - s.settled})
 			}
 		}
 	}
-	slices.SortFunc(over, func(x, y past) int {
+	slices.SortFunc(finished, func(x, y finishedItem) int {
 		return cmp.Or(cmp.Compare(y.age, x.age), cmp.Compare(x.key.job, y.key.job), cmp.Compare(x.key.attempt, y.key.attempt))
 	})
-	return over
+	return finished
 }
 
 // settledAttempt reports whether nothing of the attempt runs and nothing waits to be reported. a.mu is held.
@@ -141,94 +127,74 @@ func (a *Agent) sinceOver(at *attempt) time.Duration {
 	return age(at.record.GetReapedTime().AsTime())
 }
 
-// sweepNow forgets what is kept too long or too much, and returns it. a.mu is held.
-func (a *Agent) sweepNow() []past {
-	over := a.finished()
-	var total int64
-	for i := range over {
-		over[i].bytes = over[i].measure()
-		total += over[i].bytes
+// forget drops an item from memory. a.mu is held.
+func (a *Agent) forget(item finishedItem) {
+	a.disownSharedDirs(item)
+	if item.step != nil {
+		delete(item.attempt.steps, item.step.id)
+		return
 	}
-	var gone []past
-	for i, k := range over {
-		if len(over)-i <= a.keep.count && total <= a.keep.bytes && k.age < a.keep.age {
-			break
-		}
-		total -= k.bytes
-		a.disownSharedDirs(k)
-		gone = append(gone, k)
-		if k.step != nil {
-			delete(k.at.steps, k.step.id)
+	a.highest = max(a.highest, item.key.job)
+	delete(a.attempts, item.key)
+}
+
+// disownSharedDirs keeps a sweep from removing step directories that a later incarnation or placement has taken over: their names
+// have only job, attempt and step. a.mu is held.
+func (a *Agent) disownSharedDirs(item finishedItem) {
+	for key, other := range a.attempts {
+		sameNames := key.job == item.key.job && key.attempt == item.key.attempt
+		if !sameNames || CompareFences(other.record.GetFence(), item.attempt.record.GetFence()) <= 0 {
 			continue
 		}
-		a.highest = max(a.highest, k.key.job)
-		delete(a.attempts, k.key)
+		for _, s := range item.steps() {
+			if other.steps[s.id] != nil {
+				s.dir = ""
+			}
+		}
 	}
-	return gone
 }
 
-// steps are those whose directories go with it.
-func (k past) steps() []*step {
-	if k.step != nil {
-		return []*step{k.step}
+func (item finishedItem) steps() []*step {
+	if item.step != nil {
+		return []*step{item.step}
 	}
-	var all []*step
-	for _, s := range k.at.steps {
-		all = append(all, s)
-	}
-	return all
+	return slices.Collect(maps.Values(item.attempt.steps))
 }
 
-// measure adds up the files, which do not change any more. a.mu is held.
-func (k past) measure() int64 {
-	total := int64(0)
-	for _, s := range k.steps() {
+// diskUsage measures each step's directory once, because it no longer changes. a.mu is held.
+func (item finishedItem) diskUsage() int64 {
+	var total int64
+	for _, s := range item.steps() {
 		if s.bytes == 0 {
-			s.bytes = sizeOf(s.dir)
+			s.bytes = 1 + retention.DiskUsage(s.dir) // 0 means not measured
 		}
 		total += s.bytes
 	}
 	return total
 }
 
-// sizeOf is the size of a step's files, at least 1.
-func sizeOf(dir string) int64 {
-	total := int64(1)
-	if dir == "" {
-		return total
-	}
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
-			if info, err := d.Info(); err == nil {
-				total += min(info.Size(), info.Sys().(*syscall.Stat_t).Blocks*512) // delivered output is a hole
-			}
-		}
-		return nil // what can't be read is not counted
-	})
-	return total
-}
-
-// remove deletes the files of what was forgotten, once the highest of the job ids is on disk.
-func (a *Agent) remove(gone []past, highest uint32) {
-	if slices.ContainsFunc(gone, func(k past) bool { return k.step == nil }) {
-		if err := replaceFile(filepath.Join(a.cfg.Dir, highestFile), fmt.Appendln(nil, highest), true); err != nil {
-			a.log.Error("the highest job id could not be written", "err", err)
+// removeFiles deletes the files of forgotten items. The highest job id is saved first, because their records prove it.
+func (a *Agent) removeFiles(items []finishedItem, highestJob uint32) {
+	if slices.ContainsFunc(items, func(item finishedItem) bool { return item.step == nil }) {
+		if err := atomicfile.WriteDurable(filepath.Join(a.cfg.Dir, highestFile), fmt.Appendln(nil, highestJob), 0o600); err != nil {
+			a.log.Error("cannot save the highest job id", "err", err)
 		}
 	}
-	for _, k := range gone {
-		for _, s := range k.steps() {
+	for _, item := range items {
+		for _, s := range item.steps() {
 			if s.dir == "" {
 				continue
 			}
 			if err := os.RemoveAll(s.dir); err != nil {
-				a.log.Error("the directory of a finished step could not be removed", "dir", s.dir, "err", err)
+				a.log.Error("cannot remove the directory of a finished step", "dir", s.dir, "err", err)
 			}
 		}
-		if k.step != nil {
+		if item.step != nil {
 			continue
 		}
-		if err := os.Remove(filepath.Join(a.attemptsDir(), attemptFile(k.at.record))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			a.log.Error("the record of a finished attempt could not be removed", "job", k.at.record.GetJobId(), "err", err)
+		err := os.Remove(filepath.Join(a.attemptsDir(), attemptFile(item.attempt.record)))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			a.log.Error("cannot remove the record of a finished attempt", "job", item.key.job, "err", err)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/retention"
 )
 
 // srun runs one more step of a job that runs, as its script would, and returns when the controllers know the end.
@@ -45,9 +46,7 @@ func TestFinishedStepsOfAnAttemptThatGoesOnAreBounded(t *testing.T) {
 	t.Parallel()
 	f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 	l := f.begin(dir, nil)
-	l.a.mu.Lock()
-	l.a.keep, l.a.sweepAt = keep{time.Hour, 10, 1 << 30}, 11
-	l.a.mu.Unlock()
+	l.setRetention(retention.Limits{Age: time.Hour, Count: 10, Bytes: 1 << 30})
 	f.batch(50, work, "#!/bin/sh\nexec sleep 1000\n", nil)
 	f.eventually("prepared", func() bool { return f.state(50, environ.BatchStep) == prepared })
 	f.want(50, running)
@@ -75,13 +74,10 @@ func TestFinishedStepsOfAnAttemptThatGoesOnAreBounded(t *testing.T) {
 		t.Errorf("the output of the last step is gone: %v", view)
 	}
 	// By bytes and by age.
-	for name, k := range map[string]keep{"bytes": {time.Hour, 1000, 1}, "age": {0, 1000, 1 << 30}} {
+	for name, k := range map[string]retention.Limits{"bytes": {Age: time.Hour, Count: 1000, Bytes: 1}, "age": {Count: 1000, Bytes: 1 << 30}} {
 		f.srun(50, last+1+uint32(len(name)), "true")
 		waitFor(t, func() bool {
-			l.a.mu.Lock()
-			l.a.keep, l.a.sweepDue = k, true // again: the agent may not have heard yet that the controllers know the end
-			l.a.mu.Unlock()
-			l.a.poke(l.a.work)
+			l.setRetention(k).Trigger() // again: the agent may not have heard yet that the controllers know the end
 			return steps() == 1
 		})
 		if _, err := os.Stat(filepath.Join(dir, "steps", "50.1.4294967291", "started")); err != nil {
@@ -94,4 +90,19 @@ func TestFinishedStepsOfAnAttemptThatGoesOnAreBounded(t *testing.T) {
 	f.begin(dir, nil)
 	f.want(50, ended)
 	f.eventually("reaped", func() bool { return f.reaped(50) })
+}
+
+func (l *life) setRetention(limits retention.Limits) *retention.Policy {
+	l.a.mu.Lock()
+	defer l.a.mu.Unlock()
+	l.a.retention.Stop()
+	l.a.retention = retention.New(limits, l.a.work.Notify)
+	return l.a.retention
+}
+
+func TestAnAllocationOfAnEarlierBootIsOver(t *testing.T) {
+	a := new(Agent)
+	if !a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{BootId: "before"}}) || a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{}}) {
+		t.Error("an attempt without steps is over with its boot, and not before")
+	}
 }

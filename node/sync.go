@@ -9,6 +9,8 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
 )
 
 // control is what the agent knows of the control plane. Guarded by Agent.mu.
@@ -146,7 +148,7 @@ func (t *talk) space(ctx context.Context) bool {
 		return true
 	}
 	if wait := syncSpacing - (t.a.boot() - t.newest.sentAt); wait > 0 {
-		return sleep(ctx, wait)
+		return wake.Sleep(ctx, wait)
 	}
 	return true
 }
@@ -186,8 +188,8 @@ func (t *talk) post(ctx context.Context, x *exchange) {
 		Actual: a.actual(), Reports: a.journal.Waiting(maxReports), LastGrant: a.lease.granted,
 		HoldMs: uint32(x.hold / time.Millisecond), Findings: a.findings(), PeerBook: a.alone.record.GetBook().GetVersion(),
 	}
-	req.Conditions, req.ConditionsKnown = a.conditions()
-	req.Tested, req.Position = a.test.done, a.positionFor(x.address)
+	a.addHealth(req)
+	req.Position = a.positionFor(x.address)
 	if n := len(req.Reports); n > 0 {
 		x.last = req.Reports[n-1].GetJournalId()
 	}
@@ -266,7 +268,7 @@ func (t *talk) handle(ctx context.Context, ans answer) error {
 		return nil
 	}
 	t.fails, t.slack = 0, max(t.slack/2, syncSlack)
-	if idle && x.hold > idleSpacing && a.boot()-x.sentAt < idleSpacing/2 && !sleep(ctx, idleSpacing) {
+	if idle && x.hold > idleSpacing && a.boot()-x.sentAt < idleSpacing/2 && !wake.Sleep(ctx, idleSpacing) {
 		return ctx.Err()
 	}
 	if a.prepares(ans.res.GetDesired()) {
@@ -335,7 +337,7 @@ func (t *talk) failed(ctx context.Context, x *exchange, err error) error {
 	}
 	if t.fails >= round {
 		shift := min(t.fails/round-1, 10)
-		if !sleep(ctx, jitter(min(syncRetryMin<<shift, syncRetryMax))) {
+		if !wake.Sleep(ctx, wake.Jitter(min(syncRetryMin<<shift, syncRetryMax))) {
 			return ctx.Err()
 		}
 	}
@@ -372,7 +374,7 @@ func (a *Agent) take(x *exchange, res *nodev1.SyncResponse) (idle bool) {
 	}
 	a.keepWitness(book, res.GetSettings())
 	if t := res.GetControllerTime(); t != nil { // an answer to a Sync that was overtaken says nothing
-		a.ailments.told(t.AsTime(), time.Now())
+		a.selfCheck.ObserveClock(t.AsTime(), time.Now())
 		a.asks(res.GetQuestions())
 	}
 	c.setMembers(res.GetMembers())
@@ -386,16 +388,16 @@ func (a *Agent) take(x *exchange, res *nodev1.SyncResponse) (idle bool) {
 	c.seen = revision
 	// An answer to a Sync that was overtaken has neither.
 	if res.GetControllerTime() != nil {
-		a.wantTest(res.GetTestWanted())
-		if more := a.countResumes(res.GetResumes()); a.drained(res.GetDrainedByOperator()) || more {
-			a.poke(a.resumed)
+		a.retest.SetWanted(res.GetTestWanted())
+		if !a.isKeeper() { // the agent must see for itself that a drain has ended
+			a.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
 		}
 	}
 	if !res.GetUnchanged() {
 		c.desired, c.holds = res.GetDesired(), revision
 		idle = false
 	}
-	a.poke(a.work) // also when unchanged: a report may be due once more
+	a.work.Notify() // also when unchanged: a report may be due once more
 	return idle
 }
 

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -11,128 +10,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
 
-	"github.com/muster-hpc/muster/node/bind"
 	"github.com/muster-hpc/muster/node/environ"
 )
-
-// layout is what each task of a step here runs and uses, by local id.
-type layout struct {
-	portions []environ.Portion
-	// part is the index of each task's portion.
-	part     []int
-	args     [][]string
-	bindings []environ.Binding
-	masks    []notation.Mask
-	// lines are for the tasks' standard error.
-	lines [][]string
-}
-
-// layOut reads what the parts of a step ask for. script is the path of the batch script; empty for other steps.
-func (a *Agent) layOut(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep, script string) (*layout, error) {
-	l := &layout{portions: environ.Portions(order, step)}
-	for part, p := range l.portions {
-		first := len(l.args)
-		for _, rank := range p.Ranks {
-			args, ok := p.Program(rank)
-			if script != "" {
-				args, ok = append([]string{script}, p.Args...), true
-			}
-			if !ok || len(args) == 0 || args[0] == "" {
-				return nil, &prepareError{sentence: fmt.Sprintf("the step names no program to run for rank %d", rank), usersFault: true}
-			}
-			l.args, l.part, l.lines = append(l.args, args), append(l.part, part), append(l.lines, nil)
-		}
-		if script != "" { // it takes no devices of its own, and may use everything
-			l.bindings, l.masks = append(l.bindings, environ.Binding{}), append(l.masks, p.CPUs)
-			continue
-		}
-		if err := a.bindPart(l, p, first); err != nil {
-			return nil, &prepareError{sentence: err.Error(), usersFault: true}
-		}
-	}
-	return l, nil
-}
-
-// bindPart chooses the devices of the tasks of a part, of which the first has the given local id.
-func (a *Agent) bindPart(l *layout, p environ.Portion, first int) error {
-	cpu, err := bind.CPUs(bind.CPURequest{
-		Topology: a.topology, CPUs: p.CPUs, Tasks: len(p.Ranks), PerTask: int(p.Resources.GetCpusPerTask()),
-		Bind: p.Options.GetCpuBind(), Distribution: p.Options.GetDistribution(), OneThreadPerCore: p.Resources.GetOneThreadPerCore(),
-	})
-	if err != nil {
-		return err
-	}
-	each, loud, err := bind.GPUs(bind.GPURequest{
-		Bind: p.Options.GetGpuBind(), GPUs: p.GPUs.Devices(), Tasks: len(p.Ranks), PerTask: p.GPUsPerTask(), Relative: a.keepsDevices(),
-		Near: a.nearGPUs(), CPUs: cpu.Masks,
-	})
-	if err != nil {
-		return err
-	}
-	for i, rank := range p.Ranks {
-		mask := cpu.Masks[i]
-		if mask == nil {
-			mask = p.CPUs
-		}
-		l.bindings = append(l.bindings, environ.Binding{CPU: cpu, GPUs: each[i], Some: !slices.Equal(each[i], p.GPUs.Devices())})
-		l.masks = append(l.masks, mask)
-		who := fmt.Sprintf("%s, task %2d %2d [%%p]", a.cfg.Spec.GetName(), rank, first+i)
-		if cpu.Problems[i] != "" {
-			l.lines[first+i] = append(l.lines[first+i], "slurmstepd-"+who+": error: "+cpu.Problems[i])
-		}
-		if cpu.Verbose {
-			done := ""
-			if a.cfg.BindCPUs {
-				done = " set"
-			}
-			l.lines[first+i] = append(l.lines[first+i], fmt.Sprintf("cpu-bind=%s - %s: mask %s%s", cpu.Word(), who, bind.Hex(mask), done))
-		}
-		if loud {
-			l.lines[first+i] = append(l.lines[first+i], fmt.Sprintf("gpu-bind - %s: accelerators %s of %s", who,
-				notation.MaskOf(each[i]...), notation.Mask(p.GPUs)))
-		}
-	}
-	return nil
-}
-
-// own is what the step has on the node, of all parts; memory is that of the job if no part has its own.
-func (l *layout) own(order *nodev1.DesiredAttempt) (cpus, gpus notation.Mask, memoryMB uint64) {
-	var c, g []int
-	whole := false
-	for _, p := range l.portions {
-		c, g = append(c, p.CPUs.Devices()...), append(g, p.GPUs.Devices()...)
-		memoryMB += p.MemoryMB
-		whole = whole || p.MemoryMB == 0
-	}
-	if whole {
-		memoryMB = order.GetMemoryMb()
-	}
-	return notation.MaskOf(c...), notation.MaskOf(g...), memoryMB
-}
-
-// keepsDevices reports whether the accelerators that a step does not have are kept from its processes: libraries then count its own from 0.
-func (a *Agent) keepsDevices() bool {
-	return a.devicesKept && slices.ContainsFunc(a.cfg.Spec.GetGpus(), func(g *apiv1.Gpu) bool { return len(g.GetDeviceFiles()) > 0 })
-}
-
-// reachable are the accelerators that the processes of a step can open; nil if nothing is kept from them.
-func (a *Agent) reachable(gpus notation.Mask) []int {
-	if !a.keepsDevices() {
-		return nil
-	}
-	return append([]int{}, gpus.Devices()...)
-}
-
-func (a *Agent) nearGPUs() map[int]notation.Mask {
-	near := make(map[int]notation.Mask)
-	for _, g := range a.cfg.Spec.GetGpus() {
-		near[int(g.GetIndex())] = g.GetCpuMask()
-	}
-	return near
-}
 
 // tasks says what each task runs.
 func (a *Agent) tasks(s *step, src source, l *layout, environments [][]string) []*supervisorv1.TaskPlan {

@@ -5,15 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/node/internal/conditions"
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/protofile"
+	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run/standby"
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // This file is the agent's side of an outage: it prepares a lease keeper and sends heartbeats to the watchdog. keeper.go is the other side.
@@ -44,7 +47,7 @@ type outageState struct {
 	// record is the KeeperRecord on disk. After Open only heartbeatLoop uses it.
 	record *nodev1.KeeperRecord
 	// admitted wakes heartbeatLoop when an attempt comes to the node.
-	admitted chan struct{}
+	admitted wake.Signal
 	// read has the steps that clients have asked a keeper for; lastRead is when one did last. Both are guarded by Agent.mu.
 	read     map[*step]bool
 	lastRead time.Duration
@@ -55,7 +58,7 @@ func keeperRecordPath(dir string) string { return filepath.Join(standby.Dir(dir)
 // ReadKeeperRecord reads what the last agent of a directory left for its keeper.
 func ReadKeeperRecord(dir string) (*nodev1.KeeperRecord, error) {
 	record := new(nodev1.KeeperRecord)
-	if err := readRecord(keeperRecordPath(dir), record); err != nil {
+	if err := protofile.Read(keeperRecordPath(dir), record); err != nil {
 		return nil, fmt.Errorf("read the lease keeper's record: %w", err)
 	}
 	return record, nil
@@ -85,7 +88,7 @@ func (a *Agent) takeOverFromKeeper() error {
 func (a *Agent) writeKeeperRecord() {
 	data, err := proto.Marshal(a.outage.record)
 	if err == nil {
-		err = replaceFile(keeperRecordPath(a.cfg.Dir), data, false)
+		err = atomicfile.Write(keeperRecordPath(a.cfg.Dir), data, 0o600)
 	}
 	if err != nil {
 		a.log.Error("the lease keeper's record cannot be written; a keeper would use the one before, if there is one", "err", err)
@@ -190,13 +193,11 @@ func (a *Agent) needsLease() bool {
 
 // recordGPUConditions saves the conditions of the accelerators. A keeper does not probe them, and its health reports must not clear them.
 func (a *Agent) recordGPUConditions() {
-	a.ailments.mu.Lock()
-	conditions, known := a.ailments.byOwner[ownerGPU], a.ailments.judged[ownerGPU]
-	a.ailments.mu.Unlock()
+	current, known := a.conditions.Of(gpuwatch.Owner)
 	record := a.outage.record
-	if !known || slices.EqualFunc(conditions, record.Conditions, func(x, y *apiv1.Condition) bool { return proto.Equal(x, y) }) {
+	if !known || conditions.Equal(current, record.Conditions) {
 		return
 	}
-	record.Conditions = conditions
+	record.Conditions = current
 	a.writeKeeperRecord()
 }

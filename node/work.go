@@ -6,6 +6,8 @@ import (
 
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
 )
 
 // workLoop reconciles whenever something may have changed.
@@ -32,7 +34,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 		if len(actions) == 0 {
 			a.attend(ctx)
 			if !a.isKeeper() {
-				a.planSweep()
+				a.sweepIfDue()
 			}
 			return
 		}
@@ -108,7 +110,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		s.phase = PhaseStarting
 		s.start = startOf(action)
 		a.noteSuspendedBefore(s, action.Order)
-		a.poke(s.kick)
+		s.kick.Notify()
 	case ActionEnd:
 		s := at.steps[action.Step]
 		s.end = endingOf(action)
@@ -118,19 +120,19 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		}
 		a.armForce(s, s.end.grace+a.forceAfter)
 		s.cancelPrepare()
-		a.poke(s.kick)
+		s.kick.Notify()
 		a.touch()
 	case ActionSignal:
 		s := at.steps[action.Step]
 		s.signalled = action.Signal.GetOrdinal()
 		s.signals = append(s.signals, action.Signal)
-		a.poke(s.kick)
+		s.kick.Notify()
 	case ActionLimit:
 		a.changeLimit(at.steps[action.Step], action.Order.GetTimeLimitS())
 	case ActionSuspend, ActionResume:
 		s := at.steps[action.Step]
 		s.halt.wanted, s.halt.done, s.halt.untold = action.Kind == ActionSuspend, false, true
-		a.poke(s.kick)
+		s.kick.Notify()
 	case ActionReap:
 		at.reaping, at.ended = true, true
 		a.progress.Forget(attemptFile(at.record))
@@ -162,7 +164,7 @@ func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
 		steps: make(map[uint32]*step), admitted: order,
 	}
 	a.attempts[key] = at
-	a.poke(a.outage.admitted)
+	a.outage.admitted.Notify()
 	a.save(at)
 	a.touch()
 }
@@ -187,7 +189,7 @@ func (a *Agent) append(ctx context.Context, report *logv1.TaskReport) (uint64, b
 		}
 		a.log.Error("a report could not be written to the journal; it is kept and tried again, free some space on the disk",
 			"job", report.GetJobId(), "dir", a.cfg.Dir, "retry_in", wait, "err", err)
-		if !sleep(ctx, wait) {
+		if !wake.Sleep(ctx, wait) {
 			return 0, false
 		}
 	}

@@ -1,14 +1,15 @@
-package node
+package mpi
 
 import (
 	"bytes"
-	"errors"
 	"strings"
 	"testing"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+
+	"github.com/muster-hpc/muster/node/environ"
 )
 
 func mpiOrder(node uint32, counts []uint32, ranks ...uint32) *nodev1.DesiredAttempt {
@@ -26,16 +27,14 @@ func mpiOrder(node uint32, counts []uint32, ranks ...uint32) *nodev1.DesiredAtte
 }
 
 func TestNodesOfAStepAgreeOnAKeyThatIsNoOtherSteps(t *testing.T) {
-	a := &Agent{cfg: Config{Spec: &apiv1.NodeSpec{TaskAddress: "10.0.0.7"}}}
-	src := source{options: &apiv1.TaskOptions{Mpi: "pmi2"}}
 	secret := []string{"A=b", secretVariable + "=0123456789abcdef"}
 	plan := func(order *nodev1.DesiredAttempt, user []string) *supervisorv1.ProcessManager {
 		t.Helper()
-		p := new(supervisorv1.StepPlan)
-		if err := a.manage(p, src, order, user); err != nil {
+		manager, err := Plan(Request{Order: order, Options: &apiv1.TaskOptions{Mpi: "pmi2"}, Environment: user, TaskAddress: "10.0.0.7"})
+		if err != nil {
 			t.Fatal(err)
 		}
-		return p.GetProcessManager()
+		return manager
 	}
 	first, second := plan(mpiOrder(0, []uint32{2, 2}, 0, 1), secret), plan(mpiOrder(1, []uint32{2, 2}, 2, 3), secret)
 	if len(first.GetKey()) < 32 || !bytes.Equal(first.GetKey(), second.GetKey()) {
@@ -63,27 +62,26 @@ func TestNodesOfAStepAgreeOnAKeyThatIsNoOtherSteps(t *testing.T) {
 	}
 }
 
-func TestMPIStepsThatCannotBeAreRefusedWithASentence(t *testing.T) {
-	a := &Agent{cfg: Config{Spec: &apiv1.NodeSpec{TaskAddress: "n1"}}}
+func TestMPIStepsThatCannotRunAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		kind string
 		user []string
 		want string
 	}{
-		{"pmix", []string{secretVariable + "=0123456789abcdef"}, `"pmix"; there is pmi2`},
+		{"pmix", []string{secretVariable + "=0123456789abcdef"}, `"pmix"; use pmi2`},
 		{"pmi2", nil, "need MUSTER_PMI_SECRET"},
 		{"pmi2", []string{secretVariable + "=short"}, "need MUSTER_PMI_SECRET"},
 	} {
-		err := a.manage(new(supervisorv1.StepPlan), source{options: &apiv1.TaskOptions{Mpi: c.kind}}, mpiOrder(0, []uint32{1, 1}, 0), c.user)
-		var refusal *prepareError
-		if !errors.As(err, &refusal) || !refusal.usersFault || !strings.Contains(refusal.sentence, c.want) {
+		_, err := Plan(Request{Order: mpiOrder(0, []uint32{1, 1}, 0), Options: &apiv1.TaskOptions{Mpi: c.kind}, Environment: c.user})
+		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s with %q: %v", c.kind, c.user, err)
 		}
 	}
-	for _, src := range []source{{}, {options: &apiv1.TaskOptions{Mpi: "none"}}, {batch: true, options: &apiv1.TaskOptions{Mpi: "pmi2"}}} {
-		plan := new(supervisorv1.StepPlan)
-		if err := a.manage(plan, src, mpiOrder(0, []uint32{1, 1}, 0), nil); err != nil || plan.GetProcessManager() != nil {
-			t.Errorf("%+v: %v, %v", src, err, plan.GetProcessManager())
+	for kind, step := range map[string]uint32{"": 4, "none": 4, "pmi2": environ.BatchStep} {
+		order := mpiOrder(0, []uint32{1, 1}, 0)
+		order.Steps[0].Step.Id = step
+		if manager, err := Plan(Request{Order: order, Options: &apiv1.TaskOptions{Mpi: kind}}); err != nil || manager != nil {
+			t.Errorf("%q for step %d: %v, %v", kind, step, manager, err)
 		}
 	}
 }
@@ -106,15 +104,15 @@ func TestWhereRanksAreIsSaidOnlyIfItIsKnown(t *testing.T) {
 		{"arbitrary", []uint32{2, 2}, 0, []uint32{0, 1}, ""},
 	} {
 		step := mpiOrder(c.node, c.counts, c.ranks...).GetSteps()[0]
-		if got := mapping(source{options: &apiv1.TaskOptions{Distribution: c.distribution}}, step); got != c.want {
+		if got := processMapping(c.distribution, step); got != c.want {
 			t.Errorf("%s of %v, ranks %v: %q, want %q", c.distribution, c.counts, c.ranks, got, c.want)
 		}
 	}
 	step := mpiOrder(0, []uint32{1, 1}, 0).GetSteps()[0]
-	if step.MasterAddress, step.PmiPort = "fd00::1", 4000; managerAddress(step) != "[fd00::1]:4000" {
-		t.Error(managerAddress(step))
+	if step.MasterAddress, step.PmiPort = "fd00::1", 4000; RootAddress(step) != "[fd00::1]:4000" {
+		t.Error(RootAddress(step))
 	}
-	if step.PmiPort = 0; managerAddress(step) != "" {
-		t.Error(managerAddress(step))
+	if step.PmiPort = 0; RootAddress(step) != "" {
+		t.Error(RootAddress(step))
 	}
 }

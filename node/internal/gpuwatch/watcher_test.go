@@ -1,13 +1,9 @@
-package node
+package gpuwatch
 
 import (
 	"context"
 	"log/slog"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,7 +14,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/gpu"
-	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/conditions"
 )
 
 // fakeGPUs are accelerators of which is known what a test says.
@@ -83,21 +79,20 @@ func (f *fakeGPUs) Processes(context.Context) ([]*nodev1.GpuProcess, error) {
 	return f.processes, nil
 }
 
-// withGPUs runs the loop of accelerators of an agent that is otherwise still.
-func withGPUs(t *testing.T, f *fakeGPUs, gpus []*apiv1.Gpu, test func(a *Agent, other <-chan bool)) {
+// withGPUs runs a Watcher in virtual time.
+func withGPUs(t *testing.T, f *fakeGPUs, gpus []*apiv1.Gpu, test func(w *Watcher, other <-chan bool)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		f.changed = make(chan struct{})
-		a := &Agent{
-			log: slog.New(slog.DiscardHandler), news: make(chan struct{}, 1), used: make(chan struct{}, 1), resumed: make(chan struct{}, 1), attempts: map[attemptKey]*attempt{},
-			cfg:    Config{Dir: dir, Spec: &apiv1.NodeSpec{Name: "n1", Cpus: 4, Gpus: gpus}, Accelerators: f},
-			health: health.New(health.Config{Dir: filepath.Join(dir, "health"), Node: "n1", Log: slog.New(slog.DiscardHandler), Changed: func() {}}),
-		}
-		a.ailments.byOwner, a.ailments.judged = map[string][]*apiv1.Condition{}, map[string]bool{ownerAgent: true}
+		log := slog.New(slog.DiscardHandler)
+		w := New(Config{
+			Dir: dir, Spec: &apiv1.NodeSpec{Name: "n1", Cpus: 4, Gpus: gpus}, Monitor: f, Log: log,
+			LiveCookies: func() []string { return nil }, Conditions: conditions.NewSet(func() {}, log),
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		other := make(chan bool, 1)
-		go func() { other <- a.gpuLoop(ctx) }()
-		test(a, other)
+		go func() { other <- w.Run(ctx) }()
+		test(w, other)
 		cancel()
 		synctest.Wait()
 	})
@@ -106,15 +101,15 @@ func withGPUs(t *testing.T, f *fakeGPUs, gpus []*apiv1.Gpu, test func(a *Agent, 
 func TestAProbeThatSaysNothingIsNoFailureAndTakesNothingBack(t *testing.T) {
 	f := &fakeGPUs{inventory: twoGPUs(), findings: []gpu.Finding{{
 		Verdict: gpu.Unknown, Severity: gpu.SeverityDegraded, Code: gpu.CodeProbeTimeout, Reason: "unknown: no answer", EndsWork: true}}}
-	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(a *Agent, _ <-chan bool) {
+	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(w *Watcher, _ <-chan bool) {
 		synctest.Wait()
-		if _, known := a.conditions(); known {
+		if _, known := w.cfg.Conditions.List(Owner); known {
 			t.Error("something is said of GPUs that were never read: what was known before would be cleared")
 		}
 		time.Sleep(unknownAfter + time.Second)
 		synctest.Wait()
-		list, known := a.conditions()
-		if !known || len(list) != 1 || list[0].Code != codeGPUUnknown || list[0].Severity != severityInfo || list[0].EndsWork {
+		list, known := w.cfg.Conditions.List(Owner)
+		if !known || len(list) != 1 || list[0].Code != codeUnknown || list[0].Severity != conditions.Info || list[0].EndsWork {
 			t.Fatalf("%v %v", known, list)
 		}
 		// A GPU that is known to be lost stays lost while the probe is silent.
@@ -122,8 +117,8 @@ func TestAProbeThatSaysNothingIsNoFailureAndTakesNothingBack(t *testing.T) {
 			f.findings = append(f.findings, gpu.Finding{Verdict: gpu.Failed, Severity: gpu.SeverityFailed, Code: gpu.CodeLost, UUID: "GPU-b", Devices: []uint32{1}, EndsWork: true})
 		})
 		synctest.Wait()
-		list, _ = a.conditions()
-		if len(list) != 2 || list[1].Severity != severityFailed || list[1].GpuMask[0] != 2 {
+		list, _ = w.cfg.Conditions.List(Owner)
+		if len(list) != 2 || list[1].Severity != conditions.Failed || list[1].GpuMask[0] != 2 {
 			t.Errorf("%v", list)
 		}
 	})
@@ -135,7 +130,7 @@ func TestTheNodeJoinsAgainWhenItsGPUsAreOthersForGood(t *testing.T) {
 	if spec[0].CpuMask[0] != 0xf {
 		t.Errorf("CPUs that the node does not offer: %x", spec[0].CpuMask)
 	}
-	withGPUs(t, f, spec, func(a *Agent, other <-chan bool) {
+	withGPUs(t, f, spec, func(w *Watcher, other <-chan bool) {
 		more := twoGPUs()
 		number := uint32(2)
 		more.Devices = append(more.Devices, &nodev1.GpuDevice{Index: 2, Number: &number, Uuid: "GPU-c", Type: "h100"})
@@ -159,18 +154,18 @@ func TestTheNodeJoinsAgainWhenItsGPUsAreOthersForGood(t *testing.T) {
 func TestAProcessOfNoJobOnAGPUIsAConditionUntilItIsGone(t *testing.T) {
 	f := &fakeGPUs{inventory: twoGPUs(), readings: &nodev1.GpuHealth{}, processes: []*nodev1.GpuProcess{
 		{Uuid: "GPU-b", Index: 1, Pid: 4242, Command: "python", Use: nodev1.GpuUse_GPU_USE_COMPUTE}}}
-	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(a *Agent, _ <-chan bool) {
-		a.used <- struct{}{} // a job has left
-		time.Sleep(processesSettle + time.Second)
+	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(w *Watcher, _ <-chan bool) {
+		w.JobEnded()
+		time.Sleep(scanAfterJob + time.Second)
 		synctest.Wait()
-		list, _ := a.conditions()
+		list, _ := w.cfg.Conditions.List(Owner)
 		if len(list) != 1 || list[0].Owner != "gpu" || list[0].Code != gpu.CodeProcessLeft || list[0].GpuMask[0] != 2 || !strings.Contains(list[0].Reason, "4242") {
 			t.Fatalf("%v", list)
 		}
 		f.set(func(f *fakeGPUs) { f.processes = nil })
-		time.Sleep(2 * processesAgain)
+		time.Sleep(2 * strayScanInterval)
 		synctest.Wait()
-		if list, _ := a.conditions(); len(list) != 0 {
+		if list, _ := w.cfg.Conditions.List(Owner); len(list) != 0 {
 			t.Errorf("it is gone, and the condition stays: %v", list)
 		}
 	})
@@ -178,82 +173,41 @@ func TestAProcessOfNoJobOnAGPUIsAConditionUntilItIsGone(t *testing.T) {
 
 func TestErrorsOfAGPUAreForgottenWhenAnOperatorPutsTheNodeBackToWork(t *testing.T) {
 	f := &fakeGPUs{inventory: twoGPUs(), readings: &nodev1.GpuHealth{}}
-	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(a *Agent, _ <-chan bool) {
+	withGPUs(t, f, SpecGPUs(twoGPUs(), 4), func(w *Watcher, _ <-chan bool) {
 		f.set(func(f *fakeGPUs) {
 			f.findings = []gpu.Finding{{Verdict: gpu.Failed, Severity: gpu.SeverityFailed, Code: "GPU_XID_79", UUID: "GPU-a", Devices: []uint32{0}, Since: time.Now()}}
 		})
 		synctest.Wait()
-		if list, _ := a.conditions(); len(list) != 1 {
+		if list, _ := w.cfg.Conditions.List(Owner); len(list) != 1 {
 			t.Fatalf("%v", list)
 		}
-		if a.drained(false) {
-			t.Error("a node that was not drained is resumed")
-		}
-		if a.drained(true) || !a.ailments.drained {
-			t.Error("a drain is no resume")
-		}
 		time.Sleep(time.Second)
-		if !a.drained(false) {
-			t.Error("the end of a drain is one")
-		}
-		a.poke(a.resumed)
+		w.ObserveDrain(false, 0)
+		w.ObserveDrain(true, 0)
 		synctest.Wait()
-		if list, _ := a.conditions(); len(list) != 0 {
+		if list, _ := w.cfg.Conditions.List(Owner); len(list) != 1 {
+			t.Error("the error was cleared without a resume")
+		}
+		w.ObserveDrain(false, 0)
+		synctest.Wait()
+		if list, _ := w.cfg.Conditions.List(Owner); len(list) != 0 {
 			t.Errorf("the error is still remembered: %v", list)
 		}
 	})
 }
 
-func TestAProcessThatCannotBeKilledKeepsOnlyItsDevicesAndOnlyWhileItExists(t *testing.T) {
-	sleeper := exec.Command("sleep", "1000")
-	if err := sleeper.Start(); err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(t.TempDir(), "stuck")
-	if err := os.WriteFile(path, []byte(`[{"step":"7.0","pid":`+strconv.Itoa(sleeper.Process.Pid)+`,"name":"python","waits":"nv_wait","gpus":[2]},`+
-		`{"step":"6.0","pid":`+strconv.Itoa(sleeper.Process.Pid)+`,"start":1,"gpus":[1]}]`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	var l ailments
-	l.loadStuck(path)
-	c := l.stuckTasks()
-	if c == nil || c.Code != codeStuck || len(c.GpuMask) != 1 || c.GpuMask[0] != 2 || !strings.Contains(c.Reason, "nv_wait") || strings.Contains(c.Reason, "6.0") {
-		t.Errorf("%v", c) // the second is another process with the same number
-	}
-	_, _ = sleeper.Process.Kill(), sleeper.Wait()
-	if c := l.stuckTasks(); c != nil {
-		t.Errorf("it is gone: %v", c)
-	}
-}
-
-func TestAClockIsWrongOnlyIfSeveralAnswersSaySo(t *testing.T) {
-	var l ailments
-	now := time.Unix(1_000_000, 0)
-	for i := range clockStrikes {
-		if c := l.clock(); c != nil {
-			t.Fatalf("after %d answers: %v", i, c)
-		}
-		l.told(now.Add(2*clockFar), now)
-	}
-	if c := l.clock(); c == nil || c.Severity != severityDegraded {
-		t.Errorf("%v", c)
-	}
-	l.told(now, now)
-	if c := l.clock(); c != nil {
-		t.Errorf("it is right again: %v", c)
-	}
-}
-
-func TestADrainBetweenTwoAnswersIsNoticed(t *testing.T) {
-	a := new(Agent)
-	if first, same, more := a.countResumes(3), a.countResumes(3), a.countResumes(4); first || same || !more || a.ailments.resumed.IsZero() {
+func TestAResumeIsNoticedBetweenTwoResponsesAndAcrossARestart(t *testing.T) {
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	drain := loadDrainState(dir, log)
+	first, same, more := drain.observe(false, 3), drain.observe(false, 3), drain.observe(false, 4)
+	if first || same || !more || drain.lastResume().IsZero() {
 		t.Error(first, same, more)
 	}
-}
-
-func TestAnAllocationOfAnEarlierBootIsOver(t *testing.T) {
-	a := new(Agent)
-	if !a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{BootId: "before"}}) || a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{}}) {
-		t.Error("an attempt without steps is over with its boot, and not before")
+	drain.observe(true, 4)
+	if !loadDrainState(dir, log).observe(false, 5) {
+		t.Error("a restarted agent missed the resume")
+	}
+	if loadDrainState(dir, log).observe(false, 5) {
+		t.Error("the resume counts again after the next restart")
 	}
 }

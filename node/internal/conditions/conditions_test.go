@@ -1,0 +1,101 @@
+package conditions
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+func TestAProcessThatCannotBeKilledKeepsOnlyItsDevicesAndOnlyWhileItExists(t *testing.T) {
+	sleeper := exec.Command("sleep", "1000")
+	if err := sleeper.Start(); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "stuck")
+	if err := os.WriteFile(path, []byte(`[{"step":"7.0","pid":`+strconv.Itoa(sleeper.Process.Pid)+`,"name":"python","waits":"nv_wait","gpus":[2]},`+
+		`{"step":"6.0","pid":`+strconv.Itoa(sleeper.Process.Pid)+`,"start":1,"gpus":[1]}]`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	l := stuckList{path: path}
+	l.load()
+	c := l.check()
+	if c == nil || c.Code != codeStuck || len(c.GpuMask) != 1 || c.GpuMask[0] != 2 || !strings.Contains(c.Reason, "nv_wait") || strings.Contains(c.Reason, "6.0") {
+		t.Errorf("%v", c) // the second is another process with the same number
+	}
+	_, _ = sleeper.Process.Kill(), sleeper.Wait()
+	if c := l.check(); c != nil {
+		t.Errorf("it is gone: %v", c)
+	}
+}
+
+func TestAClockIsWrongOnlyIfSeveralAnswersSaySo(t *testing.T) {
+	var s SelfCheck
+	now := time.Unix(1_000_000, 0)
+	for i := range skewedResponses {
+		if c := s.checkClock(); c != nil {
+			t.Fatalf("after %d answers: %v", i, c)
+		}
+		s.ObserveClock(now.Add(2*maxClockSkew), now)
+	}
+	if c := s.checkClock(); c == nil || c.Severity != Degraded {
+		t.Errorf("%v", c)
+	}
+	s.ObserveClock(now, now)
+	if c := s.checkClock(); c != nil {
+		t.Errorf("it is right again: %v", c)
+	}
+}
+
+func TestASetNotifiesOfChangesOnlyAndKeepsSince(t *testing.T) {
+	changes := 0
+	set := NewSet(func() { changes++ }, slog.New(slog.DiscardHandler))
+	failure := func(since int64) []*apiv1.Condition {
+		return []*apiv1.Condition{{Code: "X", Severity: Failed, Since: &timestamppb.Timestamp{Seconds: since}}}
+	}
+	set.Replace("a", failure(1))
+	set.Replace("a", failure(2))
+	list, complete := set.List("a", "b")
+	if changes != 1 || complete || len(list) != 1 || list[0].Since.Seconds != 1 || !set.HasFailure("a") {
+		t.Errorf("%d changes, complete %t, conditions %v", changes, complete, list)
+	}
+	set.Replace("b", nil)
+	set.Preset("c", []*apiv1.Condition{{Code: "EXPIRED", Expires: &timestamppb.Timestamp{Seconds: 1}}})
+	if list, complete := set.List("a", "b"); changes != 2 || !complete || len(list) != 1 {
+		t.Errorf("%d changes, complete %t, conditions %v", changes, complete, list)
+	}
+}
+
+func TestARetestRunsOnceForEachSeriesOfRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		retest, runs := NewRetest(), 0
+		check := func(context.Context) bool {
+			if retest.Done() {
+				t.Error("done before the checks have run")
+			}
+			runs++
+			return true
+		}
+		go retest.Run(t.Context(), check, func() {})
+		for i, c := range []struct {
+			wanted bool
+			runs   int
+		}{{true, 1}, {true, 1}, {false, 1}, {true, 2}} {
+			retest.SetWanted(c.wanted)
+			synctest.Wait()
+			if runs != c.runs || retest.Done() != c.wanted {
+				t.Errorf("after response %d: %d runs, done %t", i, runs, retest.Done())
+			}
+		}
+	})
+}

@@ -1,0 +1,173 @@
+package conditions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+
+	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+// OwnerAgent owns the conditions that SelfCheck finds.
+const OwnerAgent = "agent"
+
+const (
+	codeStuck     = "TASK_STUCK"
+	codeReadOnly  = "DATA_DIR_READ_ONLY"
+	codeSpoolFull = "SPOOL_FULL"
+	codeClockSkew = "CLOCK_OFF"
+	codeNoCgroups = "NO_CGROUPS"
+)
+
+const (
+	// checkInterval is the time between checks. stuckCheckInterval replaces it while unkillable processes hold devices.
+	checkInterval      = time.Minute
+	stuckCheckInterval = 5 * time.Second
+	// With less than minSpoolBytes free the node gets no work; with less than lowSpoolBytes other nodes are preferred.
+	minSpoolBytes = 32 << 20
+	lowSpoolBytes = 512 << 20
+	// A clock skew of maxClockSkew is reported once skewedResponses responses in a row show it: one may just have been delayed.
+	maxClockSkew    = 10 * time.Second
+	skewedResponses = 3
+)
+
+// SelfCheckConfig is the input of a SelfCheck.
+type SelfCheckConfig struct {
+	// Dir is the agent's directory.
+	Dir string
+	// LacksCgroups is set on a real node whose jobs run without cgroups.
+	LacksCgroups bool
+	// Set receives the results.
+	Set *Set
+	Log *slog.Logger
+}
+
+// SelfCheck checks what the agent itself depends on. Its methods are safe for concurrent use.
+type SelfCheck struct {
+	cfg SelfCheckConfig
+	due wake.Signal
+	// skewed counts the consecutive responses that showed a clock skew.
+	skewed atomic.Int64
+	stuck  stuckList
+}
+
+// NewSelfCheck returns a SelfCheck that has not checked anything yet.
+func NewSelfCheck(cfg SelfCheckConfig) *SelfCheck {
+	return &SelfCheck{cfg: cfg, due: wake.NewSignal(), stuck: stuckList{path: filepath.Join(cfg.Dir, "stuck")}}
+}
+
+// Run checks periodically until ctx ends.
+func (s *SelfCheck) Run(ctx context.Context) {
+	s.stuck.load()
+	for {
+		s.Check()
+		interval := checkInterval
+		if !s.stuck.isEmpty() {
+			interval = stuckCheckInterval
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.due:
+		case <-time.After(interval):
+		}
+	}
+}
+
+// Check runs all checks once and puts the result into the Set.
+func (s *SelfCheck) Check() {
+	now := time.Now()
+	var found []*apiv1.Condition
+	for _, c := range []*apiv1.Condition{checkSpool(s.cfg.Dir), s.checkClock(), s.checkCgroups(), s.stuck.check()} {
+		if c != nil {
+			c.Owner, c.Since, c.Reason = OwnerAgent, timestamppb.New(now), health.Line(c.Reason)
+			found = append(found, c)
+		}
+	}
+	s.cfg.Set.Replace(OwnerAgent, found)
+}
+
+// ObserveClock takes the controller's time from a response, and the node's time at its arrival.
+func (s *SelfCheck) ObserveClock(controller, local time.Time) {
+	if controller.Sub(local).Abs() < maxClockSkew {
+		s.skewed.Store(0)
+	} else {
+		s.skewed.Add(1)
+	}
+}
+
+// AddStuck records processes that could not be killed, and has Run check at once.
+func (s *SelfCheck) AddStuck(processes []StuckProcess) {
+	if len(processes) == 0 {
+		return
+	}
+	if err := s.stuck.add(processes); err != nil {
+		s.cfg.Log.Warn("cannot save the list of unkillable processes; a restarted agent may not know them", "err", err)
+	}
+	s.due.Notify()
+}
+
+func (s *SelfCheck) checkClock() *apiv1.Condition {
+	if s.skewed.Load() < skewedResponses {
+		return nil
+	}
+	return &apiv1.Condition{
+		Code: codeClockSkew, Severity: Degraded,
+		Reason: fmt.Sprintf("the node's clock differs by more than %v from the controllers'", maxClockSkew),
+		Clears: "set the clock and keep it synchronized with NTP",
+	}
+}
+
+func (s *SelfCheck) checkCgroups() *apiv1.Condition {
+	if !s.cfg.LacksCgroups {
+		return nil
+	}
+	return &apiv1.Condition{
+		Code: codeNoCgroups, Severity: Info,
+		Reason: "jobs run without cgroups, so their memory, CPU and device limits are not enforced",
+		Clears: "start the agent as root with --cgroups=on, on a host with writable cgroups",
+	}
+}
+
+// checkSpool checks that the agent's directory is writable and has free space.
+func checkSpool(dir string) *apiv1.Condition {
+	probe := filepath.Join(dir, "probe")
+	err := os.WriteFile(probe, []byte("x\n"), 0o600)
+	_ = os.Remove(probe) // the next check overwrites a leftover
+	switch {
+	case errors.Is(err, unix.EROFS), errors.Is(err, unix.EIO):
+		return &apiv1.Condition{
+			Code: codeReadOnly, Severity: Failed,
+			Reason: "the agent's directory is not writable: " + err.Error(),
+			Clears: "repair the file system, mount it writable, and restart the agent",
+		}
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		return spoolFull(Failed, "no space is left for the agent's directory "+dir)
+	}
+	var stat unix.Statfs_t
+	if unix.Statfs(dir, &stat) != nil {
+		return nil // unknown is no failure
+	}
+	switch free := uint64(stat.Bavail) * uint64(stat.Bsize); {
+	case free < minSpoolBytes:
+		return spoolFull(Failed, fmt.Sprintf("only %d MiB are left for the agent's directory %s", free>>20, dir))
+	case free < lowSpoolBytes:
+		return spoolFull(Degraded, fmt.Sprintf("the file system of the agent's directory %s is nearly full", dir))
+	}
+	return nil
+}
+
+func spoolFull(severity apiv1.ConditionSeverity, reason string) *apiv1.Condition {
+	return &apiv1.Condition{Code: codeSpoolFull, Severity: severity, Reason: reason, Clears: "free some space there"}
+}

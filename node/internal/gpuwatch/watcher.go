@@ -1,0 +1,216 @@
+package gpuwatch
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/gpu"
+	"github.com/muster-hpc/muster/node/internal/conditions"
+	"github.com/muster-hpc/muster/node/internal/usage"
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+// Owner owns the conditions of GPUs.
+const Owner = gpu.Check
+
+// codeUnknown says that the probe gives no readings.
+const codeUnknown = "GPU_UNKNOWN"
+
+const (
+	// maxConditions is the share of GPUs in the 64 conditions of a Sync.
+	maxConditions = 20
+	// refreshInterval is the longest time between evaluations: findings expire without a notification.
+	refreshInterval = time.Minute
+	// unknownAfter is how long the probe may be silent before that is reported.
+	unknownAfter = time.Minute
+	// inventorySettle is how long the inventory must differ from the specification: a GPU that is being reset comes back sooner.
+	inventorySettle = 10 * time.Second
+	// The processes on GPUs are listed firstScanDelay after the start, scanAfterJob after a job has ended, and every scanInterval;
+	// every strayScanInterval while there are processes of no job.
+	firstScanDelay    = 30 * time.Second
+	scanAfterJob      = 2 * time.Second
+	scanInterval      = 5 * time.Minute
+	strayScanInterval = 15 * time.Second
+)
+
+// Monitor is the part of gpu.Monitor that a Watcher uses.
+type Monitor interface {
+	Inventory() (*nodev1.GpuInventory, time.Duration)
+	Readings() *nodev1.GpuHealth
+	Health() []gpu.Finding
+	Changed() <-chan struct{}
+	Forget(uuid string)
+	Processes(ctx context.Context) ([]*nodev1.GpuProcess, error)
+}
+
+// Config is the input of a Watcher.
+type Config struct {
+	// Dir is the agent's directory.
+	Dir string
+	// Spec is the specification that the node joins with.
+	Spec *apiv1.NodeSpec
+	// Monitor is used by Run only.
+	Monitor Monitor
+	// LiveCookies returns the cookies of the steps that have not ended.
+	LiveCookies func() []string
+	// Conditions receives the results.
+	Conditions *conditions.Set
+	Log        *slog.Logger
+}
+
+// Watcher keeps the conditions of a node's GPUs up to date.
+type Watcher struct {
+	cfg               Config
+	drain             *drainState
+	resumed, jobEnded wake.Signal
+
+	// The fields below belong to Run.
+	started  time.Time
+	nextScan time.Time
+	// strays are the findings about processes of no job, from the last successful scan.
+	strays []gpu.Finding
+	// mismatchSince is zero while the inventory matches the specification.
+	mismatchSince time.Time
+	// clearedUntil is the last resume for which errors were cleared.
+	clearedUntil time.Time
+}
+
+// New reads the drain state that an earlier agent left. It starts nothing.
+func New(cfg Config) *Watcher {
+	return &Watcher{cfg: cfg, drain: loadDrainState(cfg.Dir, cfg.Log), resumed: wake.NewSignal(), jobEnded: wake.NewSignal()}
+}
+
+// ObserveDrain takes from a response whether an operator has the node drained, and how often it was resumed.
+func (w *Watcher) ObserveDrain(drained bool, resumes uint32) {
+	if w.drain.observe(drained, resumes) {
+		w.resumed.Notify()
+	}
+}
+
+// JobEnded schedules a scan for processes that the job left on its GPUs.
+func (w *Watcher) JobEnded() { w.jobEnded.Notify() }
+
+// Run watches until ctx ends, or until the inventory has differed from the specification for inventorySettle.
+func (w *Watcher) Run(ctx context.Context) (inventoryChanged bool) {
+	w.started = time.Now()
+	w.nextScan = w.started.Add(firstScanDelay)
+	for {
+		changed := w.cfg.Monitor.Changed()
+		now := time.Now()
+		w.clearErrorsAfterResume()
+		if w.hasInventoryChanged(now) {
+			return true
+		}
+		if !now.Before(w.nextScan) {
+			w.scanProcesses(ctx)
+		}
+		w.publishConditions(now)
+		select {
+		case <-ctx.Done():
+			return false
+		case <-changed:
+		case <-w.resumed:
+		case <-w.jobEnded:
+			w.nextScan = time.Now().Add(scanAfterJob)
+		case <-time.After(w.nextDelay()):
+		}
+	}
+}
+
+func (w *Watcher) nextDelay() time.Duration {
+	delay := min(refreshInterval, time.Until(w.nextScan))
+	if !w.mismatchSince.IsZero() {
+		delay = min(delay, inventorySettle)
+	}
+	if w.cfg.Monitor.Readings() == nil {
+		delay = min(delay, unknownAfter/4)
+	}
+	return max(delay, time.Second)
+}
+
+// clearErrorsAfterResume drops the errors that the operator has dealt with. The probe finds a persisting fault again.
+func (w *Watcher) clearErrorsAfterResume() {
+	resumedAt := w.drain.lastResume()
+	if !resumedAt.After(w.clearedUntil) {
+		return
+	}
+	w.clearedUntil = resumedAt
+	cleared := map[string]bool{}
+	for _, f := range w.cfg.Monitor.Health() {
+		isOldError := f.UUID != "" && f.Since.Before(resumedAt) && f.Code != gpu.CodeProcessLeft
+		if isOldError && !cleared[f.UUID] {
+			cleared[f.UUID] = true
+			w.cfg.Log.Info("the node was resumed; clearing the errors of a GPU", "gpu", f.UUID, "code", f.Code)
+			w.cfg.Monitor.Forget(f.UUID)
+		}
+	}
+}
+
+func (w *Watcher) hasInventoryChanged(now time.Time) bool {
+	inventory, _ := w.cfg.Monitor.Inventory()
+	if inventory == nil || matchesSpec(inventory, w.cfg.Spec) {
+		w.mismatchSince = time.Time{}
+		return false
+	}
+	if w.mismatchSince.IsZero() {
+		w.mismatchSince = now
+	}
+	return now.Sub(w.mismatchSince) >= inventorySettle
+}
+
+// scanProcesses updates strays. A failed scan leaves them as they are.
+func (w *Watcher) scanProcesses(ctx context.Context) {
+	inventory, _ := w.cfg.Monitor.Inventory()
+	w.nextScan = time.Now().Add(scanInterval)
+	if len(inventory.GetDevices()) == 0 {
+		return
+	}
+	processes, err := w.cfg.Monitor.Processes(ctx)
+	if err != nil {
+		w.cfg.Log.Debug("cannot list the processes on the GPUs", "err", err)
+		return
+	}
+	cookies := w.cfg.LiveCookies()
+	w.strays = gpu.Left(inventory, processes, func(pid uint32) bool { return usage.BelongsToStep(int(pid), cookies) })
+	if len(w.strays) > 0 {
+		w.nextScan = time.Now().Add(strayScanInterval)
+	}
+}
+
+func (w *Watcher) publishConditions(now time.Time) {
+	awaitsFirstReading := w.cfg.Monitor.Readings() == nil && now.Sub(w.started) < unknownAfter
+	if awaitsFirstReading {
+		return
+	}
+	findings := append(w.healthFindings(now), w.strays...)
+	inventory, _ := w.cfg.Monitor.Inventory()
+	list := gpu.Conditions(inventory, findings)
+	for _, c := range list {
+		c.GpuMask = truncateMask(c.GpuMask, len(w.cfg.Spec.GetGpus()))
+	}
+	// A failure only of GPUs that the controllers do not know yet now has an empty mask, which would fail the whole node.
+	list = slices.DeleteFunc(list, func(c *apiv1.Condition) bool { return len(c.GpuMask) == 0 && c.Severity == conditions.Failed })
+	w.cfg.Conditions.Replace(Owner, list[:min(len(list), maxConditions)])
+}
+
+// healthFindings returns the monitor's findings. Silence of the probe is left out while it is brief, and then is information only.
+func (w *Watcher) healthFindings(now time.Time) []gpu.Finding {
+	var findings []gpu.Finding
+	for _, f := range w.cfg.Monitor.Health() {
+		isSilence := f.UUID == "" && len(f.Devices) == 0 && f.Verdict == gpu.Unknown
+		if isSilence {
+			isBrief := !f.Since.IsZero() && now.Sub(f.Since) < unknownAfter && w.cfg.Monitor.Readings() != nil
+			if isBrief {
+				continue
+			}
+			f.Code, f.Severity, f.EndsWork = codeUnknown, gpu.SeverityInfo, false
+		}
+		findings = append(findings, f)
+	}
+	return findings
+}

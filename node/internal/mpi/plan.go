@@ -1,0 +1,143 @@
+package mpi
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/run/pmi"
+)
+
+// secretVariable holds the secret that srun generates for a step. It travels in the step's environment, which only the owner and
+// the step's nodes may read. Tasks do not get it.
+const secretVariable = "MUSTER_PMI_SECRET"
+
+// minSecretLength keeps the secret from being guessed.
+const minSecretLength = 16
+
+// Request describes one step on one node.
+type Request struct {
+	// Order is the attempt's order, with exactly this step.
+	Order   *nodev1.DesiredAttempt
+	Options *apiv1.TaskOptions
+	// Environment is the one that was submitted with the step.
+	Environment []string
+	// TaskAddress is the address at which other nodes reach this node's tasks.
+	TaskAddress string
+}
+
+// Plan returns the process manager that a step asks for, or nil if it asks for none. Every error is the user's fault.
+func Plan(r Request) (*supervisorv1.ProcessManager, error) {
+	step, kind := r.Order.GetSteps()[0], r.Options.GetMpi()
+	if step.GetStep().GetId() == environ.BatchStep || kind == "" || kind == "none" {
+		return nil, nil
+	}
+	if kind != "pmi2" {
+		return nil, fmt.Errorf("unsupported --mpi type %.40q; use pmi2, which also serves PMI-1, or none", kind)
+	}
+	size := step.GetStep().GetNumTasks()
+	manager := &supervisorv1.ProcessManager{
+		Size:         size,
+		UniverseSize: max(r.Order.GetNumTasks(), size),
+		Node:         step.GetNodeIndex(),
+		Nodes:        uint32(len(step.GetTasksPerNode())),
+		NodeList:     step.GetStep().GetNodeList(),
+		Mapping:      processMapping(r.Options.GetDistribution(), step),
+	}
+	if manager.Nodes > 1 {
+		secret := findSecret(r.Environment)
+		if len(secret) < minSecretLength {
+			return nil, fmt.Errorf("MPI tasks on several nodes need %s with at least %d random characters in the step's environment, "+
+				"so that the nodes can authenticate each other; srun sets it", secretVariable, minSecretLength)
+		}
+		manager.Key = deriveKey(secret, r.Order)
+	}
+	if address, err := netip.ParseAddr(r.TaskAddress); err == nil {
+		manager.Listen = address.String()
+	}
+	return manager, nil
+}
+
+// RootAddress is where the process manager of a step's first node serves the other nodes; empty if it does not.
+func RootAddress(step *nodev1.DesiredStep) string {
+	if step.GetPmiPort() == 0 || step.GetMasterAddress() == "" || step.GetStep().GetId() == environ.BatchStep {
+		return ""
+	}
+	return net.JoinHostPort(step.GetMasterAddress(), strconv.FormatUint(uint64(step.GetPmiPort()), 10))
+}
+
+// findSecret returns the last value of secretVariable.
+func findSecret(environment []string) string {
+	for _, variable := range slices.Backward(environment) {
+		if value, ok := strings.CutPrefix(variable, secretVariable+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// deriveKey binds a secret to one placement of one step. Nodes of different releases must agree on the hashed text.
+func deriveKey(secret string, order *nodev1.DesiredAttempt) []byte {
+	fence, step := order.GetFence(), order.GetSteps()[0].GetStep()
+	mac := hmac.New(sha256.New, []byte(secret))
+	_, _ = fmt.Fprintf(mac, "process manager of %d.%d.%d.%d.%d", // writing to a hash never fails
+		order.GetJob().GetId(), fence.GetIncarnation(), fence.GetAttempt(), fence.GetPlacement(), step.GetId())
+	return mac.Sum(nil)
+}
+
+// processMapping returns PMI_process_mapping, or "" for a layout that this node cannot reconstruct.
+func processMapping(distribution string, step *nodev1.DesiredStep) string {
+	if len(step.GetStep().GetSpec().GetResources().GetTaskNodes()) > 0 {
+		return ""
+	}
+	var nodeOfRank []uint32
+	overNodes, _, _ := strings.Cut(distribution, ":") // the rest distributes over CPUs
+	switch overNodes {
+	case "", "block":
+		nodeOfRank = distributeInBlocks(step.GetTasksPerNode())
+	case "cyclic":
+		nodeOfRank = distributeCyclically(step.GetTasksPerNode())
+	default:
+		return ""
+	}
+	for _, rank := range step.GetRanks() {
+		controllersAgree := uint64(rank) < uint64(len(nodeOfRank)) && nodeOfRank[rank] == step.GetNodeIndex()
+		if !controllersAgree {
+			return ""
+		}
+	}
+	return pmi.Mapping(nodeOfRank)
+}
+
+func distributeInBlocks(tasksPerNode []uint32) (nodeOfRank []uint32) {
+	for node, tasks := range tasksPerNode {
+		for range tasks {
+			nodeOfRank = append(nodeOfRank, uint32(node))
+		}
+	}
+	return nodeOfRank
+}
+
+func distributeCyclically(tasksPerNode []uint32) (nodeOfRank []uint32) {
+	if len(tasksPerNode) == 0 {
+		return nil
+	}
+	for round := range slices.Max(tasksPerNode) {
+		for node, tasks := range tasksPerNode {
+			if round < tasks {
+				nodeOfRank = append(nodeOfRank, uint32(node))
+			}
+		}
+	}
+	return nodeOfRank
+}

@@ -1,0 +1,155 @@
+package usage
+
+import (
+	"os"
+	"slices"
+	"strconv"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/ops/procstat"
+)
+
+const (
+	// maxListedPIDs bounds the process ids listed for one task, to keep the response small.
+	maxListedPIDs = 1000
+	// maxAncestors bounds the search for the step that a process belongs to.
+	maxAncestors = 64
+	// tickMS is the length of a clock tick in /proc.
+	tickMS = 1000 / procstat.TicksPerSecond
+)
+
+// Step is a running step on this node.
+type Step struct {
+	ID uint32
+	// Cookie is the value of run.CookieVariable in the environment of its tasks.
+	Cookie string
+	Ranks  []uint32
+	// Cgroup is nil on a node without cgroups.
+	Cgroup *cgroup.Group
+}
+
+// Sample returns the usage of each task of the steps, in their order. fromCgroups reports that cgroups accounted the CPU time,
+// which then includes processes that have exited.
+func Sample(steps []Step) (tasks []*nodev1.TaskUsage, fromCgroups bool) {
+	if len(steps) == 0 {
+		return nil, false
+	}
+	table := readProcessTable()
+	for _, step := range steps {
+		pids := step.pidsFromCgroup()
+		if len(pids) == 0 {
+			pids = table.pidsByCookie(step.Cookie)
+		}
+		for _, rank := range step.Ranks {
+			task := table.sumUsage(pids[rank])
+			task.StepId, task.Rank = step.ID, rank
+			tasks = append(tasks, task)
+			if step.Cgroup == nil {
+				continue
+			}
+			if used := step.Cgroup.FindTask(rank).Usage(); used.UserNS+used.SystemNS > 0 {
+				task.UserMs, task.SystemMs = used.UserNS/1e6, used.SystemNS/1e6
+				fromCgroups = true
+			}
+		}
+	}
+	return tasks, fromCgroups
+}
+
+// BelongsToStep reports whether a process or one of its ancestors was started with one of the cookies.
+func BelongsToStep(pid int, cookies []string) bool {
+	for range maxAncestors {
+		if pid <= 1 {
+			return false
+		}
+		cookie := readEnviron(pid).lookup(run.CookieVariable)
+		if cookie != "" && slices.Contains(cookies, cookie) {
+			return true
+		}
+		p, err := procstat.Read(pid)
+		if err != nil {
+			return false
+		}
+		pid = p.Parent
+	}
+	return false
+}
+
+// pidsFromCgroup returns the processes of each rank; nothing if tasks have no cgroups of their own.
+func (s Step) pidsFromCgroup() map[uint32][]int {
+	if s.Cgroup == nil || !s.Cgroup.CountsTasks() {
+		return nil
+	}
+	byRank := map[uint32][]int{}
+	for _, rank := range s.Ranks {
+		if pids, err := s.Cgroup.FindTask(rank).Procs(); err == nil && len(pids) > 0 {
+			byRank[rank] = pids
+		}
+	}
+	return byRank
+}
+
+// pidsByCookie returns the processes of each rank: those with the cookie and the rank in their environment, and their descendants.
+func (t processTable) pidsByCookie(cookie string) map[uint32][]int {
+	marked := map[int]uint32{}
+	for pid := range t {
+		env := readEnviron(pid)
+		if env.lookup(run.CookieVariable) != cookie {
+			continue
+		}
+		if rank, err := strconv.ParseUint(env.lookup("SLURM_PROCID"), 10, 32); err == nil {
+			marked[pid] = uint32(rank)
+		}
+	}
+	byRank := map[uint32][]int{}
+	for pid := range t {
+		if rank, ok := t.inheritedRank(pid, marked); ok {
+			byRank[rank] = append(byRank[rank], pid)
+		}
+	}
+	return byRank
+}
+
+// inheritedRank returns the rank of the nearest marked ancestor of a process, itself included.
+func (t processTable) inheritedRank(pid int, marked map[int]uint32) (uint32, bool) {
+	for depth := 0; pid > 1 && depth < len(t); depth++ { // reused ids can form a cycle
+		if rank, ok := marked[pid]; ok {
+			return rank, true
+		}
+		pid = t[pid].Parent
+	}
+	return 0, false
+}
+
+// sumUsage adds up the processes of one task. MaxRssKb is a lower bound: the peak of the largest process, or the current sum.
+func (t processTable) sumUsage(pids []int) *nodev1.TaskUsage {
+	slices.Sort(pids)
+	pageKB := uint64(os.Getpagesize()) / 1024
+	sum := new(nodev1.TaskUsage)
+	var earliestStart uint64
+	for _, pid := range pids {
+		p, ok := t[pid]
+		if !ok {
+			continue // it started after the table was read, or has exited
+		}
+		if sum.Pid == 0 || p.StartTicks < earliestStart {
+			sum.Pid, earliestStart = uint32(pid), p.StartTicks
+		}
+		sum.UserMs += (p.UserTicks + p.ChildUserTicks) * tickMS
+		sum.SystemMs += (p.SystemTicks + p.ChildSystemTicks) * tickMS
+		sum.RssKb += p.ResidentPages * pageKB
+		sum.VirtualKb += p.VirtualBytes / 1024
+		sum.MajorFaults += p.MajorFaults
+		sum.MaxRssKb = max(sum.MaxRssKb, readCounter(pid, "status", "VmHWM:"))
+		sum.ReadBytes += readCounter(pid, "io", "read_bytes:")
+		sum.WriteBytes += readCounter(pid, "io", "write_bytes:")
+		if len(sum.Pids) < maxListedPIDs {
+			sum.Pids = append(sum.Pids, uint32(pid))
+		}
+	}
+	sum.MaxRssKb = max(sum.MaxRssKb, sum.RssKb)
+	return sum
+}

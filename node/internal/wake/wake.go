@@ -1,0 +1,46 @@
+package wake
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+// Signal wakes one goroutine, which receives from it. Notifications that arrive before the receive count as one.
+type Signal chan struct{}
+
+// NewSignal returns a signal that has not been notified.
+func NewSignal() Signal { return make(Signal, 1) }
+
+// Notify never blocks, so it may be called under any lock. On a nil Signal it does nothing.
+func (s Signal) Notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// Wait waits for a notification. It returns false if ctx ended first.
+func (s Signal) Wait(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-s:
+		return true
+	}
+}
+
+// Sleep waits for d. It returns false if ctx ended first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-timer.C:
+		return true
+	}
+}
+
+// Jitter returns a random delay between d/2 and d, so that the nodes of a cluster do not retry in step.
+func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
