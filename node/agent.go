@@ -4,15 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -21,7 +17,12 @@ import (
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/confine"
+	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/internal/lease"
+	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/retention"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/internal/wake"
@@ -102,64 +103,70 @@ type Config struct {
 }
 
 // Agent is one agent of one node. Its methods are safe for concurrent use.
+//
+// It owns the attempts and steps on the node, the orders for them and the lease, under one lock. Everything else is a part with its
+// own state. README.md lists the parts, their goroutines and the lock order.
 type Agent struct {
-	cfg      Config
-	log      *slog.Logger
-	boot     func() time.Duration
+	// The fields down to mu are set by Open and do not change.
+	cfg  Config
+	log  *slog.Logger
+	boot func() time.Duration
+	identity
+	timeouts timeouts
+	// lock is the locked file that excludes other agents; nil in a lease keeper.
 	lock     *os.File
-	instance *apiv1.Instance
-	// reborn: the directory was that of the node before the machine was booted anew.
-	reborn bool
-	// kernelBoot is the kernel's boot id, which supervisors know; the instance's may be a declared one.
-	kernelBoot string
-	journal    *journal.Journal
-	// supervisors launches them; own says that the pool is the agent's.
-	supervisors *run.Pool
-	own         bool
-	isolation   confine.Node
-	binder      binder
-	blobs       *blobs.Fetcher
-	// forceAfter and stuckAfter are the constants, and pulse is made of them; tests have less patience.
-	forceAfter, stuckAfter time.Duration
-	pulse                  pulse
+	handover *handover.Handover
+	journal  *journal.Journal
 
-	// conditions collects what selfCheck, gpus and storage find. health runs the site's programs and keeps their results itself.
+	// Contact with the controllers and with other nodes.
+	members  *membership.Membership
+	client   *contact.Client
+	peerBook *peers.Book
+	poller   *peers.Poller
+	prober   *peers.Prober
+
+	// Health. conditions collects what selfCheck, gpus and storage find; health runs the site's programs and keeps their results.
 	conditions *conditions.Set
 	selfCheck  *conditions.SelfCheck
 	gpus       *gpuwatch.Watcher
+	storage    *storage.Monitor
 	health     *health.Checks
 	retest     *conditions.Retest
-	// storage checks the directories of jobs.
-	storage *storage.Monitor
-	// ledger looks after the checkpoints of jobs, nil if nobody does; progress hears their heartbeats.
-	ledger   *ledger.Keeper
-	progress *progress.Watch
+
+	// Launching steps and watching jobs. ledger is nil if the agent does not look at checkpoints.
+	blobs       *blobs.Fetcher
+	paths       jobPaths
+	binder      binder
+	isolation   confine.Node
+	supervisors *run.Pool
+	ledger      *ledger.Keeper
+	progress    *progress.Watch
 
 	// work wakes the loop that reconciles; news has a Sync sent at once.
 	work, news wake.Signal
-	// wg counts what Run started and waits for.
+	// wg counts the goroutines that Run waits for.
 	wg sync.WaitGroup
 
 	mu       sync.Mutex
 	attempts map[attemptKey]*attempt
-	// stopped: Run has ended, and timers do nothing any more.
-	stopped bool
+	control  control
+	rollback rollback
+	lease    *lease.Lease
+	// leaseTimer fires when the lease ends; nil before the first grant.
+	leaseTimer *time.Timer
+	retention  *retention.Policy
+	// highest is the highest job id of attempts that were forgotten: a restored cluster must not give it out again.
+	highest uint32
 	// changed is closed and replaced whenever something that readers may wait for has changed.
 	changed chan struct{}
-	control control
-	// membership is the cluster that the node belongs to; rollback is the last time that its state went back.
-	membership membership
-	rollback   rollback
-	lease      lease
-	alone      alone
-	detour     detour
-	outage     outageState
-	// inquiries are the questions about peers that are asked now; asked wakes who looks into them.
-	inquiries []*inquiry
-	asked     wake.Signal
-	// highest is the highest job id of attempts that were forgotten: a restored cluster must not give it out again.
-	highest   uint32
-	retention *retention.Policy
+	// stopped is set when Run has ended. Timers then do nothing.
+	stopped bool
+}
+
+// timeouts bound the waits for supervisors and processes. They are the constants of limits.go; tests shorten them.
+type timeouts struct {
+	forceAfter, stuckAfter time.Duration
+	ping                   pingTimeouts
 }
 
 // attemptKey names one placement of one attempt.
@@ -202,130 +209,18 @@ type attempt struct {
 	unchecked bool
 }
 
-// ErrDirInUse is the error of Open for a directory that another agent has.
-var ErrDirInUse = errors.New("another agent uses the directory")
-
-// Open takes possession of the directory, reads what earlier lives of the agent left there, and adopts nothing yet:
-// Run does. The error wraps ErrDirInUse if another agent has the directory.
-func Open(cfg Config) (*Agent, error) {
-	a := &Agent{
-		cfg: cfg, log: cfg.Log.With("node", cfg.Spec.GetName()), boot: cfg.Boot,
-		work: wake.NewSignal(), news: wake.NewSignal(), changed: make(chan struct{}),
-		alone: alone{wake: make(chan struct{}, 1), stop: func() {}}, asked: make(chan struct{}, 1),
-		attempts:   make(map[attemptKey]*attempt),
-		forceAfter: forceAfter, stuckAfter: stuckAfter, pulse: pulse{pulseEvery, commandTimeout, pulsePatience},
-	}
-	if a.boot == nil {
-		a.boot = func() time.Duration { return time.Duration(run.BootNow()) }
-	}
-	if a.cfg.Blobs == nil {
-		a.cfg.Blobs = NewBlobCache()
-	}
-	if a.supervisors = cfg.Supervisors; a.supervisors == nil {
-		a.supervisors, a.own = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log), true
-	}
-	a.isolation = confine.Node{Spec: cfg.Spec, Cgroups: cfg.Groups, Private: cfg.Private, BindCPUs: cfg.BindCPUs}
-	a.binder = newBinder(a.isolation)
-	a.conditions = conditions.NewSet(a.news.Notify, a.log)
-	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)
-	a.blobs = &blobs.Fetcher{Cache: &a.cfg.Blobs.cache, Refusal: cfg.Refusal, Log: a.log,
-		GetBlob: func(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error) {
-			return a.way().GetBlob(ctx, req)
-		}}
-	a.lease.sent = make(map[uint64]time.Duration)
-	if err := a.open(); err != nil {
-		return nil, errors.Join(err, a.Close())
-	}
-	return a, nil
-}
-
-func (a *Agent) open() error {
-	if err := openDir(a.cfg.Dir); err != nil {
-		return err
-	}
-	if err := a.takeDirectory(); err != nil {
-		return err
-	}
-	// An instance lasts a boot, and so does this clock: numbers go on rising after those of an earlier agent or keeper.
-	a.control.sequence = uint64(a.boot() / time.Microsecond)
-	if err := a.loadMembership(); err != nil {
-		return err
-	}
-	if err := openDir(a.stepsDir()); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(a.attemptsDir(), 0o700); err != nil {
-		return fmt.Errorf("make the agent's directory: %w", err)
-	}
-	var err error
-	if a.kernelBoot, err = run.BootID(); err != nil {
-		return err
-	}
-	boot := a.cfg.BootID
-	if boot == "" {
-		boot = a.kernelBoot
-	}
-	if a.instance, a.reborn, err = loadInstance(filepath.Join(a.cfg.Dir, "instance"), boot); err != nil {
-		return err
-	}
-	var damage *journal.Damage
-	if a.journal, damage, err = journal.Open(filepath.Join(a.reportsDir(), "journal")); err != nil {
-		return err
-	}
-	if damage != nil {
-		a.log.Warn("the end of the journal was damaged and cut off; the ends of steps are taken from their directories",
-			"offset", damage.Offset, "bytes", damage.Bytes, "why", damage.Why)
-	}
-	a.openHealth(boot)
-	a.loadWitness()
-	if err := a.load(); err != nil {
-		return err
-	}
-	a.openRecovery()
-	return nil
-}
-
-// openDir makes a directory through which users reach the agent's socket and their scripts: others may pass through, but
-// not look around.
-func openDir(dir string) error {
-	if err := os.MkdirAll(dir, 0o711); err != nil {
-		return fmt.Errorf("make the agent's directory: %w", err)
-	}
-	info, err := os.Stat(dir)
-	if err == nil && info.Mode().Perm()&0o111 != 0o111 {
-		err = os.Chmod(dir, info.Mode().Perm()|0o111)
-	}
-	if err != nil {
-		return fmt.Errorf("let users through the agent's directory: %w", err)
-	}
-	return nil
-}
-
-func (a *Agent) lockDir() error {
-	path := filepath.Join(a.cfg.Dir, "lock")
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return fmt.Errorf("lock the agent's directory: %w", err)
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return fmt.Errorf("%w %s; stop the other one, or choose another --dir", ErrDirInUse, a.cfg.Dir)
-		}
-		return fmt.Errorf("lock the agent's directory %s: %w", a.cfg.Dir, err)
-	}
-	a.lock = f
-	return nil
-}
-
 // Run serves until ctx ends, which returns nil and leaves all work running, or until the agent cannot be admitted.
 // It is called once. An agent also returns with ErrSuperseded, a lease keeper with ErrKeeperNotNeeded.
 func (a *Agent) Run(ctx context.Context) error {
+	a.mu.Lock()
+	a.lease.CoverPredecessor(a.peerBook.LeaseLength())
+	a.mu.Unlock()
 	life, end := context.WithCancel(ctx)
 	var replaced error
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		if replaced = a.watchOutage(life); replaced != nil {
+		replaced = a.runHandover(life)
+		if replaced != nil {
 			end()
 		}
 	})
@@ -341,6 +236,9 @@ func (a *Agent) serve(ctx context.Context) error {
 	defer a.wg.Wait()
 	defer a.stopTimers()
 	defer cancel()
+	start := func(loop func(context.Context)) { a.wg.Go(func() { loop(ctx) }) }
+
+	// Running steps are looked after before the join, which may take as long as the controllers are down.
 	if !a.isKeeper() {
 		a.isolation.RemoveStale(ctx, a.unreapedAttempts(), a.log)
 	}
@@ -349,44 +247,48 @@ func (a *Agent) serve(ctx context.Context) error {
 	a.busyNow()
 	a.mu.Unlock()
 	if a.cfg.Peers != nil {
-		a.wg.Go(func() { a.aloneLoop(ctx) })
-		a.wg.Go(func() { a.questionLoop(ctx) })
-		a.alone.wake.Notify() // nobody knows when the lease of the life before was over
+		startWindow := a.peerBook.FenceWindow()
+		if a.handover.Inherited() {
+			startWindow = 0 // the deadline may be close
+		}
+		a.wg.Go(func() { a.poller.Run(ctx, startWindow) })
+		start(a.prober.Run)
 	}
 	if err := a.join(ctx); err != nil {
 		return quiet(ctx, err)
 	}
-	if a.own {
+
+	if a.cfg.Supervisors == nil { // the pool is the agent's own
 		a.supervisors.Fill()
 		defer a.supervisors.Close()
 	}
-	a.wg.Go(func() { a.workLoop(ctx) })
-	a.wg.Go(func() { a.saveMembershipLoop(ctx) })
+	start(a.workLoop)
+	start(a.members.Run)
+	start(a.selfCheck.Run)
+	start(a.storage.Run)
+	start(a.progress.Run)
 	if !a.isKeeper() {
-		a.wg.Go(func() { a.health.Run(ctx) })
+		start(a.health.Run)
 		a.wg.Go(func() { a.retest.Run(ctx, a.checkAfterFailure, a.news.Notify) })
 	}
-	a.wg.Go(func() { a.selfCheck.Run(ctx) })
-	a.wg.Go(func() { a.storage.Run(ctx) })
-	a.wg.Go(func() { a.progress.Run(ctx) })
 	if a.ledger != nil {
 		a.wg.Go(func() {
 			<-ctx.Done()
 			a.ledger.Wait()
 		})
 	}
-	var other atomic.Bool
+	var inventoryChanged atomic.Bool
 	if a.cfg.Accelerators != nil {
 		a.wg.Go(func() {
 			if a.gpus.Run(ctx) {
-				other.Store(true)
+				inventoryChanged.Store(true)
 				cancel()
 			}
 		})
 	}
 	a.work.Notify()
-	err := a.syncLoop(ctx)
-	if other.Load() {
+	err := a.runSync(ctx)
+	if inventoryChanged.Load() {
 		return ErrInventoryChanged
 	}
 	return quiet(ctx, err)
@@ -407,9 +309,7 @@ func (a *Agent) Close() error {
 	if a.journal != nil {
 		errs = append(errs, a.journal.Close())
 	}
-	if a.outage.link != nil {
-		errs = append(errs, a.outage.link.Close())
-	}
+	errs = append(errs, a.handover.Close())
 	if a.lock != nil {
 		errs = append(errs, a.lock.Close())
 	}
@@ -422,8 +322,8 @@ func (a *Agent) stopTimers() {
 	defer a.mu.Unlock()
 	a.stopped = true
 	a.retention.Stop()
-	if a.lease.watch != nil {
-		a.lease.watch.Stop()
+	if a.leaseTimer != nil {
+		a.leaseTimer.Stop()
 	}
 	for _, at := range a.attempts {
 		for _, s := range at.steps {

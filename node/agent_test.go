@@ -174,27 +174,6 @@ func TestNothingStartsWithoutALease(t *testing.T) {
 	}
 }
 
-func TestALeaseRunsFromTheSendingOfItsSync(t *testing.T) {
-	l := lease{sent: map[uint64]time.Duration{}}
-	l.sending(1, 10*time.Second)
-	l.sending(2, 13*time.Second)
-	if !l.grant(&nodev1.Grant{Sequence: 1, LeaseMs: 10_000, FenceWindowMs: 5000}) || l.end != 20*time.Second || l.deadline != 25*time.Second {
-		t.Errorf("the lease is %+v", l)
-	}
-	if !l.grant(&nodev1.Grant{Sequence: 2, LeaseMs: 10_000, FenceWindowMs: 5000}) || l.end != 23*time.Second {
-		t.Errorf("the lease is %+v", l)
-	}
-	if l.grant(&nodev1.Grant{Sequence: 1, LeaseMs: 10_000}) || l.grant(&nodev1.Grant{Sequence: 99, LeaseMs: 10_000}) || l.end != 23*time.Second {
-		t.Errorf("an old or unknown grant changed the lease: %+v", l)
-	}
-	for i := uint64(3); i < 3+2*maxSent; i++ {
-		l.sending(i, time.Duration(i)*time.Second)
-	}
-	if len(l.sent) > maxSent {
-		t.Errorf("%d sending times are remembered", len(l.sent))
-	}
-}
-
 func TestWorkThatStopsItselfGetsTheDeadlineOfTheLease(t *testing.T) {
 	t.Parallel()
 	f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")

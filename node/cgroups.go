@@ -38,7 +38,7 @@ func (a *Agent) reapGroups(ctx context.Context, at *attempt) bool {
 		if err == nil {
 			return true
 		}
-		if (abandoned || a.boot()-began >= a.stuckAfter) && a.quarantined(at, left) {
+		if (abandoned || a.boot()-began >= a.timeouts.stuckAfter) && a.quarantined(at, left) {
 			a.log.Error("an attempt is reported as reaped without processes that nothing ends; their devices get no new work", "job", job,
 				"attempt", attempt, "processes", cgroup.Describe(left))
 			return true
@@ -71,7 +71,7 @@ func (a *Agent) quarantined(at *attempt, left []cgroup.Process) bool {
 			break // a process is noted once, and with the devices of the attempt
 		}
 	}
-	return a.lease.grantedAt > at.noted+a.stuckAfter/10
+	return a.lease.RenewedAt() > at.noted+a.timeouts.stuckAfter/10
 }
 
 // placedAgain reports whether another placement of the same attempt is on the node and not over.

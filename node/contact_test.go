@@ -18,6 +18,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/contact"
 )
 
 // journalist keeps what an agent logs at level INFO and above.
@@ -80,8 +81,8 @@ func TestARejoinSaidByManySyncsIsOneJoin(t *testing.T) {
 	l.a.mu.Lock()
 	before := l.a.control.joins
 	l.a.mu.Unlock()
-	l.a.joined(&nodev1.JoinResponse{Number: 7, Epoch: 2, ClusterName: "test"})
-	l.a.take(&exchange{joins: before}, &nodev1.SyncResponse{Rejoin: true}) // sent before that admission
+	l.a.applyAdmission(contact.Admission{Address: "c1", Response: &nodev1.JoinResponse{Number: 7, Epoch: 2, ClusterName: "test"}})
+	l.a.applySync(sentSync{joins: before}, &nodev1.SyncResponse{Rejoin: true}) // sent before that admission
 	l.a.mu.Lock()
 	defer l.a.mu.Unlock()
 	if l.a.control.rejoin {
@@ -94,7 +95,7 @@ func TestARejoinSaidByManySyncsIsOneJoin(t *testing.T) {
 
 func TestANodeThatWasBootedAnewSaysOnceThatItWaits(t *testing.T) {
 	for _, c := range []struct{ reborn, says, not string }{
-		{"boot-1", "booted anew", "name is taken"}, {"", "name is taken", "booted anew"},
+		{"boot-1", "was rebooted", "name is taken"}, {"", "name is taken", "was rebooted"},
 	} {
 		f, j, dir := newFake(t), new(journalist), filepath.Join(t.TempDir(), "agent")
 		if err := os.Mkdir(dir, 0o711); err != nil {
@@ -193,13 +194,13 @@ func TestAStepThatWasBeingPreparedWhenItsDeadlinePassedIsGivenUp(t *testing.T) {
 	waitFor(t, func() bool {
 		l.a.mu.Lock()
 		defer l.a.mu.Unlock()
-		return l.a.lease.deadline != 0 && l.a.boot() >= l.a.lease.deadline
+		return l.a.lease.DeadlineHasPassed()
 	})
 	f.update(func() { f.noGrants = false })
 	waitFor(t, func() bool {
 		l.a.mu.Lock()
 		defer l.a.mu.Unlock()
-		return l.a.leased()
+		return l.a.lease.IsValid()
 	})
 	close(release)
 	f.eventually("prepare failed", func() bool { return f.failed(31) != nil })

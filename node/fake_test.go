@@ -25,6 +25,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/membership"
 )
 
 // supervisorPath is the real supervisor, built once for the package's tests.
@@ -201,7 +202,7 @@ func (f *fake) Sync(ctx context.Context, address string, req *nodev1.SyncRequest
 		if !f.noGrants {
 			res.Grant = &nodev1.Grant{Sequence: req.GetSequence(), LeaseMs: f.leaseMS, FenceWindowMs: 2000}
 		}
-		newer := req.GetHolds() == nil || compareRevisions(f.rev(), req.GetHolds()) > 0
+		newer := req.GetHolds() == nil || membership.CompareRevisions(f.rev(), req.GetHolds()) > 0
 		if newer {
 			for _, d := range f.desired {
 				res.Desired = append(res.Desired, proto.Clone(d).(*nodev1.DesiredAttempt))

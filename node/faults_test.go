@@ -74,7 +74,7 @@ func TestASupervisorKilledOrStoppedAnywhereLeavesTheTruthOrAFailure(t *testing.T
 				t.Parallel()
 				f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 				l := f.begin(dir, func(c *Config) { c.Supervisor = faulty(t, point, signal, "once") })
-				l.a.pulse = pulse{300 * time.Millisecond, 500 * time.Millisecond, 20 * time.Second}
+				l.a.timeouts.ping = pingTimeouts{300 * time.Millisecond, 500 * time.Millisecond, 20 * time.Second}
 				f.batch(4, work, "#!/bin/sh\necho once >> count\nexit 5\n", nil)
 				f.patiently("prepared, or said why not", func() bool { return f.state(4, environ.BatchStep) == prepared || f.failed(4) != nil })
 				f.want(4, running)
@@ -156,7 +156,7 @@ func (a *Agent) cookieOf(job uint32) string {
 func TestASupervisorThatAnswersNeverAgainIsKilledWithItsStep(t *testing.T) {
 	f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 	l := f.begin(dir, nil)
-	l.a.pulse = pulse{200 * time.Millisecond, 200 * time.Millisecond, 400 * time.Millisecond}
+	l.a.timeouts.ping = pingTimeouts{200 * time.Millisecond, 200 * time.Millisecond, 400 * time.Millisecond}
 	f.batch(4, work, "#!/bin/sh\ntouch up\nexec sleep 1000\n", nil)
 	f.eventually("prepared", func() bool { return f.state(4, environ.BatchStep) == prepared })
 	f.want(4, running)

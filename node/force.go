@@ -28,7 +28,7 @@ func (a *Agent) armForce(s *step, after time.Duration) {
 // concluded, which kills what is left of its processes. It is done again until the step is over.
 func (a *Agent) forceEnd(s *step) {
 	a.mu.Lock()
-	if a.stopped || s.phase.over() || s.dir == "" || a.superseded() {
+	if a.stopped || s.phase.over() || s.dir == "" || a.handover.Superseded() {
 		a.mu.Unlock()
 		return
 	}
@@ -49,18 +49,6 @@ func (a *Agent) forceEnd(s *step) {
 	}
 }
 
-// watchDeadline arranges that attempts which stop themselves are ended when the deadline has passed, even if their
-// supervisors do not do it. a.mu is held.
-func (a *Agent) watchDeadline() {
-	for _, at := range a.attempts {
-		for _, s := range at.steps {
-			if s.record.GetOrder().GetStopsItself() && !s.phase.over() && s.end == nil {
-				a.armDeadline(s, a.lease.deadline)
-			}
-		}
-	}
-}
-
 // armDeadline arranges that a step is ended when a deadline has passed. a.mu is held.
 func (a *Agent) armDeadline(s *step, deadline time.Duration) {
 	if s.force != nil {
@@ -74,7 +62,7 @@ func (a *Agent) armDeadline(s *step, deadline time.Duration) {
 func (a *Agent) deadlineOver(s *step) {
 	a.mu.Lock()
 	handle := s.handle
-	if _, shared := a.sharedLease(); shared > a.boot() { // a lease keeper has moved it while this agent hung
+	if _, shared := a.handover.SharedLease(); shared > a.boot() { // a lease keeper has moved it while this agent hung
 		if !a.stopped && !s.phase.over() {
 			a.armDeadline(s, shared)
 		}

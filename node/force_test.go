@@ -7,6 +7,7 @@ import (
 
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
+	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -19,7 +20,7 @@ func TestAStepThatWasOverInTimeRaisesNoAlarm(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		a := &Agent{log: slog.New(slog.NewTextHandler(j, nil)), boot: func() time.Duration { return time.Hour }}
+		a := &Agent{log: slog.New(slog.NewTextHandler(j, nil)), boot: func() time.Duration { return time.Hour }, handover: new(handover.Handover)}
 		s := &step{id: 1, key: attemptKey{job: 5, attempt: 1}, dir: dir, phase: PhaseRunning}
 		a.forceEnd(s)
 		s.force.Stop()

@@ -36,7 +36,7 @@ func TestAStoppedSupervisorKeepsNothingAlive(t *testing.T) {
 			f, work := newFake(t), t.TempDir()
 			f.leaseMS = 600 // and a window of 2 s
 			l := f.begin(filepath.Join(t.TempDir(), "agent"), nil)
-			l.a.forceAfter = 100 * time.Millisecond
+			l.a.timeouts.forceAfter = 100 * time.Millisecond
 			f.batch(21, work, "#!/bin/sh\necho $$ > pid\nexec sleep 100\n", func(d *nodev1.DesiredAttempt) { d.StopsItself, d.KillGraceS = true, 0 })
 			f.eventually("prepared", func() bool { return f.state(21, environ.BatchStep) == prepared })
 			f.want(21, running)
@@ -70,7 +70,7 @@ func TestASupervisorThatNeverGetsReadyFailsThePrepare(t *testing.T) {
 	}
 	f.prepareMS = 300
 	l := f.begin(filepath.Join(t.TempDir(), "agent"), func(c *Config) { c.Supervisor = hang })
-	l.a.forceAfter = 100 * time.Millisecond
+	l.a.timeouts.forceAfter = 100 * time.Millisecond
 	f.batch(22, t.TempDir(), "#!/bin/sh\n", nil)
 	f.eventually("prepare failed", func() bool { return f.failed(22) != nil })
 	if p := f.failed(22); p.GetUsersFault() || !strings.Contains(p.GetSentence(), "did not become ready in time") {

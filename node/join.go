@@ -2,167 +2,85 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
-	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/membership"
 )
 
 // ErrNotAdmitted is wrapped by the error of Run when no controller will ever admit the agent as it is.
-var ErrNotAdmitted = errors.New("the node was not admitted")
+var ErrNotAdmitted = contact.ErrNotAdmitted
 
-// join introduces the agent until it is admitted. A name that another instance has is tried for two leases: that
-// instance may be dead, and its lease not over.
+// ReadCluster returns the cluster that the node with an agent directory belongs to, and its current controllers. The record is
+// empty if the node has not joined one.
+func ReadCluster(dir string) (*nodev1.ClusterRecord, error) { return membership.ReadCluster(dir) }
+
+// join returns when a controller has admitted the node, or none will.
 func (a *Agent) join(ctx context.Context) error {
-	name := a.cfg.Spec.GetName()
-	var takenSince time.Duration
-	spec := proto.CloneOf(a.cfg.Spec)
-	after := new(uint32) // nil: the controllers are older and don't ask for it
-	legacy := ""         // the address of a controller that does not know positions
-	for wait := joinRetryMin; ; wait = min(2*wait, joinRetryMax) {
-		a.mu.Lock()
-		address := a.control.pick(name)
-		req := &nodev1.JoinRequest{Spec: spec, Instance: a.instance, HighestJobId: a.highestJob(), AfterEpoch: after}
-		if address != legacy {
-			req.Position = a.membership.position
-		}
-		a.mu.Unlock()
-		callCtx, cancel := context.WithTimeout(ctx, joinTimeout)
-		res, err := a.cfg.Controllers.Join(callCtx, address, req)
-		cancel()
-		if a.mayHelp(err) {
-			callCtx, cancel = context.WithTimeout(ctx, joinTimeout)
-			res, err = a.cfg.Detour.Join(callCtx, address, req)
-			cancel()
-		}
-		if err == nil && res.GetAgain() && after != nil && *after != res.GetEpoch() {
-			after = new(res.GetEpoch())
-			continue
-		}
-		var foreign error
-		if err == nil && !res.GetAgain() {
-			if foreign = a.checkCluster(res); foreign == nil {
-				a.joined(res)
-				return nil
-			}
-			err = foreign
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		detail := a.cfg.Refusal(err)
-		if detail.GetReason() == reasonWrongCluster {
-			foreign = errors.New(detail.GetSentence())
-		}
-		if foreign != nil {
-			// An agent that has been admitted before waits for its own controllers to return.
-			if err := a.markForeign(address, foreign); err != nil && !a.wasAdmitted() {
-				return fmt.Errorf("%w: %w", ErrNotAdmitted, err)
-			}
-		}
-		if detail.GetReason() == "UNKNOWN_FIELD" && req.Position != nil {
-			legacy = address
-			continue
-		}
-		if detail.GetReason() == "UNKNOWN_FIELD" && spec.KeeperAddress != "" {
-			spec.KeeperAddress = ""
-			continue
-		}
-		if detail.GetReason() == "UNKNOWN_FIELD" && describesFabric(spec) {
-			spec.NvlinkDomain, spec.ImexChannels = "", nil
-			continue
-		}
-		if detail.GetReason() == "UNKNOWN_FIELD" && spec.ThreadStride != 0 { // The controllers are older.
-			spec.ThreadStride = 0
-			continue
-		}
-		if detail.GetReason() == "UNKNOWN_FIELD" && after != nil {
-			after = nil
-			continue
-		}
-		if detail.GetReason() != "NODE_NAME_TAKEN" {
-			a.log.Warn("a controller did not admit the node", "controller", address, "retry_in", wait, "err", err)
-		}
-		switch detail.GetReason() {
-		case "NODE_NAME_TAKEN":
-			if takenSince == 0 {
-				takenSince = a.boot()
-				a.nameTaken(detail)
-			}
-			if a.boot()-takenSince > 2*a.leaseLength() {
-				return fmt.Errorf("%w: %s (tried for %s)", ErrNotAdmitted, detail.GetSentence(), (a.boot() - takenSince).Round(time.Second))
-			}
-		case "NOT_YOUR_NODE":
-			return fmt.Errorf("%w: %s", ErrNotAdmitted, detail.GetSentence())
-		default: // any other reason may pass: no leader yet, a controller that is leaving, a network that is down
-			takenSince = 0
-		}
-		a.mu.Lock()
-		a.control.turn(name)
-		a.mu.Unlock()
-		if !wake.Sleep(ctx, wake.Jitter(wait)) {
-			return ctx.Err()
-		}
-	}
-}
-
-func (a *Agent) wasAdmitted() bool {
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.control.joins > 0
-}
-
-// nameTaken says once why the agent is not admitted yet.
-func (a *Agent) nameTaken(detail *apiv1.ErrorDetail) {
-	if a.reborn {
-		a.log.Info("this machine was booted anew; the agent waits until the lease of the node's former life is over",
-			"at_most", 2*a.leaseLength())
-		return
+	applicant := contact.Applicant{
+		Spec: a.cfg.Spec, Instance: a.instance, HighestJob: a.highestJob,
+		Lease: a.control.leaseLength(), Rebooted: a.rebooted, WasAdmitted: a.control.joins > 0,
 	}
-	a.log.Warn("the node's name is taken; the agent waits whether the one who has it is gone when its lease is over",
-		"at_most", 2*a.leaseLength(), "said", detail.GetSentence())
+	a.mu.Unlock()
+	admission, err := a.client.Join(ctx, applicant)
+	if err != nil {
+		return err
+	}
+	a.applyAdmission(admission)
+	return nil
 }
 
-func (a *Agent) leaseLength() time.Duration {
+// rejoinIfAsked is contact.Hooks.RejoinIfAsked.
+func (a *Agent) rejoinIfAsked(ctx context.Context) (rejoined bool, err error) {
 	a.mu.Lock()
-	defer a.mu.Unlock()
-	if ms := a.control.settings.GetLeaseMs(); ms > 0 {
-		return time.Duration(ms) * time.Millisecond
+	asked := a.control.rejoin
+	a.mu.Unlock()
+	if !asked {
+		return false, nil
 	}
-	return defaultLease
+	return true, a.join(ctx)
 }
 
-// joined takes in the admission. Everything on the node stays as it is; what is desired is asked for anew.
-func (a *Agent) joined(res *nodev1.JoinResponse) {
+// applyAdmission leaves all work on the node as it is. The next Sync asks for the complete orders.
+func (a *Agent) applyAdmission(admission contact.Admission) {
+	res := admission.Response
 	a.mu.Lock()
 	c := &a.control
-	again := c.joins > 0 && c.number == res.GetNumber() && c.epoch == res.GetEpoch() && c.cluster == res.GetClusterName()
+	sameIdentity := c.joins > 0 && c.number == res.GetNumber() && c.epoch == res.GetEpoch() && c.cluster == res.GetClusterName()
 	c.joins++
-	c.number, c.epoch, c.cluster, c.settings = res.GetNumber(), res.GetEpoch(), res.GetClusterName(), res.GetSettings()
-	c.setMembers(res.GetMembers())
-	a.takeMembership(c.current, res.GetPosition(), res.GetMembers())
-	if compareRevisions(res.GetRevision(), c.seen) > 0 {
+	c.number, c.epoch, c.cluster = res.GetNumber(), res.GetEpoch(), res.GetClusterName()
+	c.settings, c.joinLevel = res.GetSettings(), res.GetFeatureLevel()
+	c.holds, c.rejoin = nil, false
+	if membership.CompareRevisions(res.GetRevision(), c.seen) > 0 {
 		c.seen = res.GetRevision()
 	}
-	c.holds, c.rejoin = nil, false
-	c.joinLevel = res.GetFeatureLevel()
+	a.noteIncarnation(a.members.Apply(membership.Response{
+		Address: admission.Address, ClusterName: c.cluster, Position: res.GetPosition(), Members: res.GetMembers(),
+	}))
 	a.health.Configure(c.settings, c.cluster)
-	a.keepWitness(nil, c.settings)
+	a.peerBook.Update(nil, c.settings)
 	a.mu.Unlock()
-	a.saveMembership()
+
+	a.members.Save()
 	level := slog.LevelInfo
-	if again { // nothing that was not said before
+	if sameIdentity {
 		level = slog.LevelDebug
 	}
 	a.log.Log(context.Background(), level, "joined", "number", res.GetNumber(), "epoch", res.GetEpoch(), "cluster", res.GetClusterName())
 	if a.cfg.Joined != nil {
 		a.cfg.Joined(res)
 	}
+}
+
+// highestJob returns the highest job id that the node has seen.
+func (a *Agent) highestJob() uint32 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for key := range a.attempts {
+		a.highest = max(a.highest, key.job)
+	}
+	return a.highest
 }

@@ -2,21 +2,15 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/proto/outage"
 
 	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run/standby"
 )
@@ -28,16 +22,11 @@ import (
 //   - Its journal and its ledger memory are its own, and the next keeper discards them. It therefore never notes in the agent's files
 //     that something was reported unless the controllers have acknowledged it. The next agent reports the rest again.
 
-// Bounds of the keeper; rows of docs/limits.md.
-const (
-	// keeperLinger is how long a keeper stays after the node's last work and the last read of output.
-	keeperLinger = 10 * time.Second
-	// readerPoll is the pause between looks at whether a withheld end of a step may be reported.
-	readerPoll = 100 * time.Millisecond
-)
+// readerPoll is the pause between checks whether a withheld end of a step may be reported.
+const readerPoll = 100 * time.Millisecond
 
 // ErrKeeperNotNeeded is the error of a keeper's Open or Run when an agent is back, or the node has no work left.
-var ErrKeeperNotNeeded = errors.New("the lease keeper is not needed")
+var ErrKeeperNotNeeded = handover.ErrKeeperNotNeeded
 
 // Keeper makes an Agent a lease keeper.
 type Keeper struct {
@@ -49,79 +38,12 @@ type Keeper struct {
 
 func (a *Agent) isKeeper() bool { return a.cfg.Keeper != nil }
 
-// takeDirectory makes this process the one that acts for the node.
-func (a *Agent) takeDirectory() error {
-	if a.isKeeper() {
-		return a.takeOverFromAgent()
-	}
-	if err := a.lockDir(); err != nil {
-		return err
-	}
-	return a.takeOverFromKeeper()
-}
-
-func (a *Agent) takeOverFromAgent() error {
-	a.outage = outageState{board: a.cfg.Keeper.Board, inherited: true, read: map[*step]bool{}}
-	if err := a.yieldToAgent(); err != nil {
-		return err
-	}
-	a.outage.board.TakeOver()
-	if err := errors.Join(os.RemoveAll(a.reportsDir()), os.MkdirAll(a.reportsDir(), 0o700)); err != nil {
-		return fmt.Errorf("empty the lease keeper's journal: %w", err)
-	}
-	away := outage.Condition(a.cfg.Spec.GetCpus())
-	away.Since = timestamppb.Now()
-	a.conditions.Preset(outage.Owner, []*apiv1.Condition{away})
-	a.conditions.Preset(gpuwatch.Owner, a.cfg.Keeper.GPUConditions)
-	return nil
-}
-
 // reportsDir holds the journal and the ledger memory.
 func (a *Agent) reportsDir() string {
 	if a.isKeeper() {
 		return filepath.Join(standby.Dir(a.cfg.Dir), "reports")
 	}
 	return a.cfg.Dir
-}
-
-// yieldToAgent returns an error if an agent serves the node.
-func (a *Agent) yieldToAgent() error {
-	if a.superseded() {
-		return fmt.Errorf("%w: the agent is back", ErrKeeperNotNeeded)
-	}
-	if a.outage.board.ForeignAgentListens(a.SocketPath()) {
-		a.outage.board.Retire()
-		return fmt.Errorf("%w: an agent without a keeper has started", ErrKeeperNotNeeded)
-	}
-	return nil
-}
-
-// keeperLoop returns when the keeper is not needed any more.
-func (a *Agent) keeperLoop(ctx context.Context) error {
-	lastNeeded := a.boot()
-	for wake.Sleep(ctx, a.outage.board.Timing().Tick()) {
-		if err := a.yieldToAgent(); err != nil {
-			return err
-		}
-		a.mu.Lock()
-		if a.needsLease() || a.journal.Count() > 0 {
-			lastNeeded = a.boot()
-		}
-		lastNeeded = max(lastNeeded, a.outage.lastRead)
-		a.mu.Unlock()
-		if a.boot()-lastNeeded >= keeperLinger {
-			a.outage.board.Retire()
-			return fmt.Errorf("%w: the node has no work left", ErrKeeperNotNeeded)
-		}
-	}
-	return nil
-}
-
-// noteRead records that a client has asked for a step. a.mu is held.
-func (a *Agent) noteRead(s *step) {
-	if a.isKeeper() {
-		a.outage.read[s], a.outage.lastRead = true, a.boot()
-	}
 }
 
 // awaitReader holds back a keeper's report that a step has ended until the step's srun has reached the keeper. An srun that learns of the
@@ -140,7 +62,7 @@ func (a *Agent) endMayBeReported(s *step) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	endedByItself := s.phase == PhaseEnded && s.startNS != 0 && s.end == nil && !s.final.GetDeadline() && !s.final.GetTimeLimit()
-	if !endedByItself || s.id == environ.BatchStep || a.outage.read[s] {
+	if !endedByItself || s.id == environ.BatchStep || s.wasRead {
 		return true
 	}
 	// Once its end is ordered, or the controllers no longer speak of it, nothing is gained by waiting.

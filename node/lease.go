@@ -1,109 +1,147 @@
 package node
 
 import (
+	"slices"
+	"strconv"
 	"time"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+
+	"github.com/muster-hpc/muster/node/internal/peers"
 )
 
-// lease is the node's right to start work. Guarded by Agent.mu. That other nodes have none either moves the deadline, never the end (goOn).
-type lease struct {
-	// end is when it ends, on the boot-time clock; 0 before the first grant.
-	end time.Duration
-	// deadline is when attempts that stop themselves do so: the end plus the fence window.
-	deadline time.Duration
-	// granted is the sequence of the last grant.
-	granted uint64
-	// sent has the sending time of recent Syncs by sequence.
-	sent map[uint64]time.Duration
+// This file connects the lease (package lease) and the poll of peers (package peers) to the steps that depend on them.
 
-	// watch fires when the lease is over, to say so; lost says that it did since the last grant.
-	watch *time.Timer
-	lost  bool
-	// grantedAt is when the last Sync that brought a grant was sent; tried are the controllers that failed since.
-	grantedAt time.Duration
-	tried     []string
+// WitnessFile in the agent's directory has a WitnessRecord.
+const WitnessFile = peers.File
+
+// witnessShare divides the fence window: a supervisor gives its agent one part to move the deadline, and uses the other to ask the
+// peers itself. An agent polls every third of the window, and may wait for answers for another third.
+const witnessShare = 2
+
+// Lease is what is left of the node's lease, 0 if it has none. known is false while the agent has run too briefly to tell an
+// expired lease from one that is about to be granted. An agent and a lease keeper give the same answer: the latest lease of either.
+func (a *Agent) Lease() (left time.Duration, known bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.lease.RemainingOnNode(a.peerBook.LeaseLength())
 }
 
-// sending remembers when a Sync is sent.
-func (l *lease) sending(sequence uint64, now time.Duration) {
-	l.sent[sequence] = now
-	delete(l.sent, sequence-maxSent)
-}
-
-// grant extends the lease; false if it changes nothing. A grant for a Sync whose sending is not remembered is too old
-// to be worth anything.
-func (l *lease) grant(g *nodev1.Grant) bool {
-	sent, ok := l.sent[g.GetSequence()]
+// applyGrant renews the lease and passes the new deadline to the supervisors of self-fencing steps. a.mu is held.
+func (a *Agent) applyGrant(controller string, grant *nodev1.Grant) {
+	renewal, ok := a.lease.ApplyGrant(grant)
 	if !ok {
-		return false
+		return
 	}
-	l.granted = max(l.granted, g.GetSequence())
-	end := sent + time.Duration(g.GetLeaseMs())*time.Millisecond
-	if end <= l.end {
-		return false
+	if !renewal.WasValid {
+		a.work.Notify() // steps may be waiting for a lease
+		a.poller.LeaseRenewed()
 	}
-	l.end, l.grantedAt, l.tried = end, sent, nil
-	l.deadline = max(l.deadline, end+time.Duration(g.GetFenceWindowMs())*time.Millisecond)
-	return true
+	if renewal.Regained {
+		a.log.Info("contact with the control plane is regained, the node has a lease again", "controller", controller, "away_for", renewal.Gap)
+	}
+	a.armLeaseTimer()
+	a.pushDeadline(renewal.DeadlineHadPassed)
 }
 
-// leased reports whether work may be started now. a.mu is held.
-func (a *Agent) leased() bool { return a.boot() < a.lease.end }
-
-// watchLease arranges that the end of the lease is told when it comes. a.mu is held.
-func (a *Agent) watchLease() {
-	if a.lease.watch != nil {
-		a.lease.watch.Stop()
+// armLeaseTimer has checkLeaseExpiry called when the lease ends. a.mu is held.
+func (a *Agent) armLeaseTimer() {
+	if a.leaseTimer != nil {
+		a.leaseTimer.Stop()
 	}
 	if !a.stopped {
-		a.lease.watch = time.AfterFunc(max(time.Millisecond, a.lease.end-a.boot()), a.leaseOver)
+		a.leaseTimer = time.AfterFunc(max(time.Millisecond, a.lease.Remaining()), a.checkLeaseExpiry)
 	}
 }
 
-// leaseOver tells that the lease is lost, once.
-func (a *Agent) leaseOver() {
+// checkLeaseExpiry logs the loss of the lease, once, and starts the poll of peers.
+func (a *Agent) checkLeaseExpiry() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
-	case a.stopped || a.lease.lost:
-	case a.leased(): // the timer's clock is another than the lease's
-		a.watchLease()
-	default:
-		a.lease.lost = true
-		a.alone.wake.Notify()
-		a.log.Warn("the lease is lost: no controller renewed it; nothing is started until one does, and work that stops itself "+
-			"is ended when its deadline comes, unless other nodes have no lease either", "since_last_grant", (a.boot() - a.lease.grantedAt).Round(time.Millisecond),
-			"deadline_in", (a.lease.deadline - a.boot()).Round(time.Millisecond), "tried", a.lease.tried, "asks_now", a.control.current)
+	case a.stopped:
+	case a.lease.IsValid(): // timers do not run on the boot-time clock
+		a.armLeaseTimer()
+	case a.lease.MarkLost():
+		a.poller.LeaseLost()
+		a.log.Warn("the lease is lost: no controller renewed it; nothing starts until one does, and self-fencing steps are killed "+
+			"at the deadline unless other nodes have no lease either",
+			"since_last_grant", (a.boot() - a.lease.RenewedAt()).Round(time.Millisecond),
+			"deadline_in", (a.lease.Deadline() - a.boot()).Round(time.Millisecond),
+			"tried", a.lease.FailedControllers(), "asks_now", a.members.InUse())
 	}
 }
 
-// takeGrant extends the lease, which the named controller did, and pushes the deadline down to the supervisors of attempts that stop themselves. a.mu is
-// held.
-func (a *Agent) takeGrant(from string, g *nodev1.Grant) {
-	was, before := a.leased(), a.lease.grantedAt
-	lapsed := a.lease.deadline != 0 && a.boot() >= a.lease.deadline
-	if g == nil || !a.lease.grant(g) {
+// nextPeerPoll is peers.PollerConfig.NextPoll.
+func (a *Agent) nextPeerPoll() (peers.Poll, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	needed := !a.lease.IsValid() && a.hasSelfFencingSteps()
+	return peers.Poll{Peers: a.peerBook.Peers(), FenceWindow: a.peerBook.FenceWindow()}, needed
+}
+
+// extendDeadline is peers.PollerConfig.Extend. The lease stays expired, so nothing starts.
+func (a *Agent) extendDeadline(deadline time.Duration, asked *nodev1.PeerBook) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.handover.Superseded() {
 		return
 	}
-	a.publishLease()
-	if !was {
-		a.work.Notify() // what waited for a lease may start
-		a.alone.stop()
+	extension, ok := a.lease.ExtendDeadline(deadline)
+	if !ok {
+		return
 	}
-	if a.lease.lost && a.leased() {
-		a.lease.lost, a.alone.goesOn = false, false
-		a.log.Info("contact with the control plane is regained, the node has a lease again", "controller", from, "away_for", a.lease.grantedAt-before)
+	if extension.First {
+		a.log.Warn("too many nodes have no lease for any to be declared lost; self-fencing steps keep running until a controller answers",
+			"nodes", asked.GetNodes(), "limit", asked.GetLimit())
 	}
-	a.watchLease()
-	a.pushDeadline(lapsed)
+	a.pushDeadline(extension.DeadlineHadPassed)
 }
 
-// lapse gives up a step that was being prepared when the deadline passed: its attempt may have been accounted for meanwhile, and then
-// nobody would ever order its end. a.mu is held.
-func (a *Agent) lapse(s *step) {
-	s.failed = &prepareError{sentence: "the node had lost contact with the controllers for too long while the step was being prepared"}
-	s.end = &ending{sentence: s.failed.sentence}
-	a.armForce(s, a.forceAfter)
-	s.cancelPrepare()
+// pushDeadline passes the deadline to the supervisors of self-fencing steps, and rearms the timers that back them up. a.mu is held.
+func (a *Agent) pushDeadline(previousHadPassed bool) {
+	for _, at := range a.attempts {
+		for _, s := range at.steps {
+			if !s.selfFences() {
+				continue
+			}
+			switch {
+			case s.end != nil: // the timer of its end is running
+			case previousHadPassed && s.phase == PhasePreparing:
+				// The controllers may have written the attempt off meanwhile, and would then never order its end.
+				a.abortPrepare(s, "the node had lost contact with the controllers for too long while the step was being prepared")
+				s.cancelPrepare()
+			default:
+				a.armDeadline(s, a.lease.Deadline())
+			}
+			s.deadline = a.lease.Deadline()
+			s.kick.Notify()
+		}
+	}
+}
+
+// selfFences reports whether the step is live and must end at the fencing deadline. a.mu is held.
+func (s *step) selfFences() bool { return s.record.GetOrder().GetStopsItself() && !s.phase.over() }
+
+// hasSelfFencingSteps reports whether anything on the node ends at the fencing deadline. a.mu is held.
+func (a *Agent) hasSelfFencingSteps() bool {
+	for _, at := range a.attempts {
+		for _, s := range at.steps {
+			if s.selfFences() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// planWitness returns the command with which a supervisor asks the peers when no agent moves its deadline; nil if there is none.
+func planWitness(program []string, agentDir string, fenceWindow time.Duration) *supervisorv1.Witness {
+	if len(program) == 0 || fenceWindow == 0 {
+		return nil
+	}
+	shareMS := uint32(fenceWindow.Milliseconds()) / witnessShare
+	command := append(slices.Clone(program), "--dir", agentDir, "--for", strconv.Itoa(int(shareMS*9/10))+"ms")
+	return &supervisorv1.Witness{Command: command, BeforeMs: shareMS, TimeoutMs: shareMS}
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 )
@@ -16,20 +17,20 @@ import (
 // It removes the records and the spooled output of the old cluster's jobs, whose ids mean other jobs elsewhere; certificates and
 // what is known of the hardware stay. It refuses while the agent (ErrDirInUse) or a step runs.
 func Leave(dir string) error {
-	a := &Agent{cfg: Config{Dir: dir}}
-	if err := a.lockDir(); err != nil {
+	lock, err := lockDir(dir)
+	if err != nil {
 		if errors.Is(err, ErrDirInUse) {
 			return fmt.Errorf("%w %s; stop the agent first", ErrDirInUse, dir)
 		}
 		return err
 	}
-	defer a.lock.Close()
-	steps, err := os.ReadDir(a.stepsDir())
+	defer lock.Close()
+	steps, err := os.ReadDir(stepsDir(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("look for running steps: %w", err)
 	}
 	for _, step := range steps {
-		alive, err := run.Alive(filepath.Join(a.stepsDir(), step.Name()))
+		alive, err := run.Alive(filepath.Join(stepsDir(dir), step.Name()))
 		if err != nil {
 			return fmt.Errorf("look for running steps: %w", err)
 		}
@@ -39,7 +40,8 @@ func Leave(dir string) error {
 	}
 	// The cluster goes last: an interrupted call leaves the node in its old cluster.
 	for _, name := range []string{
-		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, gpuwatch.DrainedFile, WitnessFile, positionFile, clusterFile,
+		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, gpuwatch.DrainedFile, WitnessFile,
+		membership.PositionFile, membership.ClusterFile,
 	} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("leave the cluster: %w", err)

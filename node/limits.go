@@ -2,38 +2,12 @@ package node
 
 import "time"
 
-// Bounds of the agent; each is a row of docs/limits.md.
+// Bounds of the agent. The packages under node/internal have their own.
 const (
 	// defaultLease is the lease assumed until a controller has told the cluster's.
 	defaultLease = 10 * time.Second
-	// joinRetryMin and joinRetryMax bound the back-off between joins.
-	joinRetryMin = 50 * time.Millisecond
-	joinRetryMax = 2 * time.Second
-	// joinTimeout bounds one join.
-	joinTimeout = 5 * time.Second
-	// syncSlack is the silence beyond the hold after which another controller is asked. It is doubled, up to syncSlackMost, each time that
-	// all of them were too slow in turn, and halved by each answer: asking again what is only slow makes it slower.
-	syncSlack     = time.Second
-	syncSlackMost = 4 * time.Second
-	// syncLate is for how long after that its answer is still taken.
-	syncLate = 3 * time.Second
-	// syncSpacing is the least time between two Syncs that local changes cause, so that changes travel together.
-	syncSpacing = 3 * time.Millisecond
-	// readySoon is how long the Sync that follows an order to prepare waits for news: that it is done would overtake it.
-	readySoon = 30 * time.Millisecond
-	// syncRetryMin and syncRetryMax bound the back-off once every controller has failed.
-	syncRetryMin = 50 * time.Millisecond
-	syncRetryMax = time.Second
-	// idleSpacing is the least time between Syncs that controllers answer at once with nothing.
-	idleSpacing = 100 * time.Millisecond
-	// warmEvery is how often a second controller is asked, which keeps a connection to it open.
-	warmEvery = 25 * time.Second
-	// maxOutstanding bounds Syncs without an answer.
-	maxOutstanding = 4
 	// maxReports bounds the journal's lines in one Sync.
 	maxReports = 1000
-	// maxSent bounds the sending times remembered for grants.
-	maxSent = 64
 	// repeatAfter is the time after which an acknowledged report is sent again if it is still asked for.
 	repeatAfter = 5 * time.Second
 	// maxPasses bounds the passes of one reconciliation.
@@ -45,10 +19,10 @@ const (
 	appendRetryMax = 10 * time.Second
 	// commandTimeout bounds one request to a supervisor.
 	commandTimeout = 10 * time.Second
-	// pulseEvery is the silence after which a supervisor is asked whether it lives; one that does not answer is continued, and killed
-	// pulsePatience later.
-	pulseEvery    = 10 * time.Second
-	pulsePatience = time.Minute
+	// pingInterval is the silence after which a supervisor is asked whether it lives; one that does not answer is continued, and killed
+	// pingAfterContinue later.
+	pingInterval      = 10 * time.Second
+	pingAfterContinue = time.Minute
 	// stuckAfter is how long processes that sleep in the kernel are waited for before a step or an attempt ends without them.
 	stuckAfter = time.Minute
 	// attachRetry is the pause before a supervisor that lives but does not answer is tried again.

@@ -29,7 +29,7 @@ func (a *Agent) conclude(ctx context.Context, s *step) {
 	}
 	for began := a.boot(); ; {
 		end := run.Conclude
-		if a.boot()-began >= a.stuckAfter {
+		if a.boot()-began >= a.timeouts.stuckAfter {
 			end = run.Abandon
 		}
 		concludeCtx, cancel := context.WithTimeout(ctx, leftoverTimeout)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -92,7 +93,7 @@ func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 // prepareAndFollow prepares a step and then follows it to its end.
 func (a *Agent) prepareAndFollow(ctx, prepareCtx context.Context, s *step) {
 	handle, err := a.prepare(prepareCtx, s)
-	if ctx.Err() != nil || a.superseded() {
+	if ctx.Err() != nil || a.handover.Superseded() {
 		if handle != nil {
 			_ = handle.Close()
 		}
@@ -125,12 +126,17 @@ func (a *Agent) prepareAndFollow(ctx, prepareCtx context.Context, s *step) {
 func (a *Agent) giveUp(s *step) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s.phase != PhasePreparing || s.end != nil || a.superseded() {
+	if s.phase != PhasePreparing || s.end != nil || a.handover.Superseded() {
 		return
 	}
-	s.failed = &prepareError{sentence: "the step's supervisor did not become ready in time; its log in " + s.dir + " says more"}
-	s.end = &ending{sentence: s.failed.sentence}
-	a.armForce(s, a.forceAfter)
+	a.abortPrepare(s, "the step's supervisor did not become ready in time; its log in "+s.dir+" says more")
+}
+
+// abortPrepare ends a step that is being prepared, as a failure of the node. a.mu is held.
+func (a *Agent) abortPrepare(s *step, message string) {
+	s.failed = &prepareError{sentence: message}
+	s.end = &ending{sentence: message}
+	a.armForce(s, a.timeouts.forceAfter)
 	s.kick.Notify()
 }
 
@@ -265,7 +271,7 @@ func (a *Agent) nameFiles(s *step, src source) {
 	order := s.record.GetOrder()
 	var files []*nodev1.TaskFiles
 	for _, rank := range order.GetSteps()[0].GetRanks() {
-		names := a.names(order, rank)
+		names := a.paths.names(order, rank)
 		f := &nodev1.TaskFiles{Rank: rank, StdoutPath: names.Path(src.stdoutPath, src.dir()), StderrPath: names.Path(src.stderrPath, src.dir())}
 		if f.StderrPath == "" {
 			f.StderrPath = f.StdoutPath // stderr follows a redirected stdout, as in Slurm
@@ -289,16 +295,6 @@ func (a *Agent) renameFiles(s *step, src source) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return writeStep(s.dir, s.record)
-}
-
-func (a *Agent) names(order *nodev1.DesiredAttempt, rank uint32) environ.Names {
-	step := order.GetSteps()[0]
-	array, task := environ.Element(order.GetJob())
-	return environ.Names{
-		JobID: order.GetJob().GetId(), ArrayJob: array, ArrayTask: task, StepID: step.GetStep().GetId(), JobName: order.GetJob().GetSpec().GetName(),
-		User: order.GetJob().GetOwner().GetUser(), Node: a.cfg.Spec.GetName(), NodeIndex: step.GetNodeIndex(), Rank: rank,
-		Restarts: order.GetJob().GetStatus().GetRestarts(),
-	}
 }
 
 // dir is where relative names begin: the working directory, or /tmp if that does not exist, where the tasks then run.
@@ -380,8 +376,9 @@ func writeScript(dir string, script []byte, who account) (string, error) {
 func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Request) *supervisorv1.StepPlan {
 	order := s.record.GetOrder()
 	_, gpus, _ := l.own(order)
+	cluster, _ := a.Cluster()
 	environments := environ.Tasks(environ.Request{
-		Node: a.cfg.Spec.GetName(), Cluster: a.clusterName(), AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
+		Node: a.cfg.Spec.GetName(), Cluster: cluster, AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
 		NoticeFile: a.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], User: in.User, Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
 		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.reachable(gpus), GPUFailed: a.conditions.HasFailure(gpuwatch.Owner),
@@ -397,9 +394,11 @@ func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Req
 	}
 	s.toldLimit = limit
 	if order.GetStopsItself() {
-		plan.DeadlineBootNs = int64(a.lease.deadline)
+		plan.DeadlineBootNs = int64(a.lease.Deadline())
+		plan.Witness = planWitness(a.cfg.Witness, a.cfg.Dir, a.peerBook.FenceWindow())
 	}
-	a.witness(plan, order)
+	plan.AnswersAlive = len(order.GetSteps()[0].GetTasksPerNode()) > 1
+	plan.AliveListen = loopback(a.cfg.Spec.GetTaskAddress())
 	plan.Tasks = a.tasks(s, src, l, environments)
 	return plan
 }
@@ -426,4 +425,12 @@ func (a *Agent) planIsolation(plan *supervisorv1.StepPlan, order *nodev1.Desired
 	}
 	plan.PrivateDevice, err = imexDevice(a.cfg.Accelerators, order)
 	return err
+}
+
+// loopback returns an address if it is one that only this machine reaches; a port that is for the nodes of a step is then opened there alone.
+func loopback(address string) string {
+	if ip, err := netip.ParseAddr(address); err == nil && ip.IsLoopback() {
+		return address
+	}
+	return ""
 }

@@ -37,7 +37,7 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	if a.quarantined(at, nil) || a.quarantined(at, []cgroup.Process{asleep, running}) || at.noted != 0 {
 		t.Error("what may still end was given up")
 	}
-	a.lease.grantedAt = now
+	a.lease.ApplyGrant(&nodev1.Grant{Sequence: a.lease.BeginSync(), LeaseMs: 1000})
 	if a.quarantined(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers cannot know of it yet")
 	}
@@ -51,11 +51,11 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	if c.GetSeverity() != conditions.Failed || len(c.GetGpuMask()) != 1 || c.GetGpuMask()[0] != 6 {
 		t.Errorf("the condition is %v", c)
 	}
-	now += a.stuckAfter
+	now += a.timeouts.stuckAfter
 	if a.quarantined(at, []cgroup.Process{asleep}) {
 		t.Error("no Sync was granted since")
 	}
-	a.lease.grantedAt = now
+	a.lease.ApplyGrant(&nodev1.Grant{Sequence: a.lease.BeginSync(), LeaseMs: 1000})
 	if !a.quarantined(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers know, and the rest of the attempt is held")
 	}

@@ -34,8 +34,8 @@ const (
 // highestFile in the agent's directory has the highest job id of attempts that were forgotten.
 const highestFile = "highest"
 
-func (a *Agent) stepsDir() string    { return filepath.Join(a.cfg.Dir, "steps") }
-func (a *Agent) attemptsDir() string { return filepath.Join(a.cfg.Dir, "attempts") }
+func stepsDir(agentDir string) string    { return filepath.Join(agentDir, "steps") }
+func attemptsDir(agentDir string) string { return filepath.Join(agentDir, "attempts") }
 
 // SocketPath is where the agent vouches for users.
 func (a *Agent) SocketPath() string { return filepath.Join(a.cfg.Dir, "agent.sock") }
@@ -45,7 +45,7 @@ func label(key attemptKey, step uint32) string {
 }
 
 func (a *Agent) stepDir(order *nodev1.DesiredAttempt) string {
-	return filepath.Join(a.stepsDir(), label(keyOf(order.GetJob().GetId(), order.GetFence()), order.GetSteps()[0].GetStep().GetId()))
+	return filepath.Join(stepsDir(a.cfg.Dir), label(keyOf(order.GetJob().GetId(), order.GetFence()), order.GetSteps()[0].GetStep().GetId()))
 }
 
 // cookie marks every process of a step. It depends on nothing that could be lost, so that an agent whose directory was
@@ -91,7 +91,7 @@ func (a *Agent) writeAttempt(r *nodev1.AttemptRecord) error {
 	if err != nil {
 		return fmt.Errorf("encode an attempt's record: %w", err)
 	}
-	path := filepath.Join(a.attemptsDir(), attemptFile(r))
+	path := filepath.Join(attemptsDir(a.cfg.Dir), attemptFile(r))
 	if done, err := overwrite(path, data); done || err != nil {
 		return err
 	}
@@ -161,12 +161,12 @@ func (a *Agent) load() error {
 	if err := a.loadHighest(); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(a.attemptsDir())
+	entries, err := os.ReadDir(attemptsDir(a.cfg.Dir))
 	if err != nil {
 		return fmt.Errorf("read the agent's records: %w", err)
 	}
 	for _, e := range entries {
-		path := filepath.Join(a.attemptsDir(), e.Name())
+		path := filepath.Join(attemptsDir(a.cfg.Dir), e.Name())
 		record := new(nodev1.AttemptRecord)
 		if err := protofile.Read(path, record); err != nil || record.GetJobId() == 0 || attemptFile(record) != e.Name() {
 			a.log.Warn("an attempt's record cannot be read and is removed", "path", path, "err", err)
@@ -177,12 +177,12 @@ func (a *Agent) load() error {
 		}
 		a.attempts[keyOf(record.GetJobId(), record.GetFence())] = &attempt{record: record, steps: make(map[uint32]*step)}
 	}
-	dirs, err := os.ReadDir(a.stepsDir())
+	dirs, err := os.ReadDir(stepsDir(a.cfg.Dir))
 	if err != nil {
 		return fmt.Errorf("read the steps' directories: %w", err)
 	}
 	for _, e := range dirs {
-		if err := a.loadStep(filepath.Join(a.stepsDir(), e.Name())); err != nil {
+		if err := a.loadStep(filepath.Join(stepsDir(a.cfg.Dir), e.Name())); err != nil {
 			return err
 		}
 	}

@@ -77,34 +77,11 @@ func (a *Agent) checkpoints(at *attempt, order *nodev1.DesiredAttempt) ledger.At
 		Name: attemptFile(at.record), Order: order, Started: at.record.GetStartBootNs() != 0,
 		Interval:    time.Duration(a.control.settings.GetCheckpointScanS()) * time.Second,
 		User:        func() (rights.User, error) { return a.userOf(job.GetOwner()) },
-		Directories: a.checkpointDirs(order),
+		Directories: a.paths.checkpointDirs(order),
 		Storage: func(ctx context.Context, dir string, need storage.Need) error {
 			return a.checkCheckpointStorage(ctx, order, dir, need)
 		},
 	}
-}
-
-// jobPath fills in a filename pattern that belongs to the job as a whole.
-func (a *Agent) jobPath(order *nodev1.DesiredAttempt, pattern string) string {
-	job := order.GetJob()
-	array, task := environ.Element(job)
-	return environ.Names{
-		JobID: job.GetId(), ArrayJob: array, ArrayTask: task, StepID: environ.BatchStep, JobName: job.GetSpec().GetName(), User: job.GetOwner().GetUser(),
-		Node: a.cfg.Spec.GetName(), Restarts: job.GetStatus().GetRestarts(),
-	}.Path(pattern, job.GetSpec().GetWorkDir())
-}
-
-// inPrivate reports whether the job's tasks see another file at a path than the node has there, and returns the directory that is private.
-func (a *Agent) inPrivate(path string) (dir string, private bool) {
-	if a.cfg.Private == nil {
-		return "", false
-	}
-	for _, dir := range []string{"/tmp", "/dev/shm"} {
-		if path == dir || strings.HasPrefix(path, dir+"/") {
-			return dir, true
-		}
-	}
-	return "", false
 }
 
 // resumable is what was found of the checkpoints to resume from, and whether nothing is left to look at. a.mu is held.
@@ -156,13 +133,13 @@ func (a *Agent) heartbeats(at *attempt, order *nodev1.DesiredAttempt) progress.A
 	if hang.GetFile() == "" {
 		return p
 	}
-	path, owner := a.jobPath(order, hang.GetFile()), order.GetJob().GetOwner()
+	path, owner := a.paths.jobPath(order, hang.GetFile()), order.GetJob().GetOwner()
 	p.Modified = func() (time.Time, error) {
 		who, err := a.userOf(owner)
 		if err != nil {
 			return time.Time{}, err
 		}
-		if dir, private := a.inPrivate(path); private {
+		if dir, private := a.paths.inPrivate(path); private {
 			dirs, err := a.cfg.Private.Make(p.Job, p.Fence.GetAttempt())
 			if err != nil {
 				return time.Time{}, err

@@ -81,12 +81,12 @@ type step struct {
 	reported bool
 	report   uint64
 	settled  time.Duration
+	// wasRead: a client has asked this process for the step.
+	wasRead bool
 	// bytes is the size of its directory once it is over; 0 before that was looked at.
 	bytes int64
 
-	// heard is when something was heard of its supervisor, by the boot-time clock; 0 if nothing was yet. silent is the sentence about one
-	// that was killed for its silence.
-	heard  time.Duration
+	// silent is the message about a supervisor that was killed because it did not answer.
 	silent string
 
 	stages stages
@@ -124,6 +124,7 @@ func (s *step) closePort() {
 
 // follow speaks with a step's supervisor until the step is over and reported. handle is nil if the step is adopted.
 func (a *Agent) follow(ctx context.Context, s *step, handle *run.Handle) {
+	live := &liveness{timeouts: a.timeouts.ping, now: a.boot}
 	for {
 		if handle == nil {
 			var err error
@@ -140,7 +141,7 @@ func (a *Agent) follow(ctx context.Context, s *step, handle *run.Handle) {
 				continue
 			}
 		}
-		over := a.listen(ctx, s, handle)
+		over := a.listen(ctx, s, handle, live)
 		a.setHandle(s, nil)
 		if ctx.Err() != nil || over {
 			_ = handle.Close() // nothing depends on how a connection ends
@@ -163,23 +164,23 @@ func (a *Agent) setHandle(s *step, handle *run.Handle) {
 }
 
 // listen takes in the supervisor's states and tells it what is ordered; true when the step is over and reported.
-func (a *Agent) listen(ctx context.Context, s *step, handle *run.Handle) (over bool) {
+func (a *Agent) listen(ctx context.Context, s *step, handle *run.Handle, live *liveness) (over bool) {
 	a.setHandle(s, handle)
 	s.kick.Notify()
-	beat := time.NewTimer(max(0, a.pulse.every-a.silence(s)))
+	beat := time.NewTimer(max(0, live.untilNextPing()))
 	defer beat.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-beat.C:
-			a.feelPulse(ctx, s, handle)
-			beat.Reset(max(a.pulse.every/8, a.pulse.every-a.silence(s)))
+			a.checkLiveness(ctx, s, handle, live)
+			beat.Reset(max(live.timeouts.interval/8, live.untilNextPing()))
 		case state, ok := <-handle.Events():
 			if !ok {
 				return false
 			}
-			a.heardNow(s)
+			live.noteHeard()
 			if !a.observe(s, state) {
 				continue
 			}
@@ -258,11 +259,8 @@ func (a *Agent) observe(s *step, state *supervisorv1.StepState) (final bool) {
 
 // tooOld gives up a step that its supervisor would not run as it was asked. a.mu is held.
 func (a *Agent) tooOld(s *step, version uint32) {
-	s.failed = &prepareError{sentence: fmt.Sprintf("the program %s is of version %d, which does not know %s (version %d does): install that of this agent",
-		a.cfg.Supervisor, version, s.needsFor, s.needs)}
-	s.end = &ending{sentence: s.failed.sentence}
-	a.armForce(s, a.forceAfter)
-	s.kick.Notify()
+	a.abortPrepare(s, fmt.Sprintf("the program %s is of version %d, which does not know %s (version %d does): install that of this agent",
+		a.cfg.Supervisor, version, s.needsFor, s.needs))
 }
 
 // endsOf returns the ends of the tasks that have ended.
@@ -315,7 +313,7 @@ func (a *Agent) command(ctx context.Context, s *step, handle *run.Handle) {
 		end, s.end.told = *s.end, true
 	}
 	start := s.phase == PhaseStarting && !ending
-	if start && !a.leased() {
+	if start && !a.lease.IsValid() {
 		start, s.phase = false, PhasePrepared // the lease ended meanwhile; the next grant tries again
 	}
 	if start || ending {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -113,44 +112,13 @@ func (c *storageCheck) directories(ctx context.Context, dirs ...string) error {
 	return nil
 }
 
-// checkpointDirs are the checkpoint directories of a job that outlive an attempt.
-func (a *Agent) checkpointDirs(order *nodev1.DesiredAttempt) []string {
-	var dirs []string
-	for _, pattern := range order.GetJob().GetSpec().GetCheckpoint().GetDirectories() {
-		dir := a.jobPath(order, pattern)
-		if _, private := a.inPrivate(dir); !private {
-			dirs = append(dirs, dir)
-		}
-	}
-	return dirs
-}
-
-// jobDirs are the directories that every node of an attempt needs. That of the last outage may be a later step's.
-func (a *Agent) jobDirs(order *nodev1.DesiredAttempt) []string {
-	job := order.GetJob()
-	return append(a.checkpointDirs(order), job.GetSpec().GetWorkDir(), job.GetStatus().GetStorageFault().GetDirectory())
-}
-
-// fileDirs are the directories of a step's input and output files on this node.
-func (a *Agent) fileDirs(order *nodev1.DesiredAttempt, src source) []string {
-	var dirs []string
-	for _, rank := range order.GetSteps()[0].GetRanks() {
-		for _, pattern := range []string{src.stdoutPath, src.stderrPath, src.stdinPath} {
-			if pattern != "" && pattern != os.DevNull {
-				dirs = append(dirs, filepath.Dir(a.names(order, rank).Path(pattern, src.dir())))
-			}
-		}
-	}
-	return dirs
-}
-
 // checkAttemptStorage checks a job's directories on a node where no step begins with the attempt.
 func (a *Agent) checkAttemptStorage(ctx context.Context, order *nodev1.DesiredAttempt) error {
 	check, err := a.newStorageCheck(order)
 	if err != nil {
 		return err
 	}
-	if err := check.directories(ctx, a.jobDirs(order)...); err != nil {
+	if err := check.directories(ctx, a.paths.jobDirs(order)...); err != nil {
 		return err
 	}
 	a.storageChecked(order, check)
@@ -173,12 +141,12 @@ func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttem
 		return err
 	}
 	src.workDirAbsent = workDir.Absent()
-	dirs := a.fileDirs(order, *src)
+	dirs := a.paths.fileDirs(order, *src)
 	switch {
 	case attemptPrepares:
-		dirs = append(a.jobDirs(order), dirs...)
+		dirs = append(a.paths.jobDirs(order), dirs...)
 	case job.GetSpec().GetAutomaticRecovery():
-		dirs = append(a.checkpointDirs(order), dirs...)
+		dirs = append(a.paths.checkpointDirs(order), dirs...)
 	}
 	if err := check.directories(ctx, dirs...); err != nil {
 		return err
@@ -275,5 +243,5 @@ func (a *Agent) recheckStorage(ctx context.Context, order *nodev1.DesiredAttempt
 		return err
 	}
 	src := sourceOf(order, order.GetSteps()[0])
-	return check.directories(ctx, slices.Concat([]string{src.workDir}, a.checkpointDirs(order), a.fileDirs(order, src))...)
+	return check.directories(ctx, slices.Concat([]string{src.workDir}, a.paths.checkpointDirs(order), a.paths.fileDirs(order, src))...)
 }

@@ -192,7 +192,7 @@ func (a *Agent) removeFiles(items []finishedItem, highestJob uint32) {
 		if item.step != nil {
 			continue
 		}
-		err := os.Remove(filepath.Join(a.attemptsDir(), attemptFile(item.attempt.record)))
+		err := os.Remove(filepath.Join(attemptsDir(a.cfg.Dir), attemptFile(item.attempt.record)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			a.log.Error("cannot remove the record of a finished attempt", "job", item.key.job, "err", err)
 		}

@@ -1,14 +1,12 @@
 package node
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 
@@ -23,7 +21,7 @@ func (a *Agent) tasks(s *step, src source, l *layout, environments [][]string) [
 		files, options := s.record.GetFiles()[i], l.portions[l.part[i]].Options
 		task := &supervisorv1.TaskPlan{
 			Rank: rank, Args: l.args[i],
-			StdinPath: a.stdin(order, src, rank), StdoutPath: files.GetStdoutPath(), StderrPath: files.GetStderrPath(),
+			StdinPath: a.paths.stdin(order, src, rank), StdoutPath: files.GetStdoutPath(), StderrPath: files.GetStderrPath(),
 			Append: src.openAppend || order.GetFence().GetAttempt() > 1 && !order.GetJob().GetSpec().GetOpenTruncate(), Lines: l.lines[i],
 			Unbuffered: !hasTerminal(src, rank) && slices.Contains(environments[i], "SLURM_UNBUFFEREDIO=1"), // srun sets it
 		}
@@ -57,21 +55,6 @@ func present(texts ...string) []string {
 // hasTerminal reports whether a task has a terminal: rank 0 of a step that asks for one.
 func hasTerminal(src source, rank uint32) bool {
 	return src.options.GetPty() && rank == 0 && !src.batch
-}
-
-// stdin is where a task's standard input comes from: its file, the client's input (empty), or nothing.
-func (a *Agent) stdin(order *nodev1.DesiredAttempt, src source, rank uint32) string {
-	if hasTerminal(src, rank) {
-		return ""
-	}
-	if src.stdinPath != "" {
-		return a.names(order, rank).Path(src.stdinPath, src.dir())
-	}
-	connected := src.options.GetStdinRank()
-	if !src.options.GetPty() && (src.options.GetStdinAll() || connected < 0 || uint32(connected) == rank) {
-		return ""
-	}
-	return os.DevNull
 }
 
 // newVersion is the version of the supervisors' protocol in which they learned what only some plans ask for.

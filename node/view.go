@@ -86,7 +86,8 @@ func (a *Agent) Step(job, attempt, step uint32) (StepView, bool) {
 	if s == nil {
 		return StepView{}, false
 	}
-	a.noteRead(s.step)
+	s.wasRead = true
+	a.handover.KeepAlive()
 	view := StepView{
 		Attempt: s.key.attempt, Owner: s.record.GetOrder().GetJob().GetOwner(),
 		Started: s.startNS != 0, Over: s.phase.over(),
@@ -197,10 +198,9 @@ func (a *Agent) ResizeTerminal(ctx context.Context, job, attempt, step, rows, co
 func (a *Agent) Status() *nodev1.StatusResponse {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	left := max(0, a.lease.end-a.boot())
 	return &nodev1.StatusResponse{
-		Node: a.cfg.Spec.GetName(), Actual: a.actual(), Controller: a.control.current,
-		LeaseLeftMs: uint64(left / time.Millisecond), Unacknowledged: uint64(a.journal.Count()), Instance: a.instance,
+		Node: a.cfg.Spec.GetName(), Actual: a.actual(), Controller: a.members.InUse(),
+		LeaseLeftMs: uint64(a.lease.Remaining() / time.Millisecond), Unacknowledged: uint64(a.journal.Count()), Instance: a.instance,
 	}
 }
 
@@ -215,15 +215,10 @@ func (a *Agent) Settings() *apiv1.Settings {
 func (a *Agent) Cluster() (name string, controllers []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	controllers = a.ownControllers()
-	if remembered := a.membership.record.GetControllers(); a.control.joins == 0 && len(remembered) > 0 {
+	controllers = a.members.Controllers()
+	if remembered := a.members.Record().GetControllers(); a.control.joins == 0 && len(remembered) > 0 {
 		// Nothing says yet that the configured addresses are those of this node's cluster.
 		controllers = slices.DeleteFunc(controllers, func(address string) bool { return !slices.Contains(remembered, address) })
 	}
 	return a.control.cluster, controllers
-}
-
-func (a *Agent) clusterName() string {
-	name, _ := a.Cluster()
-	return name
 }

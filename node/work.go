@@ -27,7 +27,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for range maxPasses {
-		if ctx.Err() != nil || a.superseded() {
+		if ctx.Err() != nil || a.handover.Superseded() {
 			return
 		}
 		actions := Reconcile(a.orders(), a.local())
@@ -56,9 +56,9 @@ func (a *Agent) local() Local {
 			named[want.GetStep().GetId()] = true
 		}
 	}
-	l := Local{Node: a.control.number, Leased: a.leased(), Told: a.control.holds != nil, Now: time.Now()}
+	l := Local{Node: a.control.number, Leased: a.lease.IsValid(), Told: a.control.holds != nil, Now: time.Now()}
 	l.Keeper = a.isKeeper()
-	l.Lapsed = !l.Leased && a.lease.end != 0
+	l.Lapsed = !l.Leased && a.lease.WasGranted()
 	for key, at := range a.attempts {
 		beforeRollback := a.isBeforeRollback(key)
 		switch {
@@ -118,7 +118,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 			at.ended = true
 			a.progress.Forget(attemptFile(at.record))
 		}
-		a.armForce(s, s.end.grace+a.forceAfter)
+		a.armForce(s, s.end.grace+a.timeouts.forceAfter)
 		s.cancelPrepare()
 		s.kick.Notify()
 		a.touch()
@@ -164,7 +164,7 @@ func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
 		steps: make(map[uint32]*step), admitted: order,
 	}
 	a.attempts[key] = at
-	a.outage.admitted.Notify()
+	a.handover.WorkArrived()
 	a.save(at)
 	a.touch()
 }
@@ -180,7 +180,7 @@ func (a *Agent) save(at *attempt) {
 // append puts a report into the journal and tries again while the disk is full; false if ctx ended before.
 func (a *Agent) append(ctx context.Context, report *logv1.TaskReport) (uint64, bool) {
 	for wait := appendRetryMin; ; wait = min(2*wait, appendRetryMax) {
-		if a.superseded() {
+		if a.handover.Superseded() {
 			return 0, false // it may be a timeout that only the hang caused; the next life finds out what is true
 		}
 		id, err := a.journal.Append(report)

@@ -14,8 +14,8 @@ import (
 	"github.com/muster-hpc/muster/node/run/standby"
 )
 
-// watchedAgent starts an agent with a watchdog and a running job 31 that self-fences. The keeper does nothing: the test plays its part.
-func watchedAgent(t *testing.T, f *fake, dir string) *life {
+// agentWithWatchdog starts an agent with a watchdog and a running job 31 that self-fences. The keeper does nothing: the test plays its part.
+func agentWithWatchdog(t *testing.T, f *fake, dir string) *life {
 	t.Helper()
 	keeper := filepath.Join(t.TempDir(), "keeper")
 	if err := os.WriteFile(keeper, []byte("#!/bin/sh\nexec sleep 100\n"), 0o755); err != nil {
@@ -36,14 +36,14 @@ func watchedAgent(t *testing.T, f *fake, dir string) *life {
 func TestAnAgentRespectsTheLeaseAndDeadlineOfItsKeeper(t *testing.T) {
 	t.Parallel()
 	f, dir := newFake(t), filepath.Join(t.TempDir(), "agent")
-	l := watchedAgent(t, f, dir)
+	l := agentWithWatchdog(t, f, dir)
 	supervisor, err := run.Attach(t.Context(), filepath.Join(dir, "steps", label(attemptKey{job: 31, attempt: 1}, environ.BatchStep)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer supervisor.Close()
 	later := l.a.boot() + time.Hour
-	l.a.outage.board.Publish(later, later)
+	l.a.handover.Board.Publish(later, later)
 	if _, err := supervisor.Extend(t.Context(), int64(later)); err != nil {
 		t.Fatal(err)
 	}
@@ -64,13 +64,14 @@ func TestAnAgentRespectsTheLeaseAndDeadlineOfItsKeeper(t *testing.T) {
 func TestAnAgentSharesEveryLeaseAndYieldsToAKeeper(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
-	l := watchedAgent(t, f, filepath.Join(t.TempDir(), "agent"))
+	l := agentWithWatchdog(t, f, filepath.Join(t.TempDir(), "agent"))
 	l.a.mu.Lock()
-	if end, deadline := l.a.sharedLease(); end < l.a.lease.end || deadline < l.a.lease.deadline {
-		t.Errorf("a keeper would know the lease until %v and the deadline %v; the agent has %v and %v", end, deadline, l.a.lease.end, l.a.lease.deadline)
+	ownEnd := l.a.boot() + l.a.lease.Remaining()
+	if end, deadline := l.a.handover.SharedLease(); end < ownEnd || deadline < l.a.lease.Deadline() {
+		t.Errorf("a keeper would know the lease until %v and the deadline %v; the agent has %v and %v", end, deadline, ownEnd, l.a.lease.Deadline())
 	}
 	l.a.mu.Unlock()
-	l.a.outage.board.TakeOver()
+	l.a.handover.Board.TakeOver()
 	waitFor(t, func() bool { return len(l.done) > 0 })
 	if err := l.end(); !errors.Is(err, ErrSuperseded) {
 		t.Errorf("Run returned %v", err)

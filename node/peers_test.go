@@ -73,7 +73,7 @@ func stopping(t *testing.T, f *fake, n *town, dir string) *life {
 func (l *life) deadline() time.Duration {
 	l.a.mu.Lock()
 	defer l.a.mu.Unlock()
-	return l.a.lease.deadline
+	return l.a.lease.Deadline()
 }
 
 func (l *life) runs(job uint32) bool {
@@ -93,7 +93,7 @@ func TestWorkGoesOnWhileOthersHaveNoLeaseEitherAndStopsWhenTheyHave(t *testing.T
 		t.Fatal("the work stopped itself, though no node has a lease")
 	}
 	l.a.mu.Lock()
-	if l.a.leased() {
+	if l.a.lease.IsValid() {
 		t.Error("the word of peers is no lease")
 	}
 	l.a.mu.Unlock()
@@ -208,7 +208,7 @@ func TestANodeKeepsItsLeaseThroughOthersAndComesBackToTheDirectWay(t *testing.T)
 		}
 	}
 	f.update(func() { f.deaf["c1"], f.deaf["c2"] = true, true })
-	waitFor(t, func() bool { return l.a.detouring() })
+	waitFor(t, func() bool { return l.a.client.IsRelayed() })
 	lost := time.Now()
 	for time.Since(lost) < 7*time.Second { // longer than a lease
 		if left, _ := l.a.Lease(); left == 0 {
@@ -217,7 +217,7 @@ func TestANodeKeepsItsLeaseThroughOthersAndComesBackToTheDirectWay(t *testing.T)
 		time.Sleep(10 * time.Millisecond)
 	}
 	f.update(func() { clear(f.deaf) })
-	waitFor(t, func() bool { return !l.a.detouring() })
+	waitFor(t, func() bool { return !l.a.client.IsRelayed() })
 	f.eventually("Syncs go directly", through("directly"))
 	if lines := j.lines("the lease is lost"); len(lines) > 0 {
 		t.Errorf("the log says %q", lines)

@@ -1,0 +1,88 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// actual describes everything on the node that is not settled. a.mu is held.
+func (a *Agent) actual() []*nodev1.ActualAttempt {
+	var all []*nodev1.ActualAttempt
+	orders := make(map[attemptKey]*nodev1.DesiredAttempt, len(a.control.desired))
+	for _, order := range a.control.desired {
+		orders[keyOf(order.GetJob().GetId(), order.GetFence())] = order
+	}
+	for key, at := range a.attempts {
+		if at.record.GetReaped() && at.record.GetAcknowledged() {
+			continue
+		}
+		actual := &nodev1.ActualAttempt{
+			JobId: key.job, Fence: at.record.GetFence(), State: at.state(orders[key]), Address: a.cfg.Spec.GetTaskAddress(),
+		}
+		actual.Storage = at.storageToReport(orders[key])
+		var looked bool
+		if actual.Resume, looked = a.resumable(at, orders[key]); !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
+			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
+		}
+		for _, s := range at.steps {
+			if s.phase.over() && s.reported && s.settled != 0 {
+				continue // a long script has thousands of them
+			}
+			own := &nodev1.ActualStep{StepId: s.id, State: s.state(), Port: s.record.GetPort(), PmiPort: s.pmiPort, AlivePort: s.alivePort}
+			if !s.phase.over() || s.final.GetFailure() != "" { // other failures are seen from the report of its end
+				own.Failure = s.failure
+			}
+			actual.Steps = append(actual.Steps, own)
+		}
+		slices.SortFunc(actual.Steps, func(x, y *nodev1.ActualStep) int { return cmp.Compare(x.StepId, y.StepId) })
+		all = append(all, actual)
+	}
+	slices.SortFunc(all, func(x, y *nodev1.ActualAttempt) int {
+		return cmp.Or(cmp.Compare(x.JobId, y.JobId), CompareFences(x.Fence, y.Fence))
+	})
+	return all
+}
+
+// state is how far the attempt is under its order, nil if none is known: prepared when all steps that the order names are
+// here and are, or after the prolog if it names none. Without an order nobody knows what is missing: an agent that was killed
+// may have forgotten steps.
+func (at *attempt) state(order *nodev1.DesiredAttempt) nodev1.WorkState {
+	switch {
+	case at.record.GetReaped():
+		return nodev1.WorkState_WORK_STATE_ENDED
+	case at.reaping || at.ended:
+		return nodev1.WorkState_WORK_STATE_ENDING
+	case at.record.GetStartBootNs() != 0:
+		return nodev1.WorkState_WORK_STATE_RUNNING
+	}
+	for _, s := range at.steps {
+		if s.phase != PhasePrepared {
+			return nodev1.WorkState_WORK_STATE_PREPARING
+		}
+	}
+	for _, want := range order.GetSteps() {
+		if at.steps[want.GetStep().GetId()] == nil {
+			return nodev1.WorkState_WORK_STATE_PREPARING
+		}
+	}
+	if order == nil || len(order.GetSteps()) == 0 && !at.vetted {
+		return nodev1.WorkState_WORK_STATE_PREPARING
+	}
+	return nodev1.WorkState_WORK_STATE_PREPARED
+}
+
+func (s *step) state() nodev1.WorkState {
+	switch {
+	case s.phase.over():
+		return nodev1.WorkState_WORK_STATE_ENDED
+	case s.end != nil:
+		return nodev1.WorkState_WORK_STATE_ENDING
+	case s.phase == PhasePrepared, s.phase == PhaseStarting:
+		return nodev1.WorkState_WORK_STATE_PREPARED
+	case s.phase == PhaseRunning:
+		return nodev1.WorkState_WORK_STATE_RUNNING
+	}
+	return nodev1.WorkState_WORK_STATE_PREPARING
+}

@@ -1,0 +1,116 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/outage"
+
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/run/standby"
+)
+
+// This file connects the agent to package handover. keeper.go has what a lease keeper does differently.
+
+// ErrSuperseded is the error of Run when a lease keeper has acted for the node while the agent hung. What the agent has in memory is out
+// of date: the caller closes it and opens another, which reads the node's state from disk.
+var ErrSuperseded = handover.ErrSuperseded
+
+// KeeperSetup is what an agent needs to leave a lease keeper behind.
+type KeeperSetup struct {
+	// Supervisor is the path of muster-supervisor, which is also the watchdog.
+	Supervisor string
+	// Program is the agent's own program.
+	Program *standby.Program
+	// Record is what the keeper is opened with. The agent adds the conditions of its accelerators.
+	Record *nodev1.KeeperRecord
+}
+
+// ReadKeeperRecord reads what the last agent of a directory left for its keeper.
+func ReadKeeperRecord(dir string) (*nodev1.KeeperRecord, error) { return handover.ReadRecord(dir) }
+
+// takeOverAsAgent locks the directory and stops the node's lease keeper, if one runs.
+func (a *Agent) takeOverAsAgent() error {
+	var err error
+	a.lock, err = lockDir(a.cfg.Dir)
+	setup := a.cfg.KeeperSetup
+	if err != nil || setup == nil {
+		return err
+	}
+	h, err := handover.ForAgent(handover.AgentConfig{
+		Dir: a.cfg.Dir, Watchdog: setup.Supervisor, Program: setup.Program, Record: setup.Record, ProbesGPUs: a.cfg.Accelerators != nil, Log: a.log,
+	})
+	if err != nil {
+		return err
+	}
+	a.handover = h
+	return nil
+}
+
+// takeOverAsKeeper supersedes the absent agent, and begins with an empty journal and the agent's GPU conditions.
+func (a *Agent) takeOverAsKeeper() error {
+	h, err := handover.ForKeeper(a.cfg.Keeper.Board, a.SocketPath(), a.boot)
+	if err != nil {
+		return err
+	}
+	a.handover = h
+	if err := errors.Join(os.RemoveAll(a.reportsDir()), os.MkdirAll(a.reportsDir(), 0o700)); err != nil {
+		return fmt.Errorf("empty the lease keeper's journal: %w", err)
+	}
+	away := outage.Condition(a.cfg.Spec.GetCpus())
+	away.Since = timestamppb.Now()
+	a.conditions.Preset(outage.Owner, []*apiv1.Condition{away})
+	a.conditions.Preset(gpuwatch.Owner, a.cfg.Keeper.GPUConditions)
+	return nil
+}
+
+// runHandover runs for the life of an agent or a keeper. An error ends that life.
+func (a *Agent) runHandover(ctx context.Context) error {
+	if !a.isKeeper() {
+		return a.handover.RunAgent(ctx, a.heartbeatStatus)
+	}
+	return a.handover.RunKeeper(ctx, func() bool {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return a.needsLease() || a.journal.Count() > 0
+	})
+}
+
+// heartbeatStatus takes a.mu, so a deadlocked agent sends no heartbeat.
+func (a *Agent) heartbeatStatus() handover.Status {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	status := handover.Status{NeedsLease: a.needsLease(), Lease: a.peerBook.LeaseLength(), FenceWindow: a.peerBook.FenceWindow()}
+	status.GPUConditions, status.GPUsKnown = a.conditions.Of(gpuwatch.Owner)
+	return status
+}
+
+// needsLease reports whether the node has an attempt that its silence would end or hold up. An attempt counts also while none of its
+// steps is here. a.mu is held.
+func (a *Agent) needsLease() bool {
+	if len(a.control.desired) > 0 {
+		return true
+	}
+	ordersUnknown := a.control.holds == nil
+	for _, at := range a.attempts {
+		if at.record.GetReaped() || a.ofEarlierBoot(at) {
+			continue
+		}
+		if ordersUnknown || at.reaping {
+			return true
+		}
+		for _, s := range at.steps {
+			if !s.phase.over() {
+				return true
+			}
+		}
+	}
+	return false
+}

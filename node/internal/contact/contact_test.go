@@ -1,0 +1,153 @@
+package contact
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+// fakeRoute holds each Sync for as long as it asks, unless the route is cut.
+type fakeRoute struct {
+	Route
+	cut  atomic.Bool
+	join func(*nodev1.JoinRequest) error
+}
+
+func (r *fakeRoute) Turn() {}
+
+func (r *fakeRoute) Join(_ context.Context, _ string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
+	return &nodev1.JoinResponse{}, r.join(req)
+}
+
+func (r *fakeRoute) Sync(ctx context.Context, _ string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	if r.cut.Load() {
+		<-ctx.Done()
+	}
+	if !wake.Sleep(ctx, time.Duration(req.GetHoldMs())*time.Millisecond) || ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	return &nodev1.SyncResponse{}, nil
+}
+
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+func newClient(t *testing.T, direct Route, relay Relay) *Client {
+	t.Helper()
+	log, boot := slog.New(slog.DiscardHandler), time.Now().Add(-time.Hour)
+	members, err := membership.Load(membership.Config{Dir: t.TempDir(), Node: "n1", Addresses: []string{"c1", "c2"}, Log: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(Config{
+		Direct: direct, Relay: relay, HasPeers: func() bool { return true }, Members: members, Log: log,
+		Now: func() time.Duration { return time.Since(boot) },
+		Refusal: func(err error) *apiv1.ErrorDetail {
+			if reason, ok := errors.AsType[refusal](err); ok {
+				return &apiv1.ErrorDetail{Reason: string(reason)}
+			}
+			return nil
+		},
+	})
+}
+
+// countingHooks ask for a hold of 3 s and count the responses.
+func countingHooks(responses *atomic.Int64) Hooks {
+	apply := func(*nodev1.SyncResponse) bool {
+		responses.Add(1)
+		return true
+	}
+	return Hooks{
+		News:          wake.NewSignal(),
+		NewSync:       func(string) Sync { return Sync{Request: &nodev1.SyncRequest{HoldMs: 3000}, Apply: apply} },
+		Failed:        func(string) {},
+		RejoinIfAsked: func(context.Context) (bool, error) { return false, nil },
+		ExpectsNews:   func([]*nodev1.DesiredAttempt) bool { return false },
+	}
+}
+
+func TestSyncsAreRelayedOnlyWhileTheDirectRouteIsCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		direct, responses := new(fakeRoute), new(atomic.Int64)
+		c := newClient(t, direct, new(fakeRoute))
+		go func() { _ = c.RunSync(t.Context(), countingHooks(responses)) }()
+		for _, cut := range []bool{false, true, false} {
+			direct.cut.Store(cut)
+			time.Sleep(15 * time.Second)
+			responses.Store(0)
+			time.Sleep(30 * time.Second)
+			// One chain of Syncs, each held for 3 s, and at most two probes.
+			if n := responses.Load(); c.IsRelayed() != cut || n < 9 || n > 13 {
+				t.Errorf("cut %t: relayed %t, %d responses in 30 s", cut, c.IsRelayed(), n)
+			}
+		}
+	})
+}
+
+func TestControllersThatAreAllSlowAreGivenLonger(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // no call waits
+	l := newClient(t, new(fakeRoute), nil).newSyncLoop(countingHooks(new(atomic.Int64)))
+	defer l.calls.Wait()
+	for i, want := range []time.Duration{minSlack, 2 * minSlack, 2 * minSlack, 4 * minSlack, 4 * minSlack, maxSlack} {
+		_ = l.failOver(ctx, result{call: &call{}, err: errors.New("too slow")})
+		if l.slack != want {
+			t.Errorf("after %d failures of two controllers the slack is %v, want %v", i+1, l.slack, want)
+		}
+	}
+}
+
+func applicant(spec *apiv1.NodeSpec) Applicant {
+	return Applicant{Spec: spec, HighestJob: func() uint32 { return 0 }, Lease: 10 * time.Second}
+}
+
+func TestJoinDropsOnlyTheFieldsThatAnOlderControllerRefuses(t *testing.T) {
+	var last *nodev1.JoinRequest
+	c := newClient(t, &fakeRoute{join: func(req *nodev1.JoinRequest) error {
+		last = req
+		if req.Spec.KeeperAddress != "" || req.Spec.NvlinkDomain != "" {
+			return refusal(reasonUnknownField)
+		}
+		return nil
+	}}, nil)
+	spec := &apiv1.NodeSpec{KeeperAddress: "n1:1", NvlinkDomain: "d", ThreadStride: 2}
+	if _, err := c.Join(t.Context(), applicant(spec)); err != nil || last.Spec.ThreadStride != 2 || last.AfterEpoch == nil {
+		t.Errorf("joined with %v, error %v", last, err)
+	}
+	if spec.KeeperAddress == "" {
+		t.Error("the caller's specification was changed")
+	}
+}
+
+func TestJoinGivesUpOnlyWhenNoControllerWillAdmitTheNode(t *testing.T) {
+	for reason, want := range map[refusal]struct {
+		err   error
+		least time.Duration
+	}{
+		reasonNotYourNode:  {ErrNotAdmitted, 0},
+		reasonWrongCluster: {ErrNotAdmitted, 0},
+		reasonNameTaken:    {ErrNotAdmitted, 20 * time.Second},
+		"NO_LEADER":        {context.DeadlineExceeded, time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			c, began := newClient(t, &fakeRoute{join: func(*nodev1.JoinRequest) error { return reason }}, nil), time.Now()
+			_, err := c.Join(ctx, applicant(&apiv1.NodeSpec{}))
+			if took := time.Since(began); !errors.Is(err, want.err) || took < want.least || took > want.least+joinRetryMax {
+				t.Errorf("%s: %v after %v", reason, err, took)
+			}
+		})
+	}
+}

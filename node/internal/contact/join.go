@@ -1,0 +1,178 @@
+package contact
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+const (
+	// joinRetryMin and joinRetryMax bound the back-off between joins.
+	joinRetryMin = 50 * time.Millisecond
+	joinRetryMax = 2 * time.Second
+	// joinTimeout bounds one call.
+	joinTimeout = 5 * time.Second
+)
+
+// ErrNotAdmitted is wrapped by the error of Join when no controller will ever admit the agent as it is.
+var ErrNotAdmitted = errors.New("the node was not admitted")
+
+// Applicant describes the agent that joins.
+type Applicant struct {
+	Spec     *apiv1.NodeSpec
+	Instance *apiv1.Instance
+	// HighestJob returns the highest job id that the node has seen.
+	HighestJob func() uint32
+	// Lease is the length of a lease. A node name that is in use is tried for twice as long: its holder may be dead.
+	Lease time.Duration
+	// Rebooted is set if the name's holder is probably this node before its reboot.
+	Rebooted bool
+	// WasAdmitted is set on a rejoin. The agent then waits for its own controllers even if only another cluster answers.
+	WasAdmitted bool
+}
+
+// Admission is a successful join.
+type Admission struct {
+	// Address is that of the controller that answered.
+	Address  string
+	Response *nodev1.JoinResponse
+}
+
+// joinState is what one call of Join has learned so far.
+type joinState struct {
+	Applicant
+	// afterEpoch is the node's previous epoch as the controllers told it; nil if they do not know the field.
+	afterEpoch *uint32
+	// legacyAddress is the last controller that did not know positions.
+	legacyAddress string
+	// nameTakenSince is 0 unless the last refusal was for the name.
+	nameTakenSince time.Duration
+}
+
+// Join calls the controllers in turn until one admits the node, ctx ends, or it is clear that none will (ErrNotAdmitted).
+func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, error) {
+	applicant.Spec = proto.CloneOf(applicant.Spec) // dropNewField changes it
+	j := &joinState{Applicant: applicant, afterEpoch: new(uint32)}
+	for delay := joinRetryMin; ; delay = min(2*delay, joinRetryMax) {
+		address := c.cfg.Members.Select()
+		req := &nodev1.JoinRequest{Spec: j.Spec, Instance: j.Instance, HighestJobId: j.HighestJob(), AfterEpoch: j.afterEpoch}
+		if address != j.legacyAddress {
+			req.Position = c.cfg.Members.Position()
+		}
+		res, err := c.callJoin(ctx, address, req)
+		if err == nil && j.followEpoch(res) {
+			continue
+		}
+		var foreign error
+		if err == nil && !res.GetAgain() {
+			foreign = c.cfg.Members.CheckCluster(res)
+			if foreign == nil {
+				return Admission{Address: address, Response: res}, nil
+			}
+			err = foreign
+		}
+		if ctx.Err() != nil {
+			return Admission{}, ctx.Err()
+		}
+		refusal := c.cfg.Refusal(err)
+		if refusal.GetReason() == reasonUnknownField && j.dropNewField(address, req) {
+			continue
+		}
+		if refusal.GetReason() == reasonWrongCluster {
+			foreign = errors.New(refusal.GetSentence())
+		}
+		if foreign != nil {
+			if allForeign := c.cfg.Members.MarkForeign(address, foreign); allForeign != nil && !j.WasAdmitted {
+				return Admission{}, fmt.Errorf("%w: %w", ErrNotAdmitted, allForeign)
+			}
+		}
+		if refusal.GetReason() != reasonNameTaken {
+			c.cfg.Log.Warn("a controller did not admit the node", "controller", address, "retry_in", delay, "err", err)
+		}
+		if err := c.checkFinalRefusal(j, refusal); err != nil {
+			return Admission{}, err
+		}
+		c.cfg.Members.Rotate()
+		if !wake.Sleep(ctx, wake.Jitter(delay)) {
+			return Admission{}, ctx.Err()
+		}
+	}
+}
+
+// callJoin calls one controller, directly and then, if that may help, through the relay.
+func (c *Client) callJoin(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
+	call := func(route Route) (*nodev1.JoinResponse, error) {
+		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+		defer cancel()
+		return route.Join(ctx, address, req)
+	}
+	res, err := call(c.cfg.Direct)
+	if c.relayMayHelp(err) {
+		return call(c.cfg.Relay)
+	}
+	return res, err
+}
+
+// checkFinalRefusal returns an error if retrying is pointless. Other failures pass: an election, a network outage.
+func (c *Client) checkFinalRefusal(j *joinState, refusal *apiv1.ErrorDetail) error {
+	switch refusal.GetReason() {
+	case reasonNotYourNode:
+		return fmt.Errorf("%w: %s", ErrNotAdmitted, refusal.GetSentence())
+	case reasonNameTaken:
+		if j.nameTakenSince == 0 {
+			j.nameTakenSince = c.cfg.Now()
+			c.logNameTaken(j, refusal)
+		}
+		if waited := c.cfg.Now() - j.nameTakenSince; waited > 2*j.Lease {
+			return fmt.Errorf("%w: %s (tried for %s)", ErrNotAdmitted, refusal.GetSentence(), waited.Round(time.Second))
+		}
+	default:
+		j.nameTakenSince = 0
+	}
+	return nil
+}
+
+func (c *Client) logNameTaken(j *joinState, refusal *apiv1.ErrorDetail) {
+	if j.Rebooted {
+		c.cfg.Log.Info("the machine was rebooted; waiting for the lease from before the reboot to expire", "at_most", 2*j.Lease)
+		return
+	}
+	c.cfg.Log.Warn("the node's name is taken; waiting in case the other agent is gone and its lease expires",
+		"at_most", 2*j.Lease, "refusal", refusal.GetSentence())
+}
+
+// followEpoch takes the epoch that a controller wants named in the next request. It returns false if there is no new one.
+func (j *joinState) followEpoch(res *nodev1.JoinResponse) bool {
+	if !res.GetAgain() || j.afterEpoch == nil || *j.afterEpoch == res.GetEpoch() {
+		return false
+	}
+	j.afterEpoch = new(res.GetEpoch())
+	return true
+}
+
+// dropNewField leaves out of later requests the newest field that an older controller may not know. It returns false if none is left.
+func (j *joinState) dropNewField(address string, refused *nodev1.JoinRequest) bool {
+	switch spec := j.Spec; {
+	case refused.Position != nil:
+		j.legacyAddress = address
+	case spec.KeeperAddress != "":
+		spec.KeeperAddress = ""
+	case spec.NvlinkDomain != "" || spec.ImexChannels != nil:
+		spec.NvlinkDomain, spec.ImexChannels = "", nil
+	case spec.ThreadStride != 0:
+		spec.ThreadStride = 0
+	case j.afterEpoch != nil:
+		j.afterEpoch = nil
+	default:
+		return false
+	}
+	return true
+}

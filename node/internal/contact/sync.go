@@ -1,0 +1,272 @@
+package contact
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+const (
+	// A Sync is overdue when it is unanswered for its hold time plus a slack; the next controller is then asked. The slack doubles
+	// from minSlack up to maxSlack each time that all controllers fail in turn, and each response halves it: retries would only
+	// add to the load of controllers that are slow.
+	minSlack = time.Second
+	maxSlack = 4 * time.Second
+	// LateResponseWindow is how long the response to an overdue Sync is still applied.
+	LateResponseWindow = 3 * time.Second
+	// batchDelay is the least time between Syncs caused by local changes, so that changes travel together.
+	batchDelay = 3 * time.Millisecond
+	// maxNewsWait is how long the Sync after an order to prepare waits for the result, which would overtake it anyway.
+	maxNewsWait = 30 * time.Millisecond
+	// syncRetryMin and syncRetryMax bound the back-off once every controller has failed.
+	syncRetryMin = 50 * time.Millisecond
+	syncRetryMax = time.Second
+	// idleDelay is the least time between Syncs that a controller answers at once with nothing new.
+	idleDelay = 100 * time.Millisecond
+	// standbyProbeInterval is how often the next controller is probed, which keeps a connection to it open.
+	standbyProbeInterval = 25 * time.Second
+	// maxInFlight bounds the Syncs without a response. One more may exist while the oldest is being cancelled.
+	maxInFlight = 4
+)
+
+// Sync is one request, with the code that takes its response.
+type Sync struct {
+	Request *nodev1.SyncRequest
+	// Apply reports whether the response had nothing new. It may be called from any goroutine, and out of order.
+	Apply func(*nodev1.SyncResponse) (idle bool)
+}
+
+// Hooks connect RunSync to the node's state.
+type Hooks struct {
+	// News has a Sync sent at once.
+	News wake.Signal
+	// NewSync builds a request for the controller at an address.
+	NewSync func(address string) Sync
+	// Failed is told of each controller that RunSync turns away from.
+	Failed func(address string)
+	// RejoinIfAsked joins again if a response has asked for that. An error ends RunSync.
+	RejoinIfAsked func(context.Context) (rejoined bool, err error)
+	// ExpectsNews reports whether the orders of a response will produce news in a moment.
+	ExpectsNews func([]*nodev1.DesiredAttempt) bool
+}
+
+// call is a Sync in flight.
+type call struct {
+	// A probe tests a controller or a route. It is not held, and no Sync follows from it.
+	probe, relayed bool
+
+	address      string
+	sentAt, hold time.Duration
+	apply        func(*nodev1.SyncResponse) (idle bool)
+	cancel       context.CancelFunc
+}
+
+// result ends a call. Each call has exactly one.
+type result struct {
+	call *call
+	res  *nodev1.SyncResponse
+	err  error
+}
+
+// syncLoop is the state of RunSync.
+type syncLoop struct {
+	*Client
+	hooks Hooks
+	calls sync.WaitGroup
+	// results has capacity for all calls in flight, so that sending never blocks.
+	results  chan result
+	inFlight []*call
+	// newest is the call whose result causes the next Sync.
+	newest *call
+	// postponed is set if a Sync was not sent because too many were in flight.
+	postponed bool
+	// failures counts the consecutive failures of the newest call.
+	failures  int
+	slack     time.Duration
+	lastProbe time.Duration
+	search    relaySearch
+}
+
+// RunSync exchanges Syncs with the controllers until ctx ends or a rejoin fails.
+func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
+	l := c.newSyncLoop(hooks)
+	defer l.calls.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	l.sendNext(ctx)
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-hooks.News:
+			if !l.awaitBatch(ctx) {
+				return ctx.Err()
+			}
+			l.sendNext(ctx)
+		case r := <-l.results:
+			if err := l.handleResult(ctx, r); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (c *Client) newSyncLoop(hooks Hooks) *syncLoop {
+	return &syncLoop{Client: c, hooks: hooks, results: make(chan result, maxInFlight+1), slack: minSlack, lastProbe: c.cfg.Now()}
+}
+
+// awaitBatch waits until the newest Sync is batchDelay old. It returns false if ctx ended first.
+func (l *syncLoop) awaitBatch(ctx context.Context) bool {
+	if l.newest == nil {
+		return true
+	}
+	delay := batchDelay - (l.cfg.Now() - l.newest.sentAt)
+	return delay <= 0 || wake.Sleep(ctx, delay)
+}
+
+// sendNext sends a Sync to the selected controller, by the route that is known to work.
+func (l *syncLoop) sendNext(ctx context.Context) { l.send(ctx, &call{relayed: l.IsRelayed()}) }
+
+func (l *syncLoop) send(ctx context.Context, c *call) {
+	if len(l.inFlight) >= maxInFlight {
+		l.inFlight[0].cancel() // its result, an error, comes soon
+	}
+	if len(l.inFlight) > maxInFlight {
+		l.postponed = true
+		return
+	}
+	if c.probe && !c.relayed {
+		c.address = l.cfg.Members.Standby()
+	} else {
+		c.address = l.cfg.Members.Select()
+	}
+	next := l.hooks.NewSync(c.address)
+	if c.probe {
+		next.Request.HoldMs = 0
+	} else {
+		l.newest = c
+	}
+	c.sentAt, c.hold, c.apply = l.cfg.Now(), time.Duration(next.Request.GetHoldMs())*time.Millisecond, next.Apply
+	l.inFlight = append(l.inFlight, c)
+	l.startCall(ctx, c, next.Request)
+}
+
+// startCall makes the call in a goroutine. Its result is the response, or a timeout as soon as it is overdue.
+func (l *syncLoop) startCall(ctx context.Context, c *call, req *nodev1.SyncRequest) {
+	slack := l.slack
+	if c.relayed {
+		slack = max(slack, relaySlack)
+	}
+	ctx, c.cancel = context.WithTimeout(ctx, c.hold+slack+LateResponseWindow)
+	overdue := time.AfterFunc(c.hold+slack, func() { l.results <- result{call: c, err: context.DeadlineExceeded} })
+	l.calls.Go(func() {
+		res, err := l.route(c.relayed).Sync(ctx, c.address, req)
+		c.cancel()
+		switch {
+		case overdue.Stop():
+			l.results <- result{c, res, err}
+		case err == nil: // late, but the controller that is being asked instead may be just as slow
+			c.apply(res)
+		}
+	})
+}
+
+// handleResult applies a result and sends whatever follows from it.
+func (l *syncLoop) handleResult(ctx context.Context, r result) error {
+	l.inFlight = slices.DeleteFunc(l.inFlight, func(c *call) bool { return c == r.call })
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	routeChanged := r.call.probe && l.finishProbe(r)
+	needsSuccessor := r.call == l.newest || l.postponed || routeChanged
+	l.postponed = false
+	if r.err != nil {
+		l.noteRefusal(r.call.address, r.err)
+		if !needsSuccessor {
+			return nil
+		}
+		return l.failOver(ctx, r)
+	}
+	idle := r.call.apply(r.res)
+	rejoined, err := l.hooks.RejoinIfAsked(ctx)
+	switch {
+	case err != nil:
+		return err
+	case rejoined:
+		l.sendNext(ctx)
+	case needsSuccessor:
+		return l.continueAfter(ctx, r, idle)
+	}
+	return nil
+}
+
+// continueAfter sends the Sync that follows a successful one, and a probe if one is due.
+func (l *syncLoop) continueAfter(ctx context.Context, r result, idle bool) error {
+	c := r.call
+	l.failures, l.slack = 0, max(l.slack/2, minSlack)
+	wasNotHeld := c.hold > idleDelay && l.cfg.Now()-c.sentAt < idleDelay/2
+	if idle && wasNotHeld && !wake.Sleep(ctx, idleDelay) {
+		return ctx.Err()
+	}
+	if l.hooks.ExpectsNews(r.res.GetDesired()) {
+		select {
+		case <-l.hooks.News:
+		case <-time.After(min(maxNewsWait, c.hold/4)):
+		case <-ctx.Done():
+		}
+	}
+	probeInterval := standbyProbeInterval
+	if c.relayed {
+		probeInterval = directProbeInterval
+	}
+	if l.cfg.Now()-l.lastProbe > probeInterval {
+		l.lastProbe = l.cfg.Now()
+		l.send(ctx, &call{probe: true})
+	}
+	l.sendNext(ctx)
+	return nil
+}
+
+// failOver turns to the next controller: at once, unless all of them have failed in turn.
+func (l *syncLoop) failOver(ctx context.Context, r result) error {
+	next, controllers := l.cfg.Members.Rotate()
+	controllers = max(1, controllers)
+	l.hooks.Failed(r.call.address)
+	l.searchRelay(ctx, r)
+	l.failures++
+	level := slog.LevelDebug
+	if l.failures <= controllers {
+		level = slog.LevelWarn
+	}
+	l.cfg.Log.Log(ctx, level, "a controller did not answer a Sync; trying the next one",
+		"controller", r.call.address, "next", next, "after", l.cfg.Now()-r.call.sentAt, "err", r.err)
+	if l.failures%controllers == 0 {
+		l.slack = min(2*l.slack, maxSlack)
+	}
+	if rounds := l.failures / controllers; rounds > 0 {
+		doublings := min(rounds-1, 10) // more could overflow
+		if !wake.Sleep(ctx, wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax))) {
+			return ctx.Err()
+		}
+	}
+	l.sendNext(ctx)
+	return nil
+}
+
+// noteRefusal learns from a failed Sync what kind of controller is at an address.
+func (l *syncLoop) noteRefusal(address string, err error) {
+	switch refusal := l.cfg.Refusal(err); refusal.GetReason() {
+	case reasonWrongCluster:
+		// Even if all controllers are foreign, work goes on: the node's own may return.
+		_ = l.cfg.Members.MarkForeign(address, errors.New(refusal.GetSentence()))
+	case reasonUnknownField:
+		l.cfg.Members.MarkLegacy(address)
+	}
+}

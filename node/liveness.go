@@ -1,0 +1,80 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/run"
+)
+
+// pingTimeouts bound the silence of a supervisor.
+type pingTimeouts struct {
+	// interval is the silence after which the supervisor is pinged.
+	interval time.Duration
+	// response is how long it may take to answer; afterContinue is the same once it has been sent SIGCONT.
+	response, afterContinue time.Duration
+}
+
+// liveness detects a supervisor that hangs. The goroutine that follows the step owns it; it outlasts a reconnection.
+type liveness struct {
+	timeouts pingTimeouts
+	now      func() time.Duration
+	// lastHeard is 0 until the first connection.
+	lastHeard time.Duration
+}
+
+func (l *liveness) noteHeard() { l.lastHeard = l.now() }
+
+func (l *liveness) silence() time.Duration {
+	if l.lastHeard == 0 {
+		l.noteHeard()
+	}
+	return l.now() - l.lastHeard
+}
+
+// untilNextPing is negative if a ping is overdue.
+func (l *liveness) untilNextPing() time.Duration { return l.timeouts.interval - l.silence() }
+
+// ping returns false if the supervisor does not answer in time. A closed connection is no hang: the caller reconnects.
+func (l *liveness) ping(ctx context.Context, handle *run.Handle, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := handle.Ping(ctx)
+	if err == nil {
+		l.noteHeard()
+	}
+	return err == nil || errors.Is(err, run.ErrClosed)
+}
+
+// checkLiveness pings a silent supervisor. One that does not answer may have been stopped, so it gets SIGCONT. If that does not help
+// it is killed, and its step with it: a step must not run while nothing enforces its time limit and deadline.
+func (a *Agent) checkLiveness(ctx context.Context, s *step, handle *run.Handle, live *liveness) {
+	if live.untilNextPing() > 0 || live.ping(ctx, handle, live.timeouts.response) || ctx.Err() != nil {
+		return
+	}
+	continued, err := signalSupervisor(s.dir, unix.SIGCONT)
+	a.mu.Lock()
+	preparing := s.phase == PhasePreparing
+	a.mu.Unlock()
+	if preparing { // it answers once it is ready, which the prepare timeout bounds (giveUp)
+		live.noteHeard()
+		return
+	}
+	a.log.Warn("a supervisor does not answer; it is continued in case it was stopped", "step", label(s.key, s.id),
+		"processes", continued, "silent_for", live.silence().Round(time.Millisecond), "err", err)
+	if live.ping(ctx, handle, live.timeouts.afterContinue) || ctx.Err() != nil {
+		return
+	}
+	silence := live.silence().Round(time.Second)
+	killed, err := killSupervisor(s.dir)
+	a.log.Error("a supervisor still does not answer; it is killed, and its processes follow", "step", label(s.key, s.id),
+		"killed", killed, "silent_for", silence, "err", err)
+	a.mu.Lock()
+	s.silent = fmt.Sprintf("The supervisor of this step did not answer for %v, even after SIGCONT; it and the step's processes were killed.", silence)
+	a.mu.Unlock()
+	_ = handle.Close() // its last state is in the result file, if there is one
+}
