@@ -14,23 +14,22 @@ import (
 	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
-// reapGroups makes sure that nothing of an attempt is left in its control groups and private directories. It is tried
-// again until that is so; false if ctx ended before. While another placement of the attempt is here they are that one's.
+// reapCgroups retries until nothing of an attempt is left in its cgroups and private directories. It returns false if ctx ended first.
 //
-// Processes that sleep in the kernel whatever is sent to them do not hold it up for ever: once the controllers have been told in a
-// condition that the devices of those are not to be used, the rest of the attempt is given back.
-func (a *Agent) reapGroups(ctx context.Context, at *attempt) bool {
-	job, attempt := at.record.GetJobId(), at.record.GetFence().GetAttempt()
-	for began, said := a.boot(), ""; ; {
-		if a.placedAgain(at) {
-			return true
-		}
-		left, err := a.haunted(at), error(nil)
-		abandoned := len(left) > 0 // Their step has waited for them.
-		if abandoned {
-			err = fmt.Errorf("%s: a driver or a file system keeps it; end that, or boot the node anew", cgroup.Describe(left))
+// Processes in uninterruptible sleep do not hold the attempt for ever. Once the controllers know the condition that keeps their
+// devices out of service, the rest of the allocation is released.
+func (a *Agent) reapCgroups(ctx context.Context, at *attempt) bool {
+	id := confine.Attempt{Job: at.record.GetJobId(), Number: at.record.GetFence().GetAttempt()}
+	log := a.log.With("job", id.Job, "attempt", id.Number)
+	began, lastLogged := a.boot(), ""
+	for !a.hasOtherPlacement(at) { // which has taken the cgroups over
+		var err error
+		survivors := a.unkillableProcesses(at)
+		alreadyWaited := len(survivors) > 0
+		if alreadyWaited {
+			err = fmt.Errorf("%s: blocked in a driver or a file system; repair that, or reboot the node", cgroup.Describe(survivors))
 		} else {
-			left, err = a.isolation.Destroy(ctx, confine.Attempt{Job: job, Number: attempt})
+			survivors, err = a.isolation.Destroy(ctx, id)
 		}
 		if ctx.Err() != nil {
 			return false
@@ -38,63 +37,67 @@ func (a *Agent) reapGroups(ctx context.Context, at *attempt) bool {
 		if err == nil {
 			return true
 		}
-		if (abandoned || a.boot()-began >= a.timeouts.stuckAfter) && a.quarantined(at, left) {
-			a.log.Error("an attempt is reported as reaped without processes that nothing ends; their devices get no new work", "job", job,
-				"attempt", attempt, "processes", cgroup.Describe(left))
+		waitedEnough := alreadyWaited || a.boot()-began >= a.timeouts.stuckAfter
+		if waitedEnough && a.quarantine(at, survivors) {
+			log.Error("confirming the cleanup of an attempt despite unkillable processes; their devices get no new work",
+				"processes", cgroup.Describe(survivors))
 			return true
 		}
-		if err.Error() != said {
-			said = err.Error()
-			a.log.Error("something of an attempt is left; it is not reported as reaped, and tried again", "job", job, "attempt", attempt, "err", err)
+		if err.Error() != lastLogged {
+			lastLogged = err.Error()
+			log.Error("the cleanup of an attempt is incomplete; retrying", "err", err)
 		}
 		if !wake.Sleep(ctx, attachRetry) {
 			return false
 		}
 	}
+	return true
 }
 
-// quarantined reports whether all processes that are left sleep in the kernel, and the controllers know that their devices are not to be
-// used: since that was noted here they have granted a Sync, each of which says everything that is wrong with the node.
-func (a *Agent) quarantined(at *attempt, left []cgroup.Process) bool {
-	if len(left) == 0 || slices.ContainsFunc(left, func(p cgroup.Process) bool { return p.State != "D" }) {
+// quarantine takes the attempt's devices out of service if all survivors are in uninterruptible sleep. It returns true once the
+// controllers know that: they have granted a Sync that was sent well after the condition was raised.
+func (a *Agent) quarantine(at *attempt, survivors []cgroup.Process) bool {
+	mayStillExit := func(p cgroup.Process) bool { return p.State != "D" }
+	if len(survivors) == 0 || slices.ContainsFunc(survivors, mayStillExit) {
 		return false
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(at.steps) == 0 {
-		return false // nobody knows which devices it has
+		return false // its devices are unknown
 	}
 	if at.noted == 0 {
 		at.noted = a.boot()
-		for _, s := range at.steps {
-			a.selfCheck.AddStuck(s.describeStuck(&supervisorv1.StepState{Stuck: run.StuckProcesses(left)}))
-			break // a process is noted once, and with the devices of the attempt
+		for _, s := range at.steps { // any step has the devices of the attempt
+			a.selfCheck.AddStuck(s.describeStuck(&supervisorv1.StepState{Stuck: run.StuckProcesses(survivors)}))
+			break
 		}
 	}
 	return a.lease.RenewedAt() > at.noted+a.timeouts.stuckAfter/10
 }
 
-// placedAgain reports whether another placement of the same attempt is on the node and not over.
-func (a *Agent) placedAgain(at *attempt) bool {
+// hasOtherPlacement reports whether another placement of the same attempt is on the node and not reaped.
+func (a *Agent) hasOtherPlacement(at *attempt) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for key, other := range a.attempts {
-		if other != at && key.job == at.record.GetJobId() && key.attempt == at.record.GetFence().GetAttempt() && !other.record.GetReaped() {
+		sameAttempt := key.job == at.record.GetJobId() && key.attempt == at.record.GetFence().GetAttempt()
+		if sameAttempt && other != at && !other.record.GetReaped() {
 			return true
 		}
 	}
 	return false
 }
 
-// haunted are the processes of the attempt's steps that nothing could end when their steps ended, as far as they still live.
-func (a *Agent) haunted(at *attempt) []cgroup.Process {
+// unkillableProcesses returns the processes that outlived the attempt's steps and still exist.
+func (a *Agent) unkillableProcesses(at *attempt) []cgroup.Process {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var left []cgroup.Process
+	var survivors []cgroup.Process
 	for _, s := range at.steps {
-		left = append(left, run.Haunted(s.final)...)
+		survivors = append(survivors, run.Haunted(s.final)...)
 	}
-	return left
+	return survivors
 }
 
 // describeStuck returns the unkillable processes in a state of the step, with the devices of its attempt. a.mu is held.

@@ -34,11 +34,11 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 		Steps: []*nodev1.DesiredStep{{Step: &apiv1.Step{Id: 0}}}}
 	s := newStep(keyOf(5, order.Fence), &nodev1.StepRecord{Order: order}, t.TempDir())
 	at := &attempt{record: &nodev1.AttemptRecord{JobId: 5, Fence: order.Fence}, steps: map[uint32]*step{0: s}}
-	if a.quarantined(at, nil) || a.quarantined(at, []cgroup.Process{asleep, running}) || at.noted != 0 {
+	if a.quarantine(at, nil) || a.quarantine(at, []cgroup.Process{asleep, running}) || at.noted != 0 {
 		t.Error("what may still end was given up")
 	}
 	a.lease.ApplyGrant(&nodev1.Grant{Sequence: a.lease.BeginSync(), LeaseMs: 1000})
-	if a.quarantined(at, []cgroup.Process{asleep}) {
+	if a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers cannot know of it yet")
 	}
 	a.selfCheck.Check()
@@ -52,14 +52,14 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 		t.Errorf("the condition is %v", c)
 	}
 	now += a.timeouts.stuckAfter
-	if a.quarantined(at, []cgroup.Process{asleep}) {
+	if a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("no Sync was granted since")
 	}
 	a.lease.ApplyGrant(&nodev1.Grant{Sequence: a.lease.BeginSync(), LeaseMs: 1000})
-	if !a.quarantined(at, []cgroup.Process{asleep}) {
+	if !a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers know, and the rest of the attempt is held")
 	}
-	if unknown := (&attempt{record: at.record}); a.quarantined(unknown, []cgroup.Process{asleep}) {
+	if unknown := (&attempt{record: at.record}); a.quarantine(unknown, []cgroup.Process{asleep}) {
 		t.Error("nobody knows which devices they have")
 	}
 }

@@ -37,7 +37,7 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 			}
 		}
 	}
-	if !a.reapGroups(ctx, at) || !a.lastLook(ctx, at, order) || !a.afterJob(ctx, at, order) {
+	if !a.reapCgroups(ctx, at) || !a.lastLook(ctx, at, order) || !a.afterJob(ctx, at, order) {
 		return
 	}
 	a.fault("reaped")

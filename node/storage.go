@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,49 +12,34 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/rights"
-	"github.com/muster-hpc/muster/ops/mounts"
 )
 
-// Bounds; rows of docs/limits.md.
-const (
-	// storageTimeout is how long a file system may take to answer, unless a third of the prepare timeout is less.
-	storageTimeout = 20 * time.Second
-	// maxStoragePaths bounds the directories that are checked for one step, and each list of a JobStorage.
-	maxStoragePaths = 32
-)
+// storageTimeout is how long a file system may take to answer, unless a third of the prepare timeout is less.
+const storageTimeout = 20 * time.Second
 
 // storageLevel is the feature level from which controllers accept JobStorage and StorageFault.
 const storageLevel = 8
 
-// storageCheck checks directories of one attempt, and collects where they are.
-type storageCheck struct {
-	monitor *storage.Monitor
-	request storage.Request
-	// required are directories that an earlier attempt saw and that must still exist.
-	required []string
-	checked  []string
-	found    apiv1.JobStorage
-}
-
-// newStorageCheck looks up the job's user, which may fail with a fault, too. a.mu is not held.
-func (a *Agent) newStorageCheck(order *nodev1.DesiredAttempt) (*storageCheck, error) {
+// storageRequest returns what all checks of an attempt's directories have in common. It looks up the job's user, which may fail with
+// a storage.Fault, too. a.mu is not held.
+func (a *Agent) storageRequest(order *nodev1.DesiredAttempt) (storage.Request, error) {
 	job := order.GetJob()
 	user, err := a.userOf(job.GetOwner())
 	if err != nil {
-		return nil, err
+		return storage.Request{}, err
 	}
-	r := storage.Request{
+	request := storage.Request{
 		User: user, Submitted: job.GetSpec().GetSubmitMounts(), Seen: job.GetStatus().GetStorage().GetMounts(), Timeout: storageTimeout,
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if at := a.attempts[keyOf(job.GetId(), order.GetFence())]; at != nil {
-		r.Seen = slices.Concat(r.Seen, at.storage.GetMounts())
+		request.Seen = slices.Concat(request.Seen, at.storage.GetMounts())
 	}
 	if ms := a.control.settings.GetPrepareTimeoutMs(); ms > 0 {
-		r.Timeout = min(r.Timeout, time.Duration(ms)*time.Millisecond/3)
+		request.Timeout = min(request.Timeout, time.Duration(ms)*time.Millisecond/3)
 	}
-	return &storageCheck{monitor: a.storage, request: r}, nil
+	return request, nil
 }
 
 // accountOf is findAccount with a failed lookup turned into a fault of the node.
@@ -76,67 +60,33 @@ func (a *Agent) userOf(owner *apiv1.JobOwner) (rights.User, error) {
 	return rights.User{UID: who.uid, GID: who.gid, Groups: who.groups}, err
 }
 
-// directory checks one directory.
-func (c *storageCheck) directory(ctx context.Context, dir string) (mounts.Location, error) {
-	r := c.request
-	r.Directory = dir
-	if slices.Contains(c.required, dir) {
-		r.Need = storage.Present
-	}
-	location, err := c.monitor.Check(ctx, r)
-	if err != nil {
-		return location, err
-	}
-	c.checked = append(c.checked, dir)
-	for _, point := range location.Mounts() {
-		if !slices.Contains(c.found.Mounts, point) && len(c.found.Mounts) < maxStoragePaths {
-			c.found.Mounts = append(c.found.Mounts, point)
-		}
-	}
-	if location.Err == nil {
-		c.found.Directories = append(c.found.Directories, dir)
-	}
-	return location, nil
-}
-
-// directories checks those of the directories that have not been checked yet.
-func (c *storageCheck) directories(ctx context.Context, dirs ...string) error {
-	for _, dir := range dirs {
-		if !filepath.IsAbs(dir) || slices.Contains(c.checked, dir) || len(c.checked) >= maxStoragePaths {
-			continue
-		}
-		if _, err := c.directory(ctx, dir); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // checkAttemptStorage checks a job's directories on a node where no step begins with the attempt.
 func (a *Agent) checkAttemptStorage(ctx context.Context, order *nodev1.DesiredAttempt) error {
-	check, err := a.newStorageCheck(order)
+	request, err := a.storageRequest(order)
 	if err != nil {
 		return err
 	}
-	if err := check.directories(ctx, a.paths.jobDirs(order)...); err != nil {
+	survey := a.storage.NewSurvey(request)
+	if err := survey.CheckAll(ctx, a.paths.jobDirs(order)...); err != nil {
 		return err
 	}
-	a.storageChecked(order, check)
+	a.recordStorage(order, survey.Found())
 	return nil
 }
 
 // checkStepStorage checks the directories that a step needs, and notes in src whether its working directory is absent. It runs after
 // the prolog, which may mount file systems.
 func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttempt, src *source) error {
-	check, err := a.newStorageCheck(order)
+	request, err := a.storageRequest(order)
 	if err != nil {
 		return err
 	}
+	survey := a.storage.NewSurvey(request)
 	job, attemptPrepares := order.GetJob(), order.GetWant() == nodev1.WorkState_WORK_STATE_PREPARED
 	if attemptPrepares && order.GetNodeIndex() == 0 {
-		check.required = job.GetStatus().GetStorage().GetDirectories()
+		survey.Required = job.GetStatus().GetStorage().GetDirectories()
 	}
-	workDir, err := check.directory(ctx, src.workDir)
+	workDir, err := survey.Check(ctx, src.workDir)
 	if err != nil {
 		return err
 	}
@@ -148,20 +98,19 @@ func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttem
 	case job.GetSpec().GetAutomaticRecovery():
 		dirs = append(a.paths.checkpointDirs(order), dirs...)
 	}
-	if err := check.directories(ctx, dirs...); err != nil {
+	if err := survey.CheckAll(ctx, dirs...); err != nil {
 		return err
 	}
 	if attemptPrepares {
-		a.storageChecked(order, check)
+		a.recordStorage(order, survey.Found())
 	}
 	return nil
 }
 
-// storageChecked keeps what the check before an attempt found.
-func (a *Agent) storageChecked(order *nodev1.DesiredAttempt, check *storageCheck) {
-	found := &apiv1.JobStorage{Mounts: check.found.Mounts}
-	if order.GetJob().GetSpec().GetAutomaticRecovery() { // other jobs fail when a directory is removed
-		found.Directories = check.found.Directories
+// recordStorage keeps what the survey before an attempt found.
+func (a *Agent) recordStorage(order *nodev1.DesiredAttempt, found *apiv1.JobStorage) {
+	if !order.GetJob().GetSpec().GetAutomaticRecovery() { // such a job fails when a directory is removed, instead of waiting for it
+		found.Directories = nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -196,13 +145,12 @@ func (at *attempt) storageToReport(order *nodev1.DesiredAttempt) *apiv1.JobStora
 
 // checkCheckpointStorage is ledger.Attempt.Storage.
 func (a *Agent) checkCheckpointStorage(ctx context.Context, order *nodev1.DesiredAttempt, dir string, need storage.Need) error {
-	check, err := a.newStorageCheck(order)
+	request, err := a.storageRequest(order)
 	if err != nil {
 		return err
 	}
-	r := check.request
-	r.Directory, r.Need = dir, need
-	_, err = a.storage.Check(ctx, r)
+	request.Directory, request.Need = dir, need
+	_, err = a.storage.Check(ctx, request)
 	return err
 }
 
@@ -238,10 +186,11 @@ func (a *Agent) attributeToStorage(ctx context.Context, s *step, report *logv1.T
 
 // recheckStorage checks the directories of a step that has failed. The job itself may have removed them, so none is required.
 func (a *Agent) recheckStorage(ctx context.Context, order *nodev1.DesiredAttempt) error {
-	check, err := a.newStorageCheck(order)
+	request, err := a.storageRequest(order)
 	if err != nil {
 		return err
 	}
 	src := sourceOf(order, order.GetSteps()[0])
-	return check.directories(ctx, slices.Concat([]string{src.workDir}, a.paths.checkpointDirs(order), a.paths.fileDirs(order, src))...)
+	dirs := slices.Concat([]string{src.workDir}, a.paths.checkpointDirs(order), a.paths.fileDirs(order, src))
+	return a.storage.NewSurvey(request).CheckAll(ctx, dirs...)
 }
