@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -98,4 +99,16 @@ func TestARetestRunsOnceForEachSeriesOfRequests(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An adopted step can end with unkillable processes before the agent has joined and Run has started.
+func TestAProcessThatGetsStuckBeforeRunDoesNotDisplaceTheRecordedOnes(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	cfg := SelfCheckConfig{Dir: t.TempDir(), Set: NewSet(func() {}, log), Log: log}
+	NewSelfCheck(cfg).AddStuck([]StuckProcess{{PID: uint32(os.Getpid()), GPUs: []uint64{0b01}}})
+	restarted := NewSelfCheck(cfg)
+	restarted.AddStuck([]StuckProcess{{PID: uint32(os.Getppid()), GPUs: []uint64{0b10}}})
+	if c := restarted.stuck.check(); !slices.Equal(c.GetGpuMask(), []uint64{0b11}) {
+		t.Errorf("both GPUs must stay out of service: %v", c)
+	}
 }

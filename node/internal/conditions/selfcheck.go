@@ -62,14 +62,15 @@ type SelfCheck struct {
 	stuck  stuckList
 }
 
-// NewSelfCheck returns a SelfCheck that has not checked anything yet.
+// NewSelfCheck reads the unkillable processes that an earlier agent recorded. It checks nothing yet.
 func NewSelfCheck(cfg SelfCheckConfig) *SelfCheck {
-	return &SelfCheck{cfg: cfg, due: wake.NewSignal(), stuck: stuckList{path: filepath.Join(cfg.Dir, "stuck")}}
+	s := &SelfCheck{cfg: cfg, due: wake.NewSignal(), stuck: stuckList{path: filepath.Join(cfg.Dir, "stuck")}}
+	s.stuck.load()
+	return s
 }
 
 // Run checks periodically until ctx ends.
 func (s *SelfCheck) Run(ctx context.Context) {
-	s.stuck.load()
 	for {
 		s.Check()
 		interval := checkInterval

@@ -52,7 +52,7 @@ type stuckList struct {
 	processes []StuckProcess
 }
 
-// load adds the processes that an earlier agent recorded.
+// load reads what an earlier agent recorded. It must precede add, which replaces the file.
 func (l *stuckList) load() {
 	data, err := os.ReadFile(l.path)
 	var recorded []StuckProcess
@@ -61,7 +61,7 @@ func (l *stuckList) load() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.processes = append(recorded, l.processes...)
+	l.processes = recorded
 }
 
 func (l *stuckList) add(processes []StuckProcess) error {
