@@ -140,7 +140,7 @@ func (c *controller) found() error {
 	return err
 }
 
-// founding is what other controllers are told before they found a cluster.
-func (c *controller) founding() (mayBootstrap bool, formerClusterID string) {
+// Founding is what other controllers are told before they found a cluster.
+func (c *controller) Founding() (mayBootstrap bool, formerClusterID string) {
 	return c.mayFound.Load(), c.former.ClusterID
 }

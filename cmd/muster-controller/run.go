@@ -90,7 +90,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		Self: &apiv1.Member{Name: o.name, RaftAddress: member.Address(), ApiAddress: o.advertise,
 			SupportedLevel: fsm.MaxLevel, Version: version.Version},
 		Peers:    peers,
-		Founding: c.founding,
+		Founder:  c,
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
 		Log:      log,
 	})

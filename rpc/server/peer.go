@@ -265,8 +265,8 @@ func (s peerService) Status(_ context.Context, request *peerv1.StatusRequest) (*
 		DiskFull: s.replica.DiskFull(),
 		LeaderId: leader.ID,
 	}
-	if s.founding != nil {
-		response.MayBootstrap, response.ClusterId = s.founding()
+	if s.founder != nil {
+		response.MayBootstrap, response.ClusterId = s.founder.Founding()
 	}
 	response.ClusterId = cmp.Or(view.ClusterID(), response.ClusterId)
 	for _, server := range s.replica.Servers() {

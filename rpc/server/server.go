@@ -59,6 +59,12 @@ type Control interface {
 	AskPlan(context.Context, *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error)
 }
 
+// Founder reports a controller's part in bootstrapping a cluster. It is an interface, not a function, so that Config stays comparable.
+type Founder interface {
+	// Founding reports whether the controller would bootstrap a cluster, and the id of the cluster that it belonged to before it lost its state.
+	Founding() (mayBootstrap bool, formerClusterID string)
+}
+
 // Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
 // The set is frozen: plant new bugs with `go test -overlay`. See package planted.
 type Faults struct {
@@ -82,9 +88,8 @@ type Config struct {
 	Peers *Peers
 	// Verifier checks users' tokens.
 	Verifier *rpc.Verifier
-	// Founding tells whether this controller would found a cluster, and the id of the one that it belonged to before it lost its state.
-	// nil means neither.
-	Founding func() (mayBootstrap bool, formerClusterID string)
+	// Founder answers controllers that are about to bootstrap a cluster; nil means that this one would not, and never had a cluster.
+	Founder Founder
 	// Log takes the log.
 	Log *slog.Logger
 	// Faults plants bugs.
@@ -100,7 +105,7 @@ type Server struct {
 	peers         *Peers
 	log           *slog.Logger
 	faults        Faults
-	founding      func() (bool, string)
+	founder       Founder
 
 	guard    *rpc.Guard
 	handler  http.Handler
@@ -144,7 +149,7 @@ func New(config Config) *Server {
 		peers:         config.Peers,
 		log:           log,
 		faults:        config.Faults,
-		founding:      config.Founding,
+		founder:       config.Founder,
 		hub:           newHub(config.Replica),
 		sessions:      newSessions(),
 		gangs:         newGangs(),
