@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
 )
 
@@ -105,7 +106,7 @@ func (c *Cluster) plan(o Options) (*state, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the configuration: %w", err)
 	}
-	if err := replaceFile(filepath.Join(c.dir, "configuration.json"), append(text, '\n'), 0o644); err != nil {
+	if err := atomicfile.Write(filepath.Join(c.dir, "configuration.json"), append(text, '\n'), 0o644); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(filepath.Join(c.dir, "logs"), 0o755); err != nil {
@@ -264,5 +265,5 @@ func (c *Cluster) writeNodes(s *state, p *process) (string, error) {
 		return "", fmt.Errorf("encode the declared nodes: %w", err)
 	}
 	path := filepath.Join(c.root(s), p.Name+"-nodes.json")
-	return path, replaceFile(path, append(text, '\n'), 0o644)
+	return path, atomicfile.Write(path, append(text, '\n'), 0o644)
 }

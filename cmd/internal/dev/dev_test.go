@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // start runs a shell command and waits until it has written its first line, which is returned.
@@ -36,11 +38,11 @@ func start(t *testing.T, environment []string, name string, script string) (pid 
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := statOf(command.Process.Pid)
+	s, err := procstat.Read(command.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return command.Process.Pid, s.start, strings.TrimSpace(string(buffer[:n]))
+	return command.Process.Pid, s.StartTicks, strings.TrimSpace(string(buffer[:n]))
 }
 
 func TestAPidThatWasGivenToSomebodyElseIsNeverSignalled(t *testing.T) {
@@ -93,11 +95,11 @@ func TestKillingANodeTakesItsTasksAndSupervisorsAndNothingElse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	begun, err := statOf(daemon)
+	begun, err := procstat.Read(daemon)
 	if err != nil {
 		t.Fatal(err)
 	}
-	procs = append(procs, proc{"daemon", daemon, begun.start, true})
+	procs = append(procs, proc{"daemon", daemon, begun.StartTicks, true})
 
 	places := []place{{dirs: []string{filepath.Join(dir, "n1")}, sockets: []string{socket}}}
 	// The supervisor's directory is an argument of its own in reality; bash -c has it inside the script.

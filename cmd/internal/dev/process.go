@@ -1,20 +1,21 @@
 package dev
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 const (
@@ -25,46 +26,17 @@ const (
 	killWait = 10 * time.Second
 )
 
-// procStat is what /proc says of a process.
-type procStat struct {
-	parent, session int
-	state           byte   // R, S, D, T, Z, …
-	start           uint64 // clock ticks from the machine's boot
-}
-
-// statOf reads /proc/PID/stat. The error is fs.ErrNotExist, or ESRCH, if there is no such process.
-func statOf(pid int) (procStat, error) { return parseStat("/proc/" + strconv.Itoa(pid) + "/stat") }
-
-func parseStat(path string) (procStat, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return procStat{}, err
-	}
-	// The program's name is in brackets and may contain anything.
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	if len(fields) < 20 {
-		return procStat{}, fmt.Errorf("%s has %d fields after the name", path, len(fields))
-	}
-	var s procStat
-	s.state = fields[0][0]
-	var errs [3]error
-	s.parent, errs[0] = strconv.Atoi(fields[1])
-	s.session, errs[1] = strconv.Atoi(fields[3])
-	s.start, errs[2] = strconv.ParseUint(fields[19], 10, 64)
-	return s, errors.Join(errs[:]...)
-}
-
 // running reports whether that very process runs: a zombie does not, nor does another with the same pid. A killed process shows as a zombie
 // as soon as its first thread is gone, while another may still be in the kernel, writing to the disk, and hold every file and port.
 func running(pid int, start uint64) bool {
 	if pid <= 0 {
 		return false
 	}
-	s, err := statOf(pid)
+	s, err := procstat.Read(pid)
 	switch {
-	case err != nil || s.start != start || s.state == 'X':
+	case err != nil || s.StartTicks != start || s.State == 'X':
 		return false
-	case s.state != 'Z':
+	case s.State != 'Z':
 		return true
 	}
 	threads, err := os.ReadDir("/proc/" + strconv.Itoa(pid) + "/task")
@@ -110,16 +82,9 @@ func awaitEnd(pid int, start uint64, limit time.Duration) error {
 // awaitStop waits until every thread of a process is stopped: SIGSTOP reaches them one by one.
 func awaitStop(pid int, start uint64) error {
 	for deadline := time.Now().Add(killWait); running(pid, start); time.Sleep(pollInterval / 20) {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		if err != nil {
-			return err
-		}
-		stopped := len(threads) > 0
-		for _, path := range threads {
-			s, err := parseStat(path)
-			stopped = stopped && (err != nil || s.state == 'T' || s.state == 'Z') // it may have ended
-		}
-		if stopped {
+		threads, _ := procstat.Threads(pid) // none if the process has just ended
+		stillRuns := func(thread procstat.Stat) bool { return !thread.Stopped() && !thread.Exited() }
+		if len(threads) > 0 && !slices.ContainsFunc(threads, stillRuns) {
 			return nil
 		}
 		if time.Now().After(deadline) {
@@ -159,12 +124,12 @@ func launch(program string, args []string, logPath, dir string) (pid int, start 
 		return 0, 0, 0, fmt.Errorf("start %s: %w (build it with `make build`)", program, err)
 	}
 	pid = command.Process.Pid
-	s, err := statOf(pid)
+	s, err := procstat.Read(pid)
 	if err != nil {
 		_ = command.Process.Kill()
 		return 0, 0, 0, fmt.Errorf("inspect process %d, which was just started: %w", pid, err)
 	}
-	return pid, s.start, offset, command.Process.Release()
+	return pid, s.StartTicks, offset, command.Process.Release()
 }
 
 // cleanEnvironment leaves out what belongs to the caller's job or cluster: a cluster started from within a job must not

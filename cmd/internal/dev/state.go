@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // The roles of processes.
@@ -87,21 +89,7 @@ func (s *state) save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("encode the local cluster's state: %w", err)
 	}
-	return replaceFile(statePath(dir), append(text, '\n'), 0o644)
-}
-
-// replaceFile makes contents appear at path as a whole, or not at all.
-func replaceFile(path string, contents []byte, mode fs.FileMode) error {
-	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	defer os.Remove(file.Name()) // fails once it is renamed
-	_, err = file.Write(contents)
-	if err := errors.Join(err, file.Chmod(mode), file.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	return os.Rename(file.Name(), path)
+	return atomicfile.Write(statePath(dir), append(text, '\n'), 0o644)
 }
 
 // lock keeps other commands from changing the cluster until the returned function is called.

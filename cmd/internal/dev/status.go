@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/rpc/client"
 
+	"github.com/muster-hpc/muster/ops/procstat"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -68,8 +69,8 @@ func (c *Cluster) Status(ctx context.Context) (*Status, error) {
 		one := ProcessStatus{Name: p.Name, Role: p.Role, Address: p.Listen, Raft: p.Raft, Log: c.logPath(p)}
 		if running(p.Pid, p.Start) {
 			one.Pid, one.Alive = p.Pid, true
-			now, err := statOf(p.Pid)
-			one.Paused = err == nil && now.state == 'T'
+			now, err := procstat.Read(p.Pid)
+			one.Paused = err == nil && now.State == 'T'
 		}
 		for _, n := range p.Nodes {
 			one.Nodes = append(one.Nodes, n.Name)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // A process by this name listens, says where, and then ends its first thread only.
@@ -54,23 +56,23 @@ func TestAProcessWhoseFirstThreadIsGoneStillRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var stat procStat
-	for end := time.Now().Add(10 * time.Second); stat.state != 'Z'; time.Sleep(time.Millisecond) { // /proc has nothing to wait on
-		if stat, err = statOf(cmd.Process.Pid); err != nil || time.Now().After(end) {
-			t.Fatalf("its first thread does not end: %c, %v", stat.state, err)
+	var stat procstat.Stat
+	for end := time.Now().Add(10 * time.Second); stat.State != 'Z'; time.Sleep(time.Millisecond) { // /proc has nothing to wait on
+		if stat, err = procstat.Read(cmd.Process.Pid); err != nil || time.Now().After(end) {
+			t.Fatalf("its first thread does not end: %c, %v", stat.State, err)
 		}
 	}
 	if l, err := net.Listen("tcp", strings.TrimSpace(address)); err == nil {
 		l.Close()
 		t.Fatal("the port is free: the test proves nothing")
 	}
-	if !running(cmd.Process.Pid, stat.start) {
+	if !running(cmd.Process.Pid, stat.StartTicks) {
 		t.Error("it holds a port and does not run, it is said")
 	}
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitEnd(cmd.Process.Pid, stat.start, killWait); err != nil {
+	if err := awaitEnd(cmd.Process.Pid, stat.StartTicks, killWait); err != nil {
 		t.Error(err)
 	}
 	if l, err := net.Listen("tcp", strings.TrimSpace(address)); err != nil {

@@ -10,12 +10,14 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // seen is one process in a look at the whole machine.
 type seen struct {
 	pid     int
-	stat    procStat
+	stat    procstat.Stat
 	command []string
 	// job: it belongs to a job (SLURM_JOB_ID) of the node whose agent's socket this is (MUSTER_AGENT_SOCKET).
 	job    string
@@ -25,25 +27,21 @@ type seen struct {
 // look reads all processes that can be read. Those of other users have no environment for us; they are found as
 // descendants.
 func look() (map[int]*seen, error) {
-	entries, err := os.ReadDir("/proc")
+	stats, err := procstat.All()
 	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
+		return nil, err
 	}
 	all := map[int]*seen{}
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
+	for _, stat := range stats {
+		if stat.Exited() {
 			continue
 		}
-		s, err := statOf(pid)
-		if err != nil || s.state == 'Z' || s.state == 'X' {
-			continue // it has just ended
-		}
-		one := &seen{pid: pid, stat: s}
-		if text, err := os.ReadFile("/proc/" + entry.Name() + "/cmdline"); err == nil {
+		one := &seen{pid: stat.PID, stat: stat}
+		dir := "/proc/" + strconv.Itoa(stat.PID)
+		if text, err := os.ReadFile(dir + "/cmdline"); err == nil {
 			one.command = strings.Split(strings.TrimRight(string(text), "\x00"), "\x00")
 		}
-		if text, err := os.ReadFile("/proc/" + entry.Name() + "/environ"); err == nil {
+		if text, err := os.ReadFile(dir + "/environ"); err == nil {
 			for variable := range bytes.SplitSeq(text, []byte{0}) {
 				name, value, _ := bytes.Cut(variable, []byte{'='})
 				switch string(name) {
@@ -54,7 +52,7 @@ func look() (map[int]*seen, error) {
 				}
 			}
 		}
-		all[pid] = one
+		all[stat.PID] = one
 	}
 	return all, nil
 }
@@ -87,7 +85,7 @@ func tree(all map[int]*seen, places []place) []*seen {
 	for pid := os.Getpid(); pid > 1 && !spared[pid]; {
 		spared[pid] = true
 		if s := all[pid]; s != nil {
-			pid = s.stat.parent
+			pid = s.stat.Parent
 		}
 	}
 	belongs := map[int]bool{}
@@ -101,7 +99,7 @@ func tree(all map[int]*seen, places []place) []*seen {
 			return false
 		}
 		belongs[pid] = false // against circles in a list that was read while it changed
-		answer := decide(s.stat.parent)
+		answer := decide(s.stat.Parent)
 		for _, l := range places {
 			answer = answer || l.roots(s)
 		}
@@ -137,7 +135,7 @@ func stopStandIns(places []place) error {
 		if !s.standsIn() {
 			continue
 		}
-		if _, err := send(s.pid, s.stat.start, syscall.SIGSTOP); err != nil {
+		if _, err := send(s.pid, s.stat.StartTicks, syscall.SIGSTOP); err != nil {
 			return err
 		}
 	}
@@ -151,7 +149,7 @@ func signalTree(places []place, signal syscall.Signal) (count int, err error) {
 		return 0, err
 	}
 	for _, s := range tree(all, places) {
-		hit, err := send(s.pid, s.stat.start, signal)
+		hit, err := send(s.pid, s.stat.StartTicks, signal)
 		if err != nil {
 			return count, err
 		}
@@ -208,7 +206,7 @@ func (c *Cluster) JobProcesses(job uint32) ([]JobProcess, error) {
 		for _, l := range c.places(s, p) {
 			for _, one := range all {
 				if one.job == strconv.FormatUint(uint64(job), 10) && slices.Contains(l.sockets, one.socket) && len(one.command) > 0 {
-					found = append(found, JobProcess{Pid: one.pid, Start: one.stat.start, Program: filepath.Base(one.command[0])})
+					found = append(found, JobProcess{Pid: one.pid, Start: one.stat.StartTicks, Program: filepath.Base(one.command[0])})
 				}
 			}
 		}
