@@ -57,7 +57,7 @@ func TestWrongUsageIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
 		{"submit --gpus-per-node x:y " + script, "h100:8", exitUsage},
 		{"submit --memory 1G --memory-per-cpu 1G " + script, "exclude each other", exitUsage},
 		{"submit --time never " + script, "--time", exitUsage},
-		{"submit --begin noon " + script, "--begin", exitUsage},
+		{"submit --begin soon " + script, "--begin", exitUsage},
 		{"submit --count 0 " + script, "--count", exitUsage},
 		{"run", "needs a command", exitUsage},
 		{"run --stdin some true", "all, first or none", exitUsage},
@@ -118,11 +118,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 }
 
 func TestARequestBecomesTheSpecificationThatWasMeant(t *testing.T) {
-	r := request{
-		name: "x", partition: "gpu,main", nodes: "2-4", tasksPerNode: 8, gpus: "H100:8", memory: "all", timeLimit: "2-0", nodeList: "n[1-2]",
-		exclude: "n9", recover: true, directory: "sub",
-	}
-	spec, err := r.spec()
+	spec, err := specOf(t, "-J x -p gpu,main -N2-4 --tasks-per-node 8 --gpus-per-node H100:8 --memory all -t 2-0 -w n[1-2] -x n9 --recover -D sub")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -20,81 +22,77 @@ import (
 const cancelTimeout = 10 * time.Second
 
 func (a *app) runCommand() *cobra.Command {
-	var r request
-	var label, killOnBadExit, detach, pty bool
-	var stdin, multiProg string
-	var wait uint32
 	c := &cobra.Command{
 		Use:   "run [flags] COMMAND [ARGUMENT…]",
 		Short: "Run a command on every node of a new job, attached to this terminal",
-		Long: `Run a command as the tasks of a new job, without a script: output and stdin are attached to this terminal, and the exit code is
+		Long: `Run a command as the tasks of a new job, without a script. Output and stdin are attached to this terminal, and the exit code is
 the highest of the tasks' (128 plus the number for a signal). An interrupt cancels the job.
-It starts again after a failure only with --recover or --on-failure; then the output goes on with the next attempt.`,
+The job restarts after a failure only with --recover or --on-failure; the output then continues with the next attempt.`,
 		Example: `  muster run -N4 --gpus-per-node 8 nvidia-smi -L
   muster run -n16 --label hostname
   muster run --pty --gpus-per-node 1 bash
   muster run -n4 --multi-prog ranks.conf`,
-		Args: func(c *cobra.Command, args []string) error {
-			if multiProg != "" && len(args) == 0 {
-				return nil
-			}
-			return atLeastOne("a command")(c, args)
-		},
-		RunE: func(c *cobra.Command, args []string) error {
-			switch {
-			case multiProg != "" && len(args) > 0:
-				return usagef("--multi-prog says what each rank runs; %s is too much", args[0])
-			case multiProg != "":
-				args = []string{multiProg}
-			case pty && detach:
-				return usagef("--pty shows a terminal here, and --detach leaves: give one of them")
-			}
-			r.attached = !detach
-			spec, err := r.spec()
-			if err != nil {
-				return err
-			}
-			spec.Kind, spec.Args = apiv1.JobKind_JOB_KIND_RUN, args
-			spec.TaskOptions.Label = label
-			if killByDefault(spec); c.Flags().Changed("kill-on-bad-exit") {
-				spec.TaskOptions.KillOnBadExit = killOnBadExit
-			}
-			if multiProg != "" {
-				if err := programs(spec, multiProg); err != nil {
-					return err
-				}
-			}
-			if spec.Name == "" {
-				spec.Name = filepath.Base(args[0])
-			}
-			a.patient = true
-			o := launch.Options{Program: "muster run", Label: label, Stdin: a.in, Stdout: a.out, Stderr: a.errOut, StdinRank: -1, Launcher: true}
-			switch stdin {
-			case "all":
-				spec.TaskOptions.StdinAll = true
-			case "none":
-				o.Stdin = eof{}
-			case "first":
-				o.StdinRank = 0
-			default:
-				return usagef("--stdin is %q; it is all, first or none", stdin)
-			}
-			if pty {
-				defer a.terminal(spec, &o)()
-			}
-			return a.run(c.Context(), spec, o, detach, time.Duration(wait)*time.Second)
-		},
 	}
 	c.Flags().SetInterspersed(false)
-	r.flags(c.Flags())
-	c.Flags().BoolVarP(&label, "label", "l", false, "put the task's rank in front of each line")
-	c.Flags().BoolVar(&killOnBadExit, "kill-on-bad-exit", false, "end all tasks when one fails (default: with GPUs on several nodes)")
-	c.Flags().BoolVar(&pty, "pty", false, "give task 0 a terminal, and show it on this one")
-	c.Flags().StringVar(&multiProg, "multi-prog", "", "`file` that says what each rank runs, instead of COMMAND")
-	c.Flags().Uint32VarP(&wait, "wait", "W", 0, "end the job this many `seconds` after its first task has ended (0: never)")
-	c.Flags().StringVar(&stdin, "stdin", "all", "which tasks read this terminal: `all`, first or none")
-	c.Flags().BoolVar(&detach, "detach", false, "print the job id and return; read the output with `muster logs`")
+	r := newRequest(submit.MusterRun, c.Flags())
+	c.Args = func(c *cobra.Command, args []string) error {
+		if r.Has("multi-prog") && len(args) == 0 {
+			return nil
+		}
+		return atLeastOne("a command")(c, args)
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		spec, err := a.runSpec(r, args)
+		if err != nil {
+			return err
+		}
+		a.patient = true
+		o := launch.Options{
+			Program: "muster run", Label: r.Has("label"), Stdin: a.in, Stdout: a.out, Stderr: a.errOut, StdinRank: -1, Launcher: true,
+		}
+		switch stdin := r.Text("stdin"); stdin {
+		case "", "all":
+			spec.TaskOptions.StdinAll = true
+		case "none":
+			o.Stdin = eof{}
+		case "first":
+			o.StdinRank = 0
+		default:
+			return usagef("--stdin is %q; it must be all, first or none", stdin)
+		}
+		if r.Has("pty") {
+			defer a.terminal(spec, &o)()
+		}
+		return a.run(c.Context(), r, spec, o)
+	}
 	return c
+}
+
+// runSpec returns the specification of the job that runs args, or the programs of --multi-prog.
+func (a *app) runSpec(r *request, args []string) (*apiv1.JobSpec, error) {
+	multiProg := r.Text("multi-prog")
+	switch {
+	case multiProg != "" && len(args) > 0:
+		return nil, usagef("--multi-prog gives each rank's command; leave out %s", args[0])
+	case multiProg != "":
+		args = []string{multiProg}
+	case r.Has("pty") && r.Has("detach"):
+		return nil, usagef("--pty needs this terminal, and --detach leaves it: give one of them")
+	}
+	spec, err := r.spec(a.errOut)
+	if err != nil {
+		return nil, err
+	}
+	spec.Kind = apiv1.JobKind_JOB_KIND_RUN
+	spec.Args = args
+	spec.Name = cmp.Or(spec.Name, filepath.Base(args[0]))
+	if !r.Has("kill-on-bad-exit") {
+		killByDefault(spec)
+	}
+	if multiProg != "" {
+		return spec, programs(spec, multiProg)
+	}
+	return spec, nil
 }
 
 // eof is an empty stdin.
@@ -103,35 +101,39 @@ type eof struct{}
 func (eof) Read([]byte) (int, error) { return 0, io.EOF }
 
 // run submits the job, follows its attempts, and returns the command's exit code as an error if it is not 0.
-func (a *app) run(ctx context.Context, spec *apiv1.JobSpec, o launch.Options, detach bool, wait time.Duration) error {
+func (a *app) run(ctx context.Context, r *request, spec *apiv1.JobSpec, o launch.Options) error {
+	waitSeconds, err := r.number("wait", 0)
+	if err != nil {
+		return err
+	}
+	job, err := r.submission(spec, nil)
+	if err != nil {
+		return err
+	}
 	c, err := a.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	answer, err := submitJobs(ctx, c, spec, nil, 1)
+	answer, err := submitJobs(ctx, c, job, 1)
 	if err != nil {
 		return err
 	}
 	if len(answer.Results) != 1 {
 		return fmt.Errorf("the cluster answered one submission with %d results", len(answer.Results))
 	}
-	result := answer.Results[0]
-	for _, warning := range result.Warnings {
-		fmt.Fprintln(a.errOut, "muster: note:", warning)
+	if err := a.reportResults(answer.Results); err != nil {
+		return err
 	}
-	if result.Refusal != nil {
-		return a.refused([]*apiv1.ErrorDetail{result.Refusal})
-	}
-	o.Job = result.JobId
-	if detach {
+	o.Job = answer.Results[0].JobId
+	if r.Has("detach") {
 		if a.json {
 			return a.printJSON(answer)
 		}
 		fmt.Fprintf(a.out, "Submitted job %d\n", o.Job)
 		return nil
 	}
-	defer a.impatient(ctx, c, &o, wait)()
+	defer a.impatient(ctx, c, &o, time.Duration(waitSeconds)*time.Second)()
 	return a.follow(ctx, c, o)
 }
 

@@ -8,19 +8,19 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // specOf parses flags of submit and run into a specification.
 func specOf(t *testing.T, words string) (*apiv1.JobSpec, error) {
 	t.Helper()
-	var r request
 	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	r.flags(f)
+	r := newRequest(submit.MusterSubmit, f)
 	if err := f.Parse(strings.Fields(words)); err != nil {
 		t.Fatal(err)
 	}
-	return r.spec()
+	return r.spec(t.Output())
 }
 
 func TestFlagsOfTasksReachTheSpecification(t *testing.T) {

@@ -1,15 +1,21 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/follow"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/submission"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -17,48 +23,35 @@ import (
 )
 
 func (a *app) submitCommand() *cobra.Command {
-	var r request
-	var wrap, output, errorFile, input string
-	var count int
-	var appendOutput bool
 	c := &cobra.Command{
 		Use:   "submit [flags] SCRIPT [ARGUMENT…] | submit [flags] --wrap COMMAND",
 		Short: "Submit a batch script",
-		Long: `Submit a batch script: it runs once, on the first node of the allocation, and starts programs on all of them with srun.
-SCRIPT "-" is read from stdin. The flags are Muster's own; "#SBATCH" lines are read by sbatch, not here.
-Prints the job id when the job is stored durably.`,
+		Long: `Submit a batch script. It runs once, on the first node of the allocation, and starts tasks on all nodes with srun.
+SCRIPT "-" is read from stdin. #SBATCH directives and SBATCH_* variables are read only by sbatch.
+Prints the job ID once the job is stored durably. sbatch's names for the flags (--job-name, --ntasks, --mem) work too.`,
 		Example: `  muster submit -N4 --gpus-per-node 8 --time 2-0 --recover train.sh
-  muster submit --wrap 'srun ./evaluate'`,
-		RunE: func(c *cobra.Command, args []string) error {
-			script, name, err := a.script(wrap, args)
-			if err != nil {
-				return err
-			}
-			spec, err := r.spec()
-			if err != nil {
-				return err
-			}
-			spec.Kind = apiv1.JobKind_JOB_KIND_BATCH
-			spec.StdoutPath, spec.StderrPath, spec.StdinPath, spec.OpenAppend = output, errorFile, input, appendOutput
-			if spec.Name == "" {
-				spec.Name = name
-			}
-			if wrap == "" {
-				spec.Args = args[1:]
-				spec.CommandLine = strings.Join(args, " ")
-			}
-			return a.submit(c.Context(), spec, script, count)
-		},
+  muster submit --array 0-15%4 --dependency afterok:17 --wrap 'srun ./evaluate'`,
 	}
 	c.Flags().SetInterspersed(false)
-	r.flags(c.Flags())
-	c.Flags().BoolVarP(&r.hold, "hold", "H", false, "submit held; release it with `muster release`")
-	c.Flags().StringVar(&wrap, "wrap", "", "submit this shell `command` instead of a script")
-	c.Flags().StringVarP(&output, "output", "o", "", "`file` of the output, with %j, %x, %N … (default: slurm-%j.out)")
-	c.Flags().StringVarP(&errorFile, "error", "e", "", "`file` of stderr (default: that of the output)")
-	c.Flags().StringVarP(&input, "input", "i", "", "`file` for stdin (default: /dev/null)")
-	c.Flags().BoolVar(&appendOutput, "append", false, "append to the output instead of replacing it")
-	c.Flags().IntVar(&count, "count", 1, "submit `n` such jobs in one request")
+	r := newRequest(submit.MusterSubmit, c.Flags())
+	c.RunE = func(c *cobra.Command, args []string) error {
+		wrap := r.Text("wrap")
+		script, name, err := a.script(wrap, args)
+		if err != nil {
+			return err
+		}
+		spec, err := r.spec(a.errOut)
+		if err != nil {
+			return err
+		}
+		spec.Kind = apiv1.JobKind_JOB_KIND_BATCH
+		spec.Name = cmp.Or(spec.Name, name)
+		if wrap == "" {
+			spec.Args = args[1:]
+			spec.CommandLine = strings.Join(args, " ")
+		}
+		return a.submit(c.Context(), r, spec, script)
+	}
 	return c
 }
 
@@ -95,17 +88,28 @@ func (a *app) script(wrap string, args []string) (script []byte, name string, er
 	return script, name, nil
 }
 
-// submit stores count jobs and prints their ids.
-func (a *app) submit(ctx context.Context, spec *apiv1.JobSpec, script []byte, count int) error {
-	if count < 1 || count > rpc.MaxJobsPerSubmit {
-		return usagef("--count is %d; it must be between 1 and %d", count, rpc.MaxJobsPerSubmit)
+// submit stores --count jobs and prints their IDs.
+func (a *app) submit(ctx context.Context, r *request, spec *apiv1.JobSpec, script []byte) error {
+	count, err := r.number("count", 1)
+	if err != nil || count < 1 || count > rpc.MaxJobsPerSubmit {
+		return usagef("--count is %q; it must be between 1 and %d", r.Text("count"), rpc.MaxJobsPerSubmit)
+	}
+	job, err := r.submission(spec, script)
+	if err != nil {
+		return err
+	}
+	if r.Has("wait") {
+		a.patient = true // outlast controller failovers
 	}
 	c, err := a.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	answer, err := submitJobs(ctx, c, spec, script, count)
+	if r.Has("test-only") {
+		return a.estimateStart(ctx, c, job)
+	}
+	answer, err := submitJobs(ctx, c, job, int(count))
 	if err != nil {
 		return err
 	}
@@ -114,30 +118,98 @@ func (a *app) submit(ctx context.Context, spec *apiv1.JobSpec, script []byte, co
 			return err
 		}
 	}
-	var refusals []*apiv1.ErrorDetail
 	for _, result := range answer.Results {
+		switch {
+		case result.Refusal != nil || a.json:
+		case r.Has("parsable"):
+			fmt.Fprintln(a.out, result.JobId)
+		default:
+			fmt.Fprintf(a.out, "Submitted job %d\n", result.JobId)
+		}
+	}
+	if err := a.reportResults(answer.Results); err != nil {
+		return err
+	}
+	if r.Has("wait") {
+		return a.awaitSubmitted(ctx, c, answer.Results, spec.Array)
+	}
+	return nil
+}
+
+// submitJobs sends count copies of a job in one request.
+func submitJobs(ctx context.Context, c *client.Client, job *apiv1.JobSubmission, count int) (*apiv1.SubmitJobsResponse, error) {
+	jobs := slices.Repeat([]*apiv1.JobSubmission{job}, count)
+	return submission.Send(ctx, c.Jobs(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: jobs})
+}
+
+// reportResults prints warnings and refusals, and returns an error if a job was refused.
+func (a *app) reportResults(results []*apiv1.SubmitResult) error {
+	var refusals []*apiv1.ErrorDetail
+	for _, result := range results {
 		for _, warning := range result.Warnings {
 			fmt.Fprintln(a.errOut, "muster: note:", warning)
 		}
 		if result.Refusal != nil {
 			refusals = append(refusals, result.Refusal)
-		} else if !a.json {
-			fmt.Fprintf(a.out, "Submitted job %d\n", result.JobId)
 		}
 	}
 	return a.refused(refusals)
 }
 
-// submitJobs sends one request with the caller's environment.
-func submitJobs(ctx context.Context, c *client.Client, spec *apiv1.JobSpec, script []byte, count int) (*apiv1.SubmitJobsResponse, error) {
-	variables, err := environment()
+// estimateStart validates a job and prints when and where it would start.
+func (a *app) estimateStart(ctx context.Context, c *client.Client, job *apiv1.JobSubmission) error {
+	validated, err := submission.Send(ctx, c.Jobs(), &apiv1.SubmitJobsRequest{Jobs: []*apiv1.JobSubmission{job}, ValidateOnly: true})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	spec.SubmitMounts = submission.Mounts(spec)
-	in := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}
-	for range count {
-		in.Jobs = append(in.Jobs, &apiv1.JobSubmission{Spec: spec, Script: script, Environment: variables, ZeroUmask: spec.GetUmask() == 0})
+	if err := a.reportResults(validated.Results); err != nil {
+		return err
 	}
-	return submission.Send(ctx, c.Jobs(), in)
+	answer, err := submission.Try(ctx, c.Plan(), job)
+	if err != nil {
+		return err
+	}
+	expected := answer.GetExpected()
+	switch {
+	case answer.Refusal != nil:
+		return a.refused([]*apiv1.ErrorDetail{answer.Refusal})
+	case a.json:
+		return a.printJSON(answer)
+	case expected.GetStartTime() == nil:
+		reason := cmp.Or(answer.Sentence, "jobs without a time limit are ahead of it")
+		fmt.Fprintf(a.out, "The job is valid; its start time is unknown: %s\n", reason)
+	default:
+		start := expected.GetStartTime().AsTime().Local().Format(time.DateTime)
+		fmt.Fprintf(a.out, "The job would start at %s on %s in partition %s\n", start, expected.GetNodeList(), expected.GetPartition())
+	}
+	return nil
+}
+
+// awaitSubmitted waits for the jobs, or for all elements of the arrays, and returns the highest exit code as an error.
+func (a *app) awaitSubmitted(ctx context.Context, c *client.Client, results []*apiv1.SubmitResult, array string) error {
+	var worst *exitError
+	for _, result := range results {
+		jobs, err := awaitJobOrArray(ctx, c, result.JobId, array)
+		if err != nil {
+			return fmt.Errorf("wait for job %d: %w", result.JobId, err)
+		}
+		for _, job := range jobs {
+			exit, failed := errors.AsType[*exitError](a.ending(job))
+			if failed && (worst == nil || exit.code > worst.code) {
+				worst = exit
+			}
+		}
+	}
+	if worst == nil {
+		return nil
+	}
+	return worst
+}
+
+func awaitJobOrArray(ctx context.Context, c *client.Client, id uint32, array string) ([]*apiv1.Job, error) {
+	if array != "" {
+		return follow.ArrayEnd(ctx, c, id, array)
+	}
+	job, err := awaitJob(ctx, c, id, ended)
+	return []*apiv1.Job{job}, err
 }

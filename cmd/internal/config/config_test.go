@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
 func TestMemoryIsReadInMebibytes(t *testing.T) {
@@ -24,12 +26,12 @@ func TestTimeIsReadAsSlurmReadsIt(t *testing.T) {
 	for text, want := range map[string]uint32{
 		"10": 600, "10:30": 630, "1:00:00": 3600, "2-12": 216000, "1-0:30": 88200, "1-02:03:04": 93784, "infinite": Unlimited, "UNLIMITED": Unlimited, "0": 0,
 	} {
-		if got, err := ParseTime(text); err != nil || got != want {
+		if got, err := value.Seconds(text); err != nil || got != want {
 			t.Errorf("%s: %d s, %v; expected %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "x", "1:2:3:4", "-5", "1-", "1h", "1-2-3", "99999999999"} {
-		if got, err := ParseTime(text); err == nil {
+		if got, err := value.Seconds(text); err == nil {
 			t.Errorf("%q was read as %d s", text, got)
 		}
 	}

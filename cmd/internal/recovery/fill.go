@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -45,17 +44,10 @@ type reader struct {
 // hardware, or for spares, does not want to wait until a silent node is proven dead: that opts into automatic recovery.
 func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) error {
 	r := &reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}
-	for _, o := range []struct {
-		name string
-		read func(text string) error
-	}{
-		{"on-failure", r.onFailure}, {"spares", r.spares}, {"stalled-tries", r.stalledTries}, {"checkpoint-dir", r.directory},
-		{"checkpoint-format", r.format}, {"checkpoint-keep", r.keep}, {"checkpoint-accept", r.accept}, {"resume-args", r.resumeArgs},
-		{"hang-timeout", r.hangTimeout}, {"progress-file", r.progressFile},
-	} {
-		for _, text := range given(o.name) {
-			if err := o.read(text); err != nil {
-				return fmt.Errorf("--%s=%s: %w", o.name, text, err)
+	for _, o := range Options {
+		for _, text := range given(o.Name) {
+			if err := o.read(r, text); err != nil {
+				return fmt.Errorf("--%s=%s: %w", o.Name, text, err)
 			}
 		}
 	}
@@ -285,13 +277,13 @@ func (r *reader) progressFile(text string) error {
 // Seconds reads a time of at least a second: as Slurm's time limits (minutes, H:M:S, D-H), or with a unit as in 90s and 1h30m.
 func Seconds(text string) (uint32, error) {
 	if d, err := time.ParseDuration(text); err == nil && text != "0" {
-		if d < time.Second || d >= config.Unlimited*time.Second {
+		if d < time.Second || d >= value.Unlimited*time.Second {
 			return 0, errors.New("write a time of at least a second, for example 90s, 10m or 1:30:00")
 		}
 		return uint32(d / time.Second), nil
 	}
-	seconds, err := config.ParseTime(text)
-	if err != nil || seconds == 0 || seconds == config.Unlimited {
+	seconds, err := value.Seconds(text)
+	if err != nil || seconds == 0 || seconds == value.Unlimited {
 		return 0, errors.New("write minutes, H:M:S or a number with a unit, for example 10, 1:30:00 or 90s")
 	}
 	return seconds, nil

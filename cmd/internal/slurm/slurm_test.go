@@ -21,9 +21,9 @@ import (
 )
 
 var tables = map[string]*option.Table{
-	"sacct": sacct.Table(), "sbatch": submit.Sbatch(), "scancel": scancel.Table(), "scontrol": scontrol.Table(), "sinfo": sinfo.Table(),
+	"sacct": sacct.Table(), "sbatch": submit.Sbatch.Table(), "scancel": scancel.Table(), "scontrol": scontrol.Table(), "sinfo": sinfo.Table(),
 	"sacctmgr": sacctmgr.Table(), "sprio": sprio.Table(), "sshare": sshare.Table(),
-	"squeue": squeue.Table(), "srun": submit.Srun(),
+	"squeue": squeue.Table(), "srun": submit.Srun.Table(),
 }
 
 // has tells whether a table knows "--name" or "-n" as it stands.
@@ -92,11 +92,14 @@ func isSame(table *option.Table, long string) bool {
 // code reads is ignored silently.
 func TestNoSourceIgnoresAnOption(t *testing.T) {
 	rooms := map[string][]string{
-		"sbatch": {"sbatch", "submit", "request", "../recovery"}, "srun": {"srun", "submit", "request", "../recovery"}, "squeue": {"squeue"}, "scancel": {"scancel"}, "sinfo": {"sinfo"},
+		"squeue": {"squeue"}, "scancel": {"scancel"}, "sinfo": {"sinfo"},
 		"scontrol": {"scontrol"}, "sacct": {"sacct", "format"}, "sacctmgr": {"sacctmgr", "format"}, "sprio": {"sprio"}, "sshare": {"sshare", "format"},
 	}
-	tableFiles := []string{"submit/table.go", "submit/srun.go", "squeue/table.go", "../recovery/table.go"}
+	tableFiles := []string{"squeue/table.go"}
 	for command, table := range tables {
+		if rooms[command] == nil {
+			continue // the job options have TestEveryRowHasAnEffect in package submit
+		}
 		code := ""
 		for _, room := range append(rooms[command], "session") {
 			entries, err := os.ReadDir(room)

@@ -2,6 +2,8 @@ package submission
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"path/filepath"
 	"slices"
 	"time"
@@ -51,6 +53,16 @@ func mountsOf(dirs []string) []string {
 	slices.Sort(points)
 	points = slices.Compact(points)
 	return points[:min(len(points), maxMounts)]
+}
+
+// Try asks when and where a job would start, without submitting it.
+func Try(ctx context.Context, plan apiv1connect.PlanServiceClient, job *apiv1.JobSubmission) (*apiv1.TryJobResponse, error) {
+	spec := job.GetSpec()
+	if len(job.GetScript()) > 0 {
+		sum := sha256.Sum256(job.GetScript())
+		spec.ScriptBlob = hex.EncodeToString(sum[:])
+	}
+	return plan.TryJob(ctx, &apiv1.TryJobRequest{Spec: spec})
 }
 
 // Send submits jobs. If the controller is too old to know JobSpec.submit_mounts, it submits them without.

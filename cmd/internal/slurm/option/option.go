@@ -208,6 +208,7 @@ func (t *Table) resolve(name, word string) (*Option, error) {
 			for _, o := range found {
 				names = append(names, "'--"+o.Long+"'")
 			}
+			slices.Sort(names)
 			return nil, &UsageError{fmt.Sprintf("option '%s' is ambiguous; possibilities: %s", word, strings.Join(names, " "))}
 		}
 	}

@@ -10,8 +10,6 @@ package request
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -109,18 +107,13 @@ func WouldTake(ctx context.Context, s *session.Session, cluster session.Cluster,
 	if _, _, ok := Test.ask(ctx, s, cluster, &apiv1.SubmitJobsRequest{Jobs: []*apiv1.JobSubmission{job}, ValidateOnly: true}); !ok {
 		return submit.CodeRefused
 	}
-	spec := job.GetSpec()
-	if len(job.GetScript()) > 0 {
-		sum := sha256.Sum256(job.GetScript())
-		spec.ScriptBlob = hex.EncodeToString(sum[:])
-	}
-	answer, err := cluster.Plan().TryJob(ctx, &apiv1.TryJobRequest{Spec: spec})
+	answer, err := submission.Try(ctx, cluster.Plan(), job)
 	switch at := answer.GetExpected(); {
 	case err != nil:
 		submit.Explain(s, string(Test), err)
 		return submit.CodeRefused
 	case answer.GetRefusal() != nil:
-		submit.ExplainDetail(s, string(Test), answer.GetRefusal(), spec)
+		submit.ExplainDetail(s, string(Test), answer.GetRefusal(), job.GetSpec())
 		return submit.CodeRefused
 	case at.GetStartTime() == nil:
 		s.Line("the request is valid; nobody can say when the job would begin: %s", cmp.Or(answer.GetSentence(), "jobs without a time limit are in the way"))

@@ -37,9 +37,12 @@ type allocation struct {
 
 // allocate submits the job, waits for its nodes, runs the command and gives the nodes back.
 func (r *run) allocate(ctx context.Context, cluster session.Cluster) int {
-	id, _, ok := request.Allocation.Send(ctx, r.s, cluster, &apiv1.JobSubmission{Spec: r.spec})
+	id, stored, ok := request.Allocation.Send(ctx, r.s, cluster, &apiv1.JobSubmission{Spec: r.spec})
 	if !ok {
 		return submit.CodeRefused
+	}
+	if r.options.Has("verbose") {
+		r.s.Line("job %d is stored by a majority of the controllers at index %d", id, stored.GetIndex())
 	}
 	a := &allocation{run: r, cluster: cluster, id: id, since: r.s.Now(), jobs: make(chan *apiv1.Job)}
 	watchCtx, cancel := context.WithCancel(ctx)

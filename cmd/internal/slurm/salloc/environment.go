@@ -1,12 +1,14 @@
 package salloc
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -78,18 +80,9 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 		number("SLURM_NTASKS", uint64(status.GetNumTasks()))
 		number("SLURM_NPROCS", uint64(status.GetNumTasks()))
 	}
-	// Options that are defaults of the steps, as they were written.
-	for name, option := range map[string]string{
-		"SLURM_GPUS": "gpus", "SLURM_GPUS_PER_NODE": "gpus-per-node", "SLURM_GPUS_PER_TASK": "gpus-per-task", "SLURM_CPUS_PER_GPU": "cpus-per-gpu",
-		"SLURM_NTASKS_PER_GPU": "ntasks-per-gpu", "SLURM_GPU_BIND": "gpu-bind", "SLURM_DISTRIBUTION": "distribution",
-	} {
-		given(name, r.options.Text(option))
-	}
+	maps.Copy(set, submit.Salloc.StepDefaults(r.options, spec))
 	if ask.GetOneThreadPerCore() {
 		set["SLURM_THREADS_PER_CORE"] = "1"
-	}
-	if ask.GetOvercommit() {
-		set["SLURM_OVERCOMMIT"] = "1"
 	}
 	components(set, r.s.Now(), job, shares)
 	var env []string

@@ -39,7 +39,7 @@ type killing struct {
 
 // Run is the command; its exit code is in the package's documentation.
 func Run(ctx context.Context, s *session.Session) int {
-	table := submit.Salloc()
+	table := submit.Salloc.Table()
 	line, words, code, done := request.Parse(s, table, operands,
 		"Allocates nodes and runs a command (or a shell) on this host while it has them.", request.Allocation)
 	if done {
@@ -79,7 +79,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	}
 	r := &run{s: s, options: submit.Merge(line, env, &option.Set{}), words: words}
 	caller := submit.Caller{
-		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"),
+		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Command: submit.Salloc,
 		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
 	}
 	if r.spec, err = submit.Job(r.options, caller); err != nil {

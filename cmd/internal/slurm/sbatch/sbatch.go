@@ -24,7 +24,7 @@ const operands = "[SCRIPT [ARGUMENTS...]]"
 // Run is the command. It returns the exit code: 0 after submission, 255 for words that cannot be parsed, 1 for refusals,
 // and the job's own with --wait.
 func Run(ctx context.Context, s *session.Session) int {
-	table := submit.Sbatch()
+	table := submit.Sbatch.Table()
 	line, words, code, done := request.Parse(s, table, operands, "Submits a batch script; without SCRIPT it is read from standard input.", request.Batch)
 	if done {
 		return code
@@ -38,7 +38,7 @@ func Run(ctx context.Context, s *session.Session) int {
 
 // Spec returns what a command line asks for, without asking a cluster. Of a script that is not there only the options on the line count.
 func Spec(s *session.Session) (*apiv1.JobSpec, error) {
-	table := submit.Sbatch()
+	table := submit.Sbatch.Table()
 	line, words, err := table.Parse(s.Args)
 	if err != nil {
 		return nil, err
@@ -69,15 +69,8 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range more {
-		for _, name := range ofCommand {
-			if v, ok := o.Get(name); ok {
-				o.Drop(name)
-				if err := line.Add(table, name, v.Text); err != nil {
-					return nil, err
-				}
-			}
-		}
+	if err := submit.HoistCallOptions(table, line, more); err != nil {
+		return nil, err
 	}
 	environment, err := table.Environment(s.Lookup)
 	if err != nil {
@@ -107,7 +100,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	}
 	stray = append(stray, others...)
 	caller := submit.Caller{
-		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Batch: true,
+		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Command: submit.Sbatch,
 		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
 	}
 	spec, err := submit.Job(o, caller)
@@ -126,27 +119,14 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		spec.Name = source.jobName
 	}
 	spec.Args, spec.CommandLine = source.args, source.command
-	spec.StdoutPath = submit.Pattern(spec.GetWorkDir(), o.Text("output"))
-	spec.StderrPath = submit.Pattern(spec.GetWorkDir(), o.Text("error"))
-	spec.StdinPath = submit.Pattern(spec.GetWorkDir(), o.Text("input"))
-	set := map[string]string{"SLURM_SUBMIT_DIR": s.Dir, "SLURM_SUBMIT_HOST": s.Host}
-	forSteps(o, spec, set)
-	if text := o.Text("dependency"); text != "" {
-		set["SLURM_JOB_DEPENDENCY"] = text
-	}
-	export := o.Text("export")
-	if export != "" && !strings.EqualFold(export, "ALL") {
-		set["SLURM_EXPORT_ENV"] = export
-	}
-	env, err := submit.Environment(submit.ForNewJob(s.Environ), export, set)
+	set := submit.Sbatch.StepDefaults(o, spec)
+	set["SLURM_SUBMIT_DIR"], set["SLURM_SUBMIT_HOST"] = s.Dir, s.Host
+	env, err := submit.JobEnvironment(s.Environ, o, set)
 	if err != nil {
 		return nil, err
 	}
 	return &batch{options: o, spec: spec, script: source.text, env: env}, nil
 }
-
-// ofCommand are options about the call or the whole job, whichever component they are given with: the last one is next to the script.
-var ofCommand = []string{"wrap", "wait", "parsable", "test-only", "quiet", "verbose", "output", "error", "input"}
 
 // further merges the options of the components after the first. Stray are words of the script that are no options.
 func further(table *option.Table, s *session.Session, line []*option.Set, script [][]string) (all []*option.Set, stray []string, err error) {
@@ -169,21 +149,6 @@ func further(table *option.Table, s *session.Session, line []*option.Set, script
 		all = append(all, submit.Merge(own, env, asked))
 	}
 	return all, stray, nil
-}
-
-// forSteps adds the variables with which options of the job become defaults of the steps that its script starts, as far as the nodes do
-// not set them.
-func forSteps(o *option.Set, spec *apiv1.JobSpec, set map[string]string) {
-	for name, option := range map[string]string{
-		"SLURM_CPUS_PER_GPU": "cpus-per-gpu", "SLURM_NTASKS_PER_GPU": "ntasks-per-gpu", "SLURM_GPU_BIND": "gpu-bind", "SLURM_OPEN_MODE": "open-mode",
-	} {
-		if text := o.Text(option); text != "" {
-			set[name] = text
-		}
-	}
-	if spec.GetResources().GetOvercommit() {
-		set["SLURM_OVERCOMMIT"] = "1"
-	}
 }
 
 // source is a script and what is known of it.

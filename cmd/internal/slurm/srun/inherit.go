@@ -29,8 +29,8 @@ func (r *run) within(line, env *option.Set) error {
 			return refused("--%s is about a job, not about a step of it: give it to sbatch", o.Name)
 		}
 	}
-	if name := submit.OfStep(line, env); name != "" {
-		return refused("--%s is about the nodes of a job; a step runs on those that its job has: choose some with --nodelist, --exclude or --relative", name)
+	if err := submit.RefuseJobOptionsInStep(line, env); err != nil {
+		return err
 	}
 	env.Drop("job-name") // of the job, not of the step
 	// A step that does not ask for memory may use all that its job has, beside other steps.

@@ -148,7 +148,7 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 	}
 	s, options := r.s, submit.Merge(line, env, &option.Set{})
 	spec, err := submit.Job(options, submit.Caller{
-		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"),
+		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Command: submit.Srun,
 		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
 	})
 	if err != nil {
@@ -164,31 +164,7 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 	if n := spec.Resources.NtasksPerGpu; n > 0 && spec.TaskOptions.GpuBind == "" {
 		spec.TaskOptions.GpuBind = fmt.Sprintf("single:%d", n)
 	}
-	return options, spec, r.readTaskOptions(options, spec.GetTaskOptions())
-}
-
-// readTaskOptions reads how tasks are started.
-func (r *run) readTaskOptions(o *option.Set, t *apiv1.TaskOptions) error {
-	t.Label = o.Has("label")
-	if v, ok := o.Get("kill-on-bad-exit"); ok {
-		switch v.Text {
-		case "0":
-		case "1", "":
-			t.KillOnBadExit = true
-		default:
-			return &submit.Error{Text: fmt.Sprintf("Invalid --kill-on-bad-exit specification: %s", v.Text), Code: submit.CodeUsage}
-		}
-	}
-	for _, p := range []struct {
-		name string
-		to   *string
-	}{{"task-prolog", &t.TaskProlog}, {"task-epilog", &t.TaskEpilog}} {
-		var err error
-		if *p.to, err = r.program(o, p.name); err != nil {
-			return err
-		}
-	}
-	return nil
+	return options, spec, nil
 }
 
 // readRun reads what concerns srun itself.
@@ -209,10 +185,10 @@ func (r *run) readRun(words []string) error {
 		r.immediate = &limit
 	}
 	var err error
-	if r.prolog, err = r.program(r.options, "prolog"); err != nil {
+	if r.prolog, err = submit.FindProgram(r.s.Dir, "prolog", r.options.Text("prolog")); err != nil {
 		return err
 	}
-	if r.epilog, err = r.program(r.options, "epilog"); err != nil {
+	if r.epilog, err = submit.FindProgram(r.s.Dir, "epilog", r.options.Text("epilog")); err != nil {
 		return err
 	}
 	if r.options.Has("multi-prog") {
@@ -229,7 +205,7 @@ func (r *run) readParts(pieces []piece) error {
 	for i, p := range pieces {
 		line, words := p.line, p.words
 		for _, name := range line.Names() {
-			if !ofParts[name] && !submit.AboutNodes(name) {
+			if !submit.IsPerStepPart(name) {
 				return refused("--%s is for the whole step: give it before the first program, not in part %d", name, i+2)
 			}
 		}
@@ -257,17 +233,6 @@ func (r *run) addPart(line *option.Set, words []string) error {
 	r.parts = append(r.parts, &apiv1.StepSpec{Args: words, Resources: spec.GetResources(), TaskOptions: spec.GetTaskOptions()})
 	return nil
 }
-
-// ofParts are the options that each part of a step has for itself.
-var ofParts = func() map[string]bool {
-	names := map[string]bool{}
-	for _, name := range strings.Fields(`nodes ntasks ntasks-per-node ntasks-per-gpu cpus-per-task cpus-per-gpu hint threads-per-core nodelist nodefile exclude
-		relative gpus gpus-per-node gpus-per-task gres mem mem-per-cpu mem-per-gpu mem-bind overcommit overlap exact exclusive distribution cpu-bind
-		gpu-bind het-group kill-on-bad-exit label propagate task-prolog task-epilog unbuffered verbose quiet`) {
-		names[name] = true
-	}
-	return names
-}()
 
 // asks returns what each part of the step asks for.
 func (r *run) asks() []*apiv1.ResourceRequest {
@@ -297,12 +262,9 @@ func (r *run) alone() error {
 	if r.multiProg == "" {
 		return nil
 	}
-	tasks := ask.GetNtasks()
-	if tasks == 0 && ask.GetNodesMin() != ask.GetNodesMax() {
+	tasks, fixed := submit.RankCount(ask)
+	if !fixed {
 		return fatal("--multi-prog needs --ntasks, to say how many ranks there are")
-	}
-	if tasks == 0 {
-		tasks = max(1, ask.GetNodesMin()) * max(1, ask.GetNtasksPerNode())
 	}
 	var err error
 	r.spec.TaskOptions.Programs, err = submit.Programs(r.multiProg, tasks, r.spec.GetArgs()[1:]...)
@@ -312,18 +274,7 @@ func (r *run) alone() error {
 // killByDefault makes the first bad exit end a step with GPUs on several nodes, unless the user said what to do: its other tasks would wait
 // for ever for the one that is gone.
 func (r *run) killByDefault(o *option.Set, t *apiv1.TaskOptions, ask *apiv1.ResourceRequest) {
-	if !o.Has("kill-on-bad-exit") && ask.GetNodesMin() > 1 && (asksGPUs(ask) || r.bindsGPUs && len(ask.GetGres()) == 0) {
+	if !o.Has("kill-on-bad-exit") && ask.GetNodesMin() > 1 && (submit.RequestsGPUs(ask) || r.bindsGPUs && len(ask.GetGres()) == 0) {
 		t.KillOnBadExit = true
 	}
-}
-
-// asksGPUs tells whether a request asks for GPUs.
-func asksGPUs(ask *apiv1.ResourceRequest) bool {
-	n := ask.GetGpusPerNode() + ask.GetGpusTotal() + ask.GetGpusPerTask() + ask.GetNtasksPerGpu()
-	for _, g := range ask.GetGres() {
-		if g.GetName() == "gpu" {
-			n += g.GetCount()
-		}
-	}
-	return n > 0
 }

@@ -47,7 +47,7 @@ type run struct {
 
 // Run is the command. It returns the exit code of the tasks, 255 for words that cannot be parsed, and 1 for refusals.
 func Run(ctx context.Context, s *session.Session) int {
-	table := submit.Srun()
+	table := submit.Srun.Table()
 	line, words, code, done := request.Parse(s, table, operands, "Runs a program on all nodes of an allocation, or makes one for it.", request.Allocation)
 	switch {
 	case done:

@@ -21,7 +21,7 @@ func (r *run) checkTogether() error {
 			return refused("--%s is about a job that begins again, and srun runs several programs (A : B) once: give it to sbatch OPTIONS : OPTIONS", o.Name)
 		}
 	}
-	if !r.options.Has("kill-on-bad-exit") && slices.ContainsFunc(r.asks(), asksGPUs) { // each part has nodes of its own: see killByDefault
+	if !r.options.Has("kill-on-bad-exit") && slices.ContainsFunc(r.asks(), submit.RequestsGPUs) { // each part has nodes of its own: see killByDefault
 		r.spec.TaskOptions.KillOnBadExit = true
 	}
 	return nil

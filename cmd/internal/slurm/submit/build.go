@@ -1,60 +1,18 @@
 package submit
 
 import (
-	"errors"
 	"fmt"
-	"math"
-	"strconv"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	"github.com/muster-hpc/muster/cmd/internal/recovery"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/proto/dependency"
-	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Error is an option value that is refused.
-type Error struct {
-	// Text is the message after "sbatch: error: ".
-	Text string
-	// Fatal prints "sbatch: fatal: " instead.
-	Fatal bool
-	// Code is the exit code.
-	Code int
-}
-
-// Error returns the text.
-func (e *Error) Error() string { return e.Text }
-
-// Exit codes of refusals on the client.
-const (
-	// CodeUsage is for words that cannot be parsed.
-	CodeUsage = 255
-	// CodeRefused is for everything else.
-	CodeRefused = 1
-)
-
-func invalid(name string) error {
-	return &Error{Text: "Invalid --" + name + " specification", Code: CodeUsage}
-}
-
-func refused(format string, args ...any) error {
-	return &Error{Text: fmt.Sprintf(format, args...), Code: CodeRefused}
-}
-
-// longText is the most bytes of a job name or comment.
-const longText = 1024
-
-// TooLong is Slurm's message for a parameter over its bound.
-const TooLong = "Batch job submission failed: Pathname of a file, directory or other parameter too long"
-
-// Caller is where and by whom a job is submitted.
+// Caller is where, by whom and with which command a job is submitted.
 type Caller struct {
+	// Command is the command that was called.
+	Command Command
 	// Dir is the working directory.
 	Dir string
 	// Host is the name of the host.
@@ -69,215 +27,113 @@ type Caller struct {
 	Now time.Time
 	// Hostfile is SLURM_HOSTFILE, which says on which node each rank is; empty if it is not set.
 	Hostfile string
-	// SoftLimit tells a limit of the submitting process (a name without RLIMIT_); nil asks the kernel.
-	SoftLimit func(name string) (uint64, error)
-	// Batch tells that there is a batch shell, to which signals can go, and that nobody waits for the job.
-	Batch bool
-	// Warn is told what was asked for and is not done; nil hears nothing.
-	Warn func(sentence string)
+	// Warn receives warnings; nil discards them.
+	Warn func(message string)
 }
 
-// Merge lays the command line over the environment over the script. Of options that exclude each other (--mem and its
-// relatives) those of the highest layer win.
-func Merge(line, env, script *option.Set) *option.Set {
-	for _, pair := range [][2]*option.Set{{env, script}, {line, env}, {line, script}} {
-		for _, group := range [][]string{memoryNames, threadNames} {
-			if count(pair[0], group) > 0 {
-				for _, name := range group {
-					pair[1].Drop(name)
-				}
-			}
+// job is a specification under construction.
+type job struct {
+	*apiv1.JobSpec
+	caller  Caller
+	options *option.Set
+	// arbitrary is set if a host list gives the node of each task.
+	arbitrary bool
+}
+
+func (j *job) warn(format string, args ...any) {
+	if j.caller.Warn != nil {
+		j.caller.Warn(fmt.Sprintf(format, args...))
+	}
+}
+
+// Job turns options into a specification. The command adds the job's kind, its program and its environment.
+func Job(options *option.Set, c Caller) (*apiv1.JobSpec, error) {
+	j, err := buildComponent(options, c)
+	if err != nil {
+		return nil, err
+	}
+	if err := j.applyRules(jobRules); err != nil {
+		return nil, err
+	}
+	return j.JobSpec, nil
+}
+
+// buildComponent runs the setters and completes the resource request.
+func buildComponent(options *option.Set, c Caller) (*job, error) {
+	j := &job{caller: c, options: options, JobSpec: &apiv1.JobSpec{
+		WorkDir: c.Dir, SubmitHost: c.Host, Umask: c.Umask, Requeue: true,
+		Resources: &apiv1.ResourceRequest{}, TaskOptions: &apiv1.TaskOptions{},
+	}}
+	if err := j.applyRules(conflictRules); err != nil {
+		return nil, err
+	}
+	for _, r := range c.Command.rows() {
+		if r.set == nil || !options.Has(r.name) {
+			continue
+		}
+		text := options.Text(r.name)
+		if err := r.set(argument{job: j, name: r.name, text: text}); err != nil {
+			return nil, explain(c.Command, r, text, err)
 		}
 	}
+	return j, j.applyRules(resourceRules)
+}
+
+func (j *job) applyRules(rules []rule) error {
+	for _, r := range rules {
+		if !j.caller.Command.isIn(r.commands) {
+			continue
+		}
+		if err := r.apply(j); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Merge lays the command line over the environment over the script. Of the options of a group (--mem and its relatives), only
+// those of the highest layer that has one count.
+func Merge(line, env, script *option.Set) *option.Set {
+	hideGroups(env, script)
+	hideGroups(line, env)
+	hideGroups(line, script)
 	return line.Over(env.Over(script))
 }
 
-var memoryNames = []string{"mem", "mem-per-cpu", "mem-per-gpu"}
-
-func count(s *option.Set, names []string) int {
-	n := 0
-	for _, name := range names {
-		if s.Has(name) {
-			n++
+// hideGroups drops from lower the options of every group that upper has an option of.
+func hideGroups(upper, lower *option.Set) {
+	rows := table()
+	hidden := map[string]bool{}
+	for i := range rows {
+		if rows[i].group != "" && upper.Has(rows[i].name) {
+			hidden[rows[i].group] = true
 		}
 	}
-	return n
+	for i := range rows {
+		if hidden[rows[i].group] {
+			lower.Drop(rows[i].name)
+		}
+	}
 }
 
-// Job reads the options that sbatch and srun share into a specification; the caller adds what runs, the files and the
-// environment.
-func Job(o *option.Set, c Caller) (*apiv1.JobSpec, error) {
-	spec := &apiv1.JobSpec{
-		Name: o.Text("job-name"), Account: o.Text("account"), Comment: o.Text("comment"), Qos: o.Text("qos"),
-		Wckey: o.Text("wckey"), Reservation: o.Text("reservation"), Hold: o.Has("hold"), Umask: c.Umask, SubmitHost: c.Host, Requeue: true,
-		WorkDir: Absolute(c.Dir, o.Text("chdir")), TaskOptions: &apiv1.TaskOptions{},
-	}
-	for _, text := range []string{spec.GetName(), spec.GetComment()} {
-		if len(text) > longText {
-			return nil, refused("%s\n%d bytes were given; the most that is kept is %d", TooLong, len(text), longText)
+// StepDefaults returns the variables by which options of a job become the defaults of its steps.
+func (c Command) StepDefaults(options *option.Set, spec *apiv1.JobSpec) map[string]string {
+	heterogeneous := len(spec.GetResources().GetComponents()) > 0
+	variables := map[string]string{}
+	for _, r := range c.rows() {
+		if !c.isIn(r.passedToSteps) || !options.Has(r.name) {
+			continue
+		}
+		text := options.Text(r.name)
+		// A step cannot turn off an option without a value, so the first component must not impose one on the others.
+		if r.arity() == option.None && !heterogeneous {
+			text = "1"
+		}
+		if text != "" {
+			variables[r.variables(Srun)] = text
 		}
 	}
-	for _, read := range []func(*option.Set, Caller, *apiv1.JobSpec) error{
-		readTime, readDependency, readWho, readPriority, readRequeue, readSignal,
-	} {
-		if err := read(o, c, spec); err != nil {
-			return nil, err
-		}
-	}
-	var err error
-	if spec.Resources, err = Resources(o, c); err != nil {
-		return nil, err
-	}
-	if err := readRecovery(o, c, spec); err != nil {
-		return nil, err
-	}
-	return spec, readTasks(o, c, spec)
-}
-
-// readRecovery reads the options that Slurm does not have. What somebody waits for begins again only if a rule says so.
-func readRecovery(o *option.Set, c Caller, spec *apiv1.JobSpec) error {
-	mode := recovery.Usual
-	switch {
-	case !c.Batch:
-		mode, spec.Requeue, spec.AutomaticRecovery = recovery.OnRequest, false, false
-	case !spec.GetRequeue():
-		mode = recovery.Never
-	}
-	if err := recovery.Fill(spec, mode, o.All); err != nil {
-		return refused("%v", err)
-	}
-	return nil
-}
-
-func readTime(o *option.Set, c Caller, spec *apiv1.JobSpec) error {
-	if v, ok := o.Get("time"); ok {
-		limit, err := value.TimeLimit(v.Text)
-		if err != nil {
-			return invalid("time")
-		}
-		spec.TimeLimitS = limit
-	}
-	if v, ok := o.Get("begin"); ok {
-		at, err := value.Moment(v.Text, c.Now, true)
-		if err != nil {
-			return invalid("begin")
-		}
-		if at.After(c.Now) {
-			spec.BeginTime = timestamppb.New(at)
-		}
-	}
-	return nil
-}
-
-// readDependency reads what the job waits for, of which elements it consists, and until when it must end.
-func readDependency(o *option.Set, c Caller, spec *apiv1.JobSpec) error {
-	if v, ok := o.Get("array"); ok {
-		set, most, err := indexes.ParseArray(v.Text)
-		if err != nil {
-			return refused("Batch job submission failed: Invalid job array specification\n%v", err)
-		}
-		spec.Array, spec.ArrayThrottle = set.String(), most
-	}
-	if v, ok := o.Get("dependency"); ok {
-		all, anyOf, err := dependency.Parse(v.Text)
-		if err != nil {
-			return refused("Batch job submission failed: Job dependency problem\n%v", err)
-		}
-		for _, d := range all {
-			spec.Dependencies = append(spec.Dependencies, d.Message())
-		}
-		spec.AnyDependency = anyOf
-	}
-	if v, ok := o.Get("kill-on-invalid-dep"); ok {
-		switch strings.ToLower(v.Text) {
-		case "yes":
-			spec.KillOnInvalidDependency = true
-		case "no":
-		default:
-			return invalid("kill-on-invalid-dep")
-		}
-	}
-	if v, ok := o.Get("deadline"); ok {
-		at, err := value.Moment(v.Text, c.Now, true)
-		if err != nil {
-			return invalid("deadline")
-		}
-		spec.Deadline = timestamppb.New(at)
-	}
-	return nil
-}
-
-func readWho(o *option.Set, c Caller, spec *apiv1.JobSpec) error {
-	if v, ok := o.Get("partition"); ok {
-		for name := range strings.SplitSeq(v.Text, ",") {
-			if name != "" {
-				spec.Partitions = append(spec.Partitions, name)
-			}
-		}
-	}
-	if v, ok := o.Get("uid"); ok {
-		uid, err := c.UserID(v.Text)
-		if err != nil {
-			return invalid("uid")
-		}
-		if uid != c.UID {
-			return refused("--uid=%s: a job runs as the user who submits it; call this as that user", v.Text)
-		}
-	}
-	if v, ok := o.Get("mail-type"); ok {
-		for word := range strings.SplitSeq(strings.ToUpper(v.Text), ",") {
-			switch {
-			case word == "NONE":
-			case mailTypes[word]:
-				return refused("--mail-type=%s is not supported yet: %s", v.Text, laterMail)
-			default:
-				return invalid("mail-type")
-			}
-		}
-	}
-	return nil
-}
-
-var mailTypes = map[string]bool{
-	"BEGIN": true, "END": true, "FAIL": true, "ALL": true, "REQUEUE": true, "INVALID_DEPEND": true, "STAGE_OUT": true,
-	"TIME_LIMIT": true, "TIME_LIMIT_90": true, "TIME_LIMIT_80": true, "TIME_LIMIT_50": true, "ARRAY_TASKS": true,
-}
-
-func readPriority(o *option.Set, _ Caller, spec *apiv1.JobSpec) error {
-	if v, ok := o.Get("priority"); ok {
-		n, err := strconv.ParseUint(v.Text, 10, 32)
-		if err != nil || n == math.MaxUint32 {
-			return invalid("priority")
-		}
-		spec.Priority = uint32(n)
-		spec.Hold = spec.GetHold() || n == 0
-	}
-	if v, ok := o.Get("nice"); ok {
-		n, err := strconv.ParseInt(v.Text, 10, 32)
-		if err != nil || n > math.MaxInt32-3 || n < -(math.MaxInt32-3) {
-			return invalid("nice")
-		}
-		spec.Nice = int32(n)
-	}
-	return nil
-}
-
-func readRequeue(o *option.Set, _ Caller, spec *apiv1.JobSpec) error {
-	if v, ok := o.Get("requeue"); ok {
-		spec.Requeue = v.Text != "no"
-		spec.AutomaticRecovery = v.Text == "yes"
-	}
-	if v, ok := o.Get("open-mode"); ok {
-		switch strings.ToLower(v.Text) {
-		case "a", "append":
-			spec.OpenAppend = true
-		case "t", "truncate":
-			spec.OpenTruncate = true
-		default:
-			return invalid("open-mode")
-		}
-	}
-	return nil
+	return variables
 }
 
 // Absolute joins a directory and a path that may be relative to it.
@@ -297,30 +153,4 @@ func Pattern(dir, pattern string) string {
 		return pattern
 	}
 	return Absolute(strings.ReplaceAll(dir, "%", "%%"), pattern)
-}
-
-// number reads a count of an option, at least low.
-func number(o *option.Set, name string, low uint32) (uint32, error) {
-	v, ok := o.Get(name)
-	if !ok {
-		return 0, nil
-	}
-	n, err := value.Count(v.Text, low)
-	if err != nil {
-		return 0, refused("Invalid numeric value \"%s\" for --%s.", v.Text, name)
-	}
-	return n, nil
-}
-
-// CodeOf is the exit code for an error of this package or of the option package.
-func CodeOf(err error) int {
-	var mine *Error
-	if errors.As(err, &mine) {
-		return mine.Code
-	}
-	var refusedOption *option.RefusedError
-	if errors.As(err, &refusedOption) {
-		return CodeRefused
-	}
-	return CodeUsage
 }

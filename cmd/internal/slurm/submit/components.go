@@ -1,22 +1,9 @@
 package submit
 
 import (
-	"strings"
-
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
-
-// ofComponents are the options that each component of a heterogeneous job has for itself.
-var ofComponents = func() map[string]bool {
-	names := map[string]bool{}
-	for _, name := range strings.Fields(`nodes ntasks ntasks-per-node ntasks-per-gpu cpus-per-task cpus-per-gpu nodelist nodefile exclude gpus
-		gpus-per-node gpus-per-task gres mem mem-per-cpu mem-per-gpu overcommit oversubscribe exclusive constraint contiguous segment switches licenses
-		hint threads-per-core mixed-profiles quiet verbose job-name output error input`) { // the last ones are about the job: Slurm takes those of the first component, too
-		names[name] = true
-	}
-	return names
-}()
 
 // Cut parses what follows the options of a command line when that goes on with " : " and the options of further components. It returns these, and the
 // operands.
@@ -31,6 +18,40 @@ func Cut(t *option.Table, words []string) (more []*option.Set, operands []string
 	return more, words, nil
 }
 
+// HoistCallOptions moves the options that apply to the whole sbatch call from further components to the first.
+func HoistCallOptions(t *option.Table, first *option.Set, more []*option.Set) error {
+	for _, component := range more {
+		for _, name := range component.Names() {
+			if !Sbatch.hasScope(name, anyComponent) {
+				continue
+			}
+			if err := first.Add(t, name, component.Text(name)); err != nil {
+				return err
+			}
+			component.Drop(name)
+		}
+	}
+	return nil
+}
+
+// IsPerStepPart reports whether each part of a heterogeneous step may have its own value of an option.
+func IsPerStepPart(name string) bool { return Srun.hasScope(name, perStepPart) }
+
+// RefuseJobOptionsInStep refuses a step's command line if it has an option that chooses the nodes of a job. It drops such options
+// from env, where they come from the enclosing job.
+func RefuseJobOptionsInStep(line, env *option.Set) error {
+	for _, r := range Srun.rows() {
+		if r.scope&notInStep == 0 {
+			continue
+		}
+		if line.Has(r.name) {
+			return refused("--%s is about the nodes of a job; a step runs on those that its job has: choose some with --nodelist, --exclude or --relative", r.name)
+		}
+		env.Drop(r.name)
+	}
+	return nil
+}
+
 // Together makes a specification, which was read from the options of the first component, one of all components.
 func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Caller) error {
 	if len(more) == 0 {
@@ -39,16 +60,21 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 	asks := []*apiv1.ResourceRequest{spec.Resources}
 	for i, o := range more {
 		for _, name := range o.Names() {
-			if !ofComponents[name] && (!first.Has(name) || first.Text(name) != o.Text(name)) {
+			if c.Command.hasScope(name, firstComponentWins) {
+				o.Drop(name)
+				continue
+			}
+			repeatsFirst := first.Has(name) && first.Text(name) == o.Text(name)
+			if !repeatsFirst && !c.Command.hasScope(name, perComponent) {
 				return refused("--%s=%s of component %d: it is for the whole job, whose components start and end together in one partition; give it to the first one",
 					name, o.Text(name), i+1)
 			}
 		}
-		r, err := Resources(o, c)
+		component, err := buildComponent(o, c)
 		if err != nil {
 			return err
 		}
-		asks = append(asks, r)
+		asks = append(asks, component.Resources)
 	}
 	spec.Resources = Join(asks)
 	return nil

@@ -1,9 +1,14 @@
-// Package submit turns the options of sbatch and srun into what the API takes: a job's or a step's specification and
-// its environment. It also has the two commands' option tables, and Slurm's wording of refusals.
+// Package submit has the one table of job options (table.go) for sbatch, srun, salloc, muster submit and muster run, and turns
+// parsed options into a job specification and its environment. It also has Slurm's wording of refusals.
 //
-// Invariants: every option of a table is read here or by its command, refused with a sentence, or harmless with a
-// reason; a value that Slurm refuses on the client is refused here with Slurm's words and exit code; what a directive,
-// a variable and the command line say is merged in that order, the later winning.
+// Job works in two stages: the setter of each option that was given runs, in table order; then the rules (rules.go) check and
+// complete what depends on several options. To add an option, add a row and run
 //
-// It is called by sbatch and srun. It never talks to the cluster.
+//	go test ./cmd/internal/slurm/submit -run TestReference -update
+//
+// Invariants: every row changes the specification, is read by its command, is refused with a reason or is harmless with a reason.
+// The Slurm commands refuse a value with Slurm's words and exit code. The command line overrides variables, which override #SBATCH
+// directives.
+//
+// The package never talks to the cluster.
 package submit

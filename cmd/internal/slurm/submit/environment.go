@@ -4,10 +4,26 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 )
 
 // MaxEnvironmentBytes is the largest environment that the API takes.
 const MaxEnvironmentBytes = 1 << 20
+
+// JobEnvironment returns the environment of a new job: what --export selects from environ, and the variables in set.
+func JobEnvironment(environ []string, options *option.Set, set map[string]string) ([]byte, error) {
+	variables := map[string]string{}
+	maps.Copy(variables, set)
+	if dependency := options.Text("dependency"); dependency != "" {
+		variables["SLURM_JOB_DEPENDENCY"] = dependency
+	}
+	export := options.Text("export")
+	if export != "" && !strings.EqualFold(export, "ALL") {
+		variables["SLURM_EXPORT_ENV"] = export
+	}
+	return Environment(ForNewJob(environ), export, variables)
+}
 
 // Environment chooses the variables that travel with a job or a step.
 //

@@ -5,15 +5,19 @@ import (
 	"strings"
 )
 
-// stepDefaults are the variables by which a job's options become the defaults of its steps, as far as agents do not set them.
-var stepDefaults = []string{"SLURM_CPUS_PER_GPU", "SLURM_GPU_BIND", "SLURM_NTASKS_PER_GPU", "SLURM_OVERCOMMIT"}
-
 // ForNewJob returns the environment without the bindings and step defaults of the job in which the command was called. They describe
 // other devices than the new job gets.
 func ForNewJob(environ []string) []string {
 	environ = WithoutStepBinding(environ)
 	if variable(environ, "SLURM_JOB_ID") == "" {
 		return environ
+	}
+	var stepDefaults []string
+	for _, r := range Sbatch.rows() {
+		describesResources := r.scope&perStepPart != 0
+		if Sbatch.isIn(r.passedToSteps) && describesResources {
+			stepDefaults = append(stepDefaults, r.variables(Srun))
+		}
 	}
 	return withoutVariables(environ, stepDefaults)
 }

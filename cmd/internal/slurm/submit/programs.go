@@ -17,6 +17,14 @@ const (
 	maxPrograms      = 1024
 )
 
+// RankCount returns the number of tasks of a new job, if the request fixes it.
+func RankCount(r *apiv1.ResourceRequest) (tasks uint32, fixed bool) {
+	if r.GetNtasks() > 0 {
+		return r.GetNtasks(), true
+	}
+	return max(1, r.GetNodesMin()) * max(1, r.GetNtasksPerNode()), r.GetNodesMin() == r.GetNodesMax()
+}
+
 // Programs reads a file that says which program each rank runs (srun --multi-prog). Each line has ranks ("0-3,7", or "*" for all that are
 // not mentioned), a program and its arguments, with "%t" for the rank and "%o" for its place among the ranks of the line, from 0. Words may
 // be quoted with ' or ", and a backslash quotes the next character; at the end of a line it goes on with the next one. Lines that

@@ -20,7 +20,10 @@ func TestNoMoreNodesThanTasksAreTaken(t *testing.T) {
 		{"the nodes are named", &apiv1.ResourceRequest{NodesMin: 3, NodesMax: 3, Ntasks: 1, NodeList: []string{"n1", "n2", "n3"}}, 3, 3, false},
 	} {
 		warned := false
-		fewerNodes(Caller{Warn: func(string) { warned = true }}, test.ask)
+		j := &job{JobSpec: &apiv1.JobSpec{Resources: test.ask}, caller: Caller{Warn: func(string) { warned = true }}}
+		if err := lowerNodesToTasks(j); err != nil {
+			t.Fatal(err)
+		}
 		if test.ask.NodesMin != test.nodes || test.ask.NodesMax != test.most || warned != test.warned {
 			t.Errorf("%s: %v, warned %v", test.name, test.ask, warned)
 		}

@@ -1,166 +1,390 @@
 package submit
 
 import (
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/cmd/internal/recovery"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Reasons that several options share.
+// table returns all rows, in the order of the help and of the setters. It is built on first use, so that squeue and the other
+// commands in the same binary do not pay for it.
+var table = sync.OnceValue(func() []row {
+	var rows []row
+	for _, s := range sections() {
+		rows = append(rows, s.rows...)
+	}
+	return append(rows, unsupportedRows()...)
+})
+
+// section is a part of the table, and of docs/reference/job-options.md.
+type section struct {
+	title string
+	rows  []row
+}
+
+func sections() []section {
+	return []section{
+		{"Job", jobRows()},
+		{"Time and order", schedulingRows()},
+		{"Nodes, tasks and CPUs", sizeRows()},
+		{"Memory and GPUs", deviceRows()},
+		{"Placement", placementRows()},
+		{"Task launch", launchRows()},
+		{"Input and output", streamRows()},
+		{"Failures and checkpoints", failureRows()},
+		{"The command itself", commandRows()},
+	}
+}
+
+// Groups of options that replace each other.
 const (
-	laterFeatures  = "ask for features with --constraint"
-	laterTopology  = "nodes that are close are preferred anyway; ask for them with --switches, --segment or --contiguous"
-	laterBinding   = "CPUs are chosen core by core, close to the GPUs; ask for cores with --hint=nomultithread, and bind with --cpu-bind and --gpu-bind"
-	laterBurst     = "Muster has no burst buffers"
-	laterContainer = "containers come with a later release"
-	laterMail      = "Muster sends no mail; ask with squeue or sacct, or use --wait"
-	laterProfile   = "Muster gathers no profiles"
-	laterPower     = "Muster does not manage power"
-	never          = "Muster has nothing that this could change"
-	samePlace      = "there is one cluster here"
+	memoryGroup = "memory"
+	threadGroup = "threads"
 )
 
-// either is a variable of the command, and the one that all commands share.
-func either(env, name string) string {
-	if env == "SLURM_" {
-		return "SLURM_" + name
-	}
-	return env + name + ",SLURM_" + name
-}
-
-// common are the options that sbatch and srun share. env is the prefix of their variables.
-func common(env string) []option.Option {
-	const none, required, optional = option.None, option.Required, option.Optional
-	return []option.Option{
-		{Long: "account", Short: 'A', Arity: required, Meta: "NAME", Help: "account to charge", Env: env + "ACCOUNT"},
-		{Long: "acctg-freq", Arity: required, Refused: laterProfile, Env: env + "ACCTG_FREQ"},
-		{Long: "bb", Arity: required, Refused: laterBurst},
-		{Long: "bbf", Arity: required, Refused: laterBurst},
-		{Long: "begin", Short: 'b', Arity: required, Meta: "TIME", Help: "do not start before this time (16:00, now+1hour, 2026-12-01T08:00)"},
-		{Long: "cluster-constraint", Arity: required, Refused: samePlace},
-		{Long: "clusters", Short: 'M', Arity: required, Meta: "NAME", Help: "must name this cluster, or all", Env: either(env, "CLUSTERS")},
-		{Long: "comment", Arity: required, Meta: "TEXT", Help: "text kept with the job"},
-		{Long: "constraint", Short: 'C', Arity: required, Meta: "FEATURES", Help: "features of the nodes: a&b, a|b, [a|b] for the same one on all, a*2&b*1 for numbers of nodes", Env: env + "CONSTRAINT"},
-		{Long: "container", Arity: required, Refused: laterContainer, Env: env + "CONTAINER"},
-		{Long: "container-id", Arity: required, Refused: laterContainer, Env: env + "CONTAINER_ID"},
-		{Long: "contiguous", Arity: none, Help: "nodes that follow one another by name"},
-		{Long: "core-spec", Short: 'S', Arity: required, Refused: laterBinding, Env: env + "CORE_SPEC"},
-		{Long: "cores-per-socket", Arity: required, Refused: laterBinding},
-		{Long: "cpu-freq", Arity: required, Refused: laterPower, Env: env + "CPU_FREQ_REQ"},
-		{Long: "cpus-per-gpu", Arity: required, Meta: "N", Help: "CPUs for each GPU", Env: env + "CPUS_PER_GPU"},
-		{Long: "deadline", Arity: required, Meta: "TIME", Help: "end the job if it can't end before this time"},
-		{Long: "delay-boot", Arity: required, Refused: laterPower, Env: env + "DELAY_BOOT"},
-		{Long: "dependency", Short: 'd', Arity: required, Meta: "KIND:JOB[:JOB...],...", Help: "start after other jobs: after, afterany, afterok, afternotok, aftercorr, singleton; \"?\" instead of \",\": one is enough", Env: env + "DEPENDENCY"},
-		{Long: "distribution", Short: 'm', Arity: required, Meta: "block|cyclic|plane=N|arbitrary", Help: "how ranks are laid out over nodes, and after a colon over sockets and cores", Env: env + "DISTRIBUTION"},
-		{Long: "exclude", Short: 'x', Arity: required, Meta: "HOSTS", Help: "nodes that must not be used"},
-		{Long: "exclusive", Arity: optional, Help: "whole nodes, shared with nobody", Env: env + "EXCLUSIVE"},
-		{Long: "extra", Arity: required, Refused: laterFeatures, Env: env + "EXTRA"},
-		{Long: "extra-node-info", Short: 'B', Arity: required, Refused: laterBinding},
-		{Long: "gid", Arity: required, Refused: "a job runs with the groups of its user"},
-		{Long: "gpu-bind", Arity: required, Meta: "none|closest|single:N|per_task:N|map:LIST|mask:LIST", Help: "which GPUs of its node each task sees", Env: env + "GPU_BIND"},
-		{Long: "gpu-freq", Arity: required, Refused: laterPower, Env: env + "GPU_FREQ"},
-		{Long: "gpus", Short: 'G', Arity: required, Meta: "[TYPE:]N", Help: "GPUs of the job in all", Env: env + "GPUS"},
-		{Long: "gpus-per-node", Arity: required, Meta: "[TYPE:]N", Help: "GPUs on each node", Env: env + "GPUS_PER_NODE"},
-		{Long: "gpus-per-socket", Arity: required, Refused: laterBinding, Env: env + "GPUS_PER_SOCKET"},
-		{Long: "gpus-per-task", Arity: required, Meta: "[TYPE:]N", Help: "GPUs of each task, seen by it alone", Env: env + "GPUS_PER_TASK"},
-		{Long: "gres", Arity: required, Meta: "NAME[:TYPE][:N],...", Help: "generic resources on each node, of GPUs also several types; none for none", Env: env + "GRES"},
-		{Long: "gres-flags", Arity: required, Refused: laterBinding, Env: env + "GRES_FLAGS"},
-		{Long: "hint", Arity: required, Meta: "[no]multithread|compute_bound", Help: "nomultithread, compute_bound: each CPU that is asked for is a core, of which one thread is used", Env: either(env, "HINT")},
-		{Long: "hold", Short: 'H', Arity: none, Help: "submit held; scontrol release lets it go"},
-		{Long: "job-name", Short: 'J', Arity: required, Meta: "NAME", Help: "name of the job", Env: env + "JOB_NAME"},
-		{Long: "licenses", Short: 'L', Arity: required, Meta: "NAME[:N],...", Help: "licenses that the job holds while it has nodes"},
-		{Long: "mail-type", Arity: required, Meta: "NONE", Help: "only NONE: no mail is sent"},
-		{Long: "mail-user", Arity: required, Meta: "ADDRESS", Help: "address for mail", Harmless: "without --mail-type no mail is due"},
-		{Long: "mcs-label", Arity: required, Refused: never},
-		{Long: "mem", Arity: required, Meta: "SIZE", Help: "memory on each node (512M, 16G); 0 is all of it", Env: env + "MEM_PER_NODE"},
-		{Long: "mem-bind", Arity: required, Only: []string{"none", "no", "q", "quiet", "quiet,none", "q,none", "local", "quiet,local", "q,local"}, Refused: "memory comes from the NUMA node of the CPU that first touches it (--mem-bind=local), wherever there is room", Env: env + "MEM_BIND"},
-		{Long: "mem-per-cpu", Arity: required, Meta: "SIZE", Help: "memory for each allocated CPU", Env: env + "MEM_PER_CPU"},
-		{Long: "mem-per-gpu", Arity: required, Meta: "SIZE", Help: "memory for each allocated GPU", Env: env + "MEM_PER_GPU"},
-		{Long: "mincpus", Arity: required, Refused: "ask with --cpus-per-task and --ntasks-per-node"},
-		{Long: "network", Arity: required, Refused: laterTopology, Env: env + "NETWORK"},
-		{Long: "nice", Arity: optional, Meta: "N", Value: "100", Help: "lower the priority by N (100)"},
-		{Long: "no-kill", Short: 'k', Arity: optional, Meta: "off", Help: "losing nodes does not end the job: the tasks on the others go on", Env: env + "NO_KILL"},
-		{Long: "nodefile", Short: 'F', Arity: required, Meta: "FILE", Help: "like --nodelist, with the names in a file"},
-		{Long: "nodelist", Short: 'w', Arity: required, Meta: "HOSTS", Help: "nodes that must be part of the allocation"},
-		{Long: "nodes", Short: 'N', Arity: required, Meta: "MIN[-MAX]", Help: "number of nodes"},
-		{Long: "ntasks", Short: 'n', Arity: required, Meta: "N", Help: "number of tasks"},
-		{Long: "ntasks-per-core", Arity: required, Refused: laterBinding, Env: env + "NTASKS_PER_CORE"},
-		{Long: "ntasks-per-gpu", Arity: required, Meta: "N", Help: "tasks for each GPU", Env: env + "NTASKS_PER_GPU"},
-		{Long: "ntasks-per-node", Arity: required, Meta: "N", Help: "tasks on each node"},
-		{Long: "ntasks-per-socket", Arity: required, Refused: laterBinding},
-		{Long: "oom-kill-step", Arity: optional, Refused: "a task that is killed for memory ends by itself"},
-		{Long: "open-mode", Arity: required, Meta: "append|truncate", Help: "append to output files, or truncate them", Env: env + "OPEN_MODE"},
-		{Long: "overcommit", Short: 'O', Arity: none, Help: "more tasks than CPUs may be put on a node", Env: env + "OVERCOMMIT"},
-		{Long: "oversubscribe", Short: 's', Arity: none, Help: "agree to share resources, kept and shown: no partition here oversubscribes"},
-		{Long: "partition", Short: 'p', Arity: required, Meta: "NAMES", Help: "partitions in order of preference", Env: env + "PARTITION"},
-		{Long: "power", Arity: required, Refused: laterPower, Env: env + "POWER"},
-		{Long: "prefer", Arity: required, Refused: "features are either needed (--constraint) or do not matter", Env: env + "PREFER"},
-		{Long: "priority", Arity: required, Meta: "N", Help: "priority (operators)"},
-		{Long: "profile", Arity: required, Only: []string{"none"}, Refused: laterProfile, Env: env + "PROFILE"},
-		{Long: "propagate", Arity: optional, Meta: "ALL|NONE|LIMITS", Help: "soft limits of this process for the tasks (NOFILE, STACK, ...)", Env: env + "PROPAGATE"},
-		{Long: "qos", Short: 'q', Arity: required, Meta: "NAME", Help: "quality of service", Env: env + "QOS"},
-		{Long: "quiet", Short: 'Q', Arity: none, Help: "no messages besides errors"},
-		{Long: "reboot", Arity: none, Refused: laterPower},
-		{Long: "reservation", Arity: required, Meta: "NAMES", Help: "run in this reservation, or the first of several that has room", Env: env + "RESERVATION"},
-		{Long: "segment", Arity: required, Meta: "N", Help: "each N of the nodes in one block, the fastest part of the network", Env: env + "SEGMENT_SIZE"},
-		{Long: "signal", Arity: required, Meta: "[B:]SIGNAL[@SECONDS]", Help: "send a signal that long before the time limit (60): to the steps, with B: to the batch shell alone", Env: env + "SIGNAL"},
-		{Long: "sockets-per-node", Arity: required, Refused: laterBinding},
-		{Long: "spread-job", Arity: none, Refused: laterTopology, Env: env + "SPREAD_JOB"},
-		{Long: "stepmgr", Arity: none, Refused: never},
-		{Long: "switches", Arity: required, Meta: "N[@TIME]", Help: "nodes at no more than N switches, unless the job has waited that long for them", Env: env + "REQ_SWITCH"},
-		{Long: "tasks-per-node", Arity: required, Same: "ntasks-per-node", Meta: "N"},
-		{Long: "thread-spec", Arity: required, Refused: laterBinding, Env: env + "THREAD_SPEC"},
-		{Long: "threads-per-core", Arity: required, Meta: "1", Help: "as --hint=nomultithread", Env: env + "THREADS_PER_CORE"},
-		{Long: "time", Short: 't', Arity: required, Meta: "TIME", Help: "time limit (minutes, H:M:S, D-H:M:S)", Env: env + "TIMELIMIT"},
-		{Long: "time-min", Arity: required, Refused: "a time limit is not shortened by the planner", Env: env + "TIME_MIN"},
-		{Long: "tmp", Arity: required, Refused: "Muster does not count local disk"},
-		{Long: "tres-bind", Arity: required, Refused: laterBinding, Env: env + "TRES_BIND"},
-		{Long: "tres-per-task", Arity: required, Refused: "ask with --cpus-per-task and --gpus-per-task", Env: env + "TRES_PER_TASK"},
-		{Long: "uid", Arity: required, Meta: "USER", Help: "must name the caller"},
-		{Long: "usage", Arity: none, Help: "a short list of options"},
-		{Long: "use-min-nodes", Arity: none, Refused: "the planner takes as few nodes as fit", Env: env + "USE_MIN_NODES"},
-		{Long: "verbose", Short: 'v', Arity: none, Help: "say more", Env: env + "DEBUG"},
-		{Long: "version", Short: 'V', Arity: none, Help: "the release of Slurm whose dialect is spoken"},
-		{Long: "wckey", Arity: required, Meta: "KEY", Help: "the user's own key, kept and shown", Env: env + "WCKEY"},
-		{Long: "help", Short: 'h', Arity: none, Help: "this text"},
+func jobRows() []row {
+	text := dialects(shortText, verbatim) // the controller enforces the limit for the muster commands
+	return []row{
+		{name: "job-name", short: 'J', meta: "NAME", commands: allCommands, scope: firstComponentWins, env: "*_JOB_NAME",
+			help: "job name (default: the script's or program's name)", example: "train", muster: variant{name: "name"},
+			set: store(text, func(j *job, name string) { j.Name = name })},
+		{name: "comment", meta: "TEXT", commands: allCommands,
+			help: "free text stored with the job", example: "baseline",
+			set: store(text, func(j *job, comment string) { j.Comment = comment })},
+		{name: "account", short: 'A', meta: "NAME", commands: allCommands, env: "*_ACCOUNT",
+			help: "account to charge", example: "research",
+			set: store(verbatim, func(j *job, name string) { j.Account = name })},
+		{name: "qos", short: 'q', meta: "NAME", commands: allCommands, env: "*_QOS",
+			help: "QOS of the job", example: "high",
+			set: store(verbatim, func(j *job, name string) { j.Qos = name })},
+		{name: "wckey", meta: "KEY", commands: allCommands, env: "*_WCKEY",
+			help: "workload characterization key; only stored and shown", example: "vision",
+			set: store(verbatim, func(j *job, key string) { j.Wckey = key })},
+		{name: "partition", short: 'p', meta: "NAMES", commands: allCommands, env: "*_PARTITION",
+			help: "partitions in order of preference (default: the cluster's default)", example: "gpu,main",
+			set: store(commaList, func(j *job, names []string) { j.Partitions = names })},
+		{name: "reservation", meta: "NAMES", commands: allCommands, env: "*_RESERVATION",
+			help: "run in this advance reservation, or in the first of several with capacity", example: "course",
+			set: store(verbatim, func(j *job, names string) { j.Reservation = names })},
+		{name: "chdir", short: 'D', meta: "DIR", commands: allCommands, env: "SLURM_WORKING_DIR",
+			help: "working directory (default: the current one)", example: "/scratch",
+			set: store(verbatim, func(j *job, dir string) { j.WorkDir = Absolute(j.caller.Dir, dir) })},
+		{name: "export", meta: "ALL|NONE|NAMES", commands: Sbatch | musterCommands, env: "SBATCH_EXPORT",
+			help: "environment variables to pass to the job (default: ALL)"},
+		{name: "export", meta: "ALL|NONE|NAMES", commands: Srun, env: "SLURM_EXPORT_ENV",
+			help: "environment variables to pass to the tasks (default: ALL)"},
+		{name: "wrap", meta: "COMMAND", commands: batchCommands, scope: anyComponent,
+			help: "run this shell command instead of a script"},
 	}
 }
 
-// own are the options that Slurm does not have. refused says why those about a job that begins again are not accepted; empty: they are.
-func own(refused string) []option.Option {
-	var rows []option.Option
+func schedulingRows() []row {
+	return []row{
+		{name: "time", short: 't', meta: "TIME", commands: allCommands, env: "*_TIMELIMIT",
+			help: "time limit: minutes, H:M:S or D-H:M:S, rounded up to minutes; 0 is unlimited", example: "1:30:00",
+			muster: variant{help: "time limit: minutes, H:M:S, D-H:M:S or unlimited; 0 is the partition's default"},
+			set:    store(dialects(plain(value.TimeLimit), plain(value.Seconds)), func(j *job, s uint32) { j.TimeLimitS = s })},
+		{name: "begin", short: 'b', meta: "TIME", commands: allCommands,
+			help: "earliest start: 16:00, now+1hour, 2030-12-01T08:00", example: "2030-12-01T08:00",
+			muster: variant{help: "earliest start: +1h30m, 16:00, now+1hour, 2030-12-01T08:00"},
+			set:    store(dialects(slurmFutureTime, musterTime), func(j *job, at *timestamppb.Timestamp) { j.BeginTime = at })},
+		{name: "deadline", meta: "TIME", commands: allCommands,
+			help: "remove the job if it cannot finish by this time (formats as for --begin)", example: "2030-12-01T08:00",
+			set: store(dialects(slurmTime, musterTime), func(j *job, at *timestamppb.Timestamp) { j.Deadline = at })},
+		{name: "dependency", short: 'd', meta: "TYPE:JOB[:JOB...],...", commands: allCommands, env: "*_DEPENDENCY",
+			help: "wait for other jobs: after, afterany, afterok, afternotok, aftercorr, singleton; ? instead of a comma means any", example: "afterok:17",
+			set: setDependency},
+		{name: "kill-on-invalid-dep", meta: "yes|no", commands: Sbatch | musterCommands, env: "SBATCH_KILL_INVALID_DEP",
+			help: "cancel the job if its dependencies can never be satisfied", example: "yes",
+			set: store(keyword(map[string]bool{"yes": true, "no": false}), func(j *job, kill bool) { j.KillOnInvalidDependency = kill })},
+		{name: "array", short: 'a', meta: "INDEXES[%N]", commands: batchCommands, env: "SBATCH_ARRAY_INX",
+			help: "job array with these indexes (0-15:4,20), at most N running at a time", example: "0-15%4",
+			set: setArray},
+		{name: "hold", short: 'H', commands: allCommands,
+			help: "submit held; release with scontrol release", muster: variant{help: "submit held; release with muster release"},
+			set: enable(func(j *job) { j.Hold = true })},
+		{name: "priority", meta: "N", commands: allCommands,
+			help: "explicit priority (operators only); 0 holds the job", example: "1000",
+			muster: variant{help: "explicit priority (operators only); 0 is the computed priority"},
+			set:    store(dialects(slurmPriority, plain(Unsigned)), func(j *job, n uint32) { j.Priority = n })},
+		{name: "nice", meta: "N", optional: true, implied: "100", commands: allCommands,
+			help: "lower the priority by N (100 without a value)", example: "10", muster: variant{help: "lower the priority by N"},
+			set: store(dialects(slurmNice, signed), func(j *job, n int32) { j.Nice = n })},
+		{name: "signal", meta: "[B:]SIGNAL[@SECONDS]", commands: allCommands, env: "*_SIGNAL",
+			help: "signal the steps this long (60 s) before the time limit; B: signals only the batch shell", example: "USR1@120",
+			set: store(warnSignal, func(j *job, w *apiv1.WarnSignal) { j.WarnSignal = w })},
+		{name: "grace", meta: "SECONDS", commands: musterCommands,
+			help: "time between SIGTERM and SIGKILL (default: the cluster's)", example: "60",
+			set: store(plain(Unsigned), func(j *job, s uint32) { j.KillGraceS = s })},
+	}
+}
+
+func sizeRows() []row {
+	count := dialects(atLeast(1), plain(Unsigned)) // the muster commands read 0 as the default
+	return []row{
+		{name: "nodes", short: 'N', meta: "MIN[-MAX]", commands: allCommands, scope: sizing, env: "SLURM_NNODES",
+			help: "number of nodes, or a range", example: "2-4",
+			set: store(dialects(nodeCount, positiveNodeCount), func(j *job, n nodeRange) { j.Resources.NodesMin, j.Resources.NodesMax = n.min, n.max })},
+		{name: "ntasks", short: 'n', meta: "N", commands: allCommands, scope: sizing, env: "SLURM_NTASKS",
+			help: "number of tasks (default: one per node)", example: "8", muster: variant{name: "tasks"},
+			set: store(count, func(j *job, n uint32) { j.Resources.Ntasks = n })},
+		{name: "ntasks-per-node", meta: "N", commands: allCommands, scope: sizing, env: "SLURM_NTASKS_PER_NODE",
+			help: "tasks per node", example: "8", muster: variant{name: "tasks-per-node"},
+			set: store(count, func(j *job, n uint32) { j.Resources.NtasksPerNode = n })},
+		{name: "tasks-per-node", meta: "N", aliasOf: "ntasks-per-node", commands: slurmCommands},
+		{name: "ntasks-per-gpu", meta: "N", commands: allCommands, scope: sizing, env: "*_NTASKS_PER_GPU", passedToSteps: Sbatch | Salloc,
+			help: "tasks per GPU", example: "2", muster: variant{name: "tasks-per-gpu"},
+			set: store(count, func(j *job, n uint32) { j.Resources.NtasksPerGpu = n })},
+		{name: "cpus-per-task", short: 'c', meta: "N", commands: allCommands, scope: sizing, env: "SLURM_CPUS_PER_TASK",
+			help: "CPUs per task (default: 1)", example: "4",
+			set: store(count, func(j *job, n uint32) { j.Resources.CpusPerTask = n })},
+		{name: "cpus-per-gpu", meta: "N", commands: allCommands, scope: sizing, env: "*_CPUS_PER_GPU", passedToSteps: Sbatch | Salloc,
+			help: "CPUs per GPU", example: "12",
+			set: store(count, func(j *job, n uint32) { j.Resources.CpusPerGpu = n })},
+		{name: "threads-per-core", meta: "1", commands: allCommands, scope: sizing, group: threadGroup, env: "*_THREADS_PER_CORE",
+			help: "count each requested CPU as a core, and use one thread of it", example: "1",
+			set: store(oneThreadPerCore, func(j *job, one bool) { j.Resources.OneThreadPerCore = one })},
+		{name: "one-thread-per-core", aliasOf: "threads-per-core", implied: "1", commands: musterCommands,
+			help: "same as --threads-per-core=1"},
+		// --hint follows --threads-per-core and overrides it: that may come from a variable of the enclosing job.
+		{name: "hint", meta: "[no]multithread|compute_bound", commands: allCommands, scope: sizing, group: threadGroup, env: "*_HINT", sharedEnv: true,
+			help: "nomultithread and compute_bound are the same as --threads-per-core=1", example: "nomultithread",
+			set: store(threadHint, func(j *job, one bool) { j.Resources.OneThreadPerCore = one })},
+		{name: "exclusive", optional: true, commands: allCommands, scope: sizing, env: "*_EXCLUSIVE",
+			help: "allocate whole nodes", muster: variant{boolean: true},
+			set: setExclusive},
+		{name: "overcommit", short: 'O', commands: allCommands, scope: sizing, env: "*_OVERCOMMIT", passedToSteps: Sbatch | Salloc,
+			help: "allow more tasks than CPUs on a node",
+			set:  enable(func(j *job) { j.Resources.Overcommit = true })},
+		{name: "oversubscribe", short: 's', commands: slurmCommands, scope: perComponent,
+			help: "only stored and shown: no partition oversubscribes",
+			set:  enable(func(j *job) { j.Resources.Oversubscribe = true })},
+		{name: "exact", commands: Srun, scope: perStepPart, env: "SLURM_EXACT",
+			help: "give the step only the CPUs it requests, so that other steps can run beside it",
+			set:  enable(func(j *job) { j.Resources.Exact = true })},
+		{name: "overlap", commands: Srun, scope: perStepPart, env: "SLURM_OVERLAP",
+			help: "share CPUs, GPUs and memory with the job's other steps",
+			set:  enable(func(j *job) { j.Resources.Overlap = true })},
+	}
+}
+
+func deviceRows() []row {
+	memory := dialects(plain(value.MemoryMB), plain(value.LenientMemoryMB))
+	gpus := dialects(slurmGPUs, numberOrCountedGPUs)
+	return []row{
+		{name: "mem", meta: "SIZE", commands: allCommands, scope: sizing, group: memoryGroup, env: "*_MEM_PER_NODE",
+			help: "memory per node (512M, 16G); 0 is all of it", example: "64G",
+			muster: variant{name: "memory", help: "memory per node (512M, 16G); 0 or all is all of it"},
+			set:    store(dialects(memoryOrZeroForAll, memoryOrAll), func(j *job, m nodeMemory) { j.Resources.MemoryPerNodeMb, j.Resources.MemoryAll = m.mb, m.all })},
+		{name: "mem-per-cpu", meta: "SIZE", commands: allCommands, scope: sizing, group: memoryGroup, env: "*_MEM_PER_CPU",
+			help: "memory per allocated CPU", example: "4G", muster: variant{name: "memory-per-cpu"},
+			set: store(memory, func(j *job, mb uint64) { j.Resources.MemoryPerCpuMb = mb })},
+		{name: "mem-per-gpu", meta: "SIZE", commands: allCommands, scope: sizing, group: memoryGroup, env: "*_MEM_PER_GPU",
+			help: "memory per allocated GPU", example: "80G", muster: variant{name: "memory-per-gpu"},
+			set: store(memory, func(j *job, mb uint64) { j.Resources.MemoryPerGpuMb = mb })},
+		// --gres precedes the GPU options, which check that they agree with it.
+		{name: "gres", meta: "NAME[:TYPE][:N],...", commands: allCommands, scope: sizing, env: "*_GRES",
+			help: "GRES per node, including GPUs of several types; none for no GRES", example: "gpu:a100:2,gpu:h100:2",
+			set: store(dialects(gresListAndGPUs, gresList), assignGres)},
+		{name: "gpus", short: 'G', meta: "[TYPE:]N", commands: allCommands, scope: sizing, env: "*_GPUS", passedToSteps: Salloc,
+			help: "total GPUs of the job", example: "h100:2",
+			set: storeGPUs(gpus, func(r *apiv1.ResourceRequest, n uint32) error { r.GpusTotal = n; return nil })},
+		{name: "gpus-per-node", meta: "[TYPE:]N", commands: allCommands, scope: sizing, env: "*_GPUS_PER_NODE", passedToSteps: Salloc,
+			help: "GPUs per node", example: "h100:8",
+			set: storeGPUs(dialects(slurmGPUs, countedGPUs), assignGPUsPerNode)},
+		{name: "gpus-per-task", meta: "[TYPE:]N", commands: allCommands, scope: sizing, env: "*_GPUS_PER_TASK", passedToSteps: Salloc,
+			help: "GPUs per task, visible to that task only", example: "h100:1",
+			set: storeGPUs(gpus, func(r *apiv1.ResourceRequest, n uint32) error { r.GpusPerTask = n; return nil })},
+	}
+}
+
+func placementRows() []row {
+	return []row{
+		{name: "nodelist", short: 'w', meta: "HOSTS", commands: allCommands, scope: sizing,
+			help: "nodes that the allocation must include", example: "n[1-2]",
+			set: store(hostList, func(j *job, hosts []string) { j.Resources.NodeList = hosts })},
+		{name: "nodefile", short: 'F', meta: "FILE", commands: allCommands, scope: sizing,
+			help: "like --nodelist, with the names in a file", example: "hosts.txt",
+			set: store(hostFile, func(j *job, hosts []string) { j.Resources.NodeList = hosts })},
+		{name: "exclude", short: 'x', meta: "HOSTS", commands: allCommands, scope: sizing,
+			help: "nodes that the allocation must not include", example: "n[3-4]",
+			set: store(hostList, func(j *job, hosts []string) { j.Resources.Exclude = hosts })},
+		{name: "constraint", short: 'C', meta: "FEATURES", commands: allCommands, scope: placement, env: "*_CONSTRAINT",
+			help: "node features: a&b, a|b, [a|b] for the same one on all nodes, a*2&b*1 for node counts", example: "ib&nvme",
+			set: store(constraintText, func(j *job, text string) { j.Resources.Constraint = text })},
+		{name: "contiguous", commands: allCommands, scope: placement,
+			help: "require nodes that are consecutive by name",
+			set:  enable(func(j *job) { j.Resources.Contiguous = true })},
+		{name: "segment", meta: "N", commands: allCommands, scope: placement, env: "*_SEGMENT_SIZE",
+			help: "keep each group of N nodes within one topology block", example: "4",
+			set: store(atLeast(1), func(j *job, n uint32) { j.Resources.Segment = n })},
+		{name: "switches", meta: "N[@TIME]", commands: allCommands, scope: placement, env: "*_REQ_SWITCH",
+			help: "use at most N leaf switches, waiting up to TIME for that", example: "1@10:00",
+			set: setSwitches},
+		{name: "licenses", short: 'L', meta: "NAME[:N],...", commands: allCommands, scope: placement,
+			help: "licenses that the job holds while it is allocated", example: "matlab:2",
+			set: store(licenseList, func(j *job, licenses []*apiv1.LicenseRequest) { j.Resources.Licenses = licenses })},
+		{name: "mixed-profiles", commands: allCommands, scope: placement, extension: true,
+			help: "allow nodes with different drivers, firmware or images",
+			set:  enable(func(j *job) { j.Resources.MixedProfiles = true })},
+		{name: "relative", short: 'r', meta: "N", commands: Srun, scope: perStepPart,
+			help: "start at node N of the allocation, counted from 0", example: "1",
+			set: store(atLeast(0), func(j *job, n uint32) { j.Resources.Relative = &n })},
+		{name: "jobid", meta: "ID", commands: Srun, help: "run as a step of this job"},
+		{name: "het-group", meta: "LIST", commands: Srun, scope: perStepPart, env: "SLURM_HET_GROUP",
+			help: "components of a heterogeneous job to run on (default: 0)"},
+	}
+}
+
+func launchRows() []row {
+	program := dialects(programInPath, absolutePath)
+	return []row{
+		{name: "distribution", short: 'm', meta: "block|cyclic|plane=N|arbitrary", commands: allCommands, scope: perStepPart,
+			env: "*_DISTRIBUTION", passedToSteps: Salloc,
+			help: "task distribution over nodes and, after colons, over sockets and cores", example: "cyclic",
+			muster: variant{meta: "block|cyclic|plane=N"},
+			set:    setDistribution},
+		{name: "cpu-bind", meta: "[verbose,]TYPE", commands: Srun | musterCommands, scope: perStepPart, env: "SLURM_CPU_BIND",
+			help: "bind tasks to CPUs: none, threads, cores, sockets, rank, map_cpu:LIST, mask_cpu:LIST", example: "cores",
+			set: store(binding(value.CPUBind), func(j *job, bind string) { j.TaskOptions.CpuBind = bind })},
+		{name: "gpu-bind", meta: "[verbose,]TYPE", commands: allCommands, scope: perStepPart, env: "*_GPU_BIND", passedToSteps: Sbatch | Salloc,
+			help: "bind tasks to GPUs: none, closest, single:N, per_task:N, map:LIST, mask:LIST", example: "closest",
+			set: store(binding(value.GPUBind), func(j *job, bind string) { j.TaskOptions.GpuBind = bind })},
+		{name: "propagate", meta: "ALL|NONE|LIMITS", optional: true, commands: allCommands &^ Salloc, scope: perStepPart, env: "*_PROPAGATE",
+			help: "soft resource limits to pass to the tasks (default: NONE)", example: "NOFILE,STACK",
+			set: store(softLimits, func(j *job, limits []*apiv1.ResourceLimit) { j.TaskOptions.Rlimits = limits })},
+		{name: "task-prolog", meta: "none|PROGRAM", commands: Srun | musterCommands, scope: perStepPart, env: "SLURM_TASK_PROLOG",
+			help: "program to run before each task; it can set the task's variables", example: "/opt/prolog", muster: variant{meta: "PATH"},
+			set: store(program, func(j *job, path string) { j.TaskOptions.TaskProlog = path })},
+		{name: "task-epilog", meta: "none|PROGRAM", commands: Srun | musterCommands, scope: perStepPart, env: "SLURM_TASK_EPILOG",
+			help: "program to run after each task", example: "/opt/epilog", muster: variant{meta: "PATH"},
+			set: store(program, func(j *job, path string) { j.TaskOptions.TaskEpilog = path })},
+		{name: "task-nice", meta: "N", commands: musterCommands,
+			help: "add N to the nice value of the tasks' processes", example: "5",
+			set: store(signed, func(j *job, n int32) { j.TaskOptions.Nice = n })},
+		{name: "no-rendezvous", commands: musterCommands,
+			help: "do not set MASTER_ADDR, MASTER_PORT, RANK, WORLD_SIZE and LOCAL_RANK",
+			set:  enable(func(j *job) { j.TaskOptions.NoRendezvousEnvironment = true })},
+		{name: "prolog", meta: "none|PROGRAM", commands: Srun, env: "SLURM_PROLOG",
+			help: "program to run on this host before the step, with the command as its arguments"},
+		{name: "epilog", meta: "none|PROGRAM", commands: Srun, env: "SLURM_EPILOG",
+			help: "program to run on this host after the step, with the command as its arguments"},
+		{name: "mpi", meta: "none|pmi2|list", commands: Srun, env: "SLURM_MPI_TYPE", help: "process management interface for MPI tasks"},
+		{name: "multi-prog", commands: Srun, env: "SLURM_MULTI_PROG", help: "read PROGRAM as a file that gives each rank's command"},
+		{name: "multi-prog", meta: "FILE", commands: MusterRun, help: "file that gives each rank's command, instead of COMMAND"},
+	}
+}
+
+func streamRows() []row {
+	const byFirstComponent = firstComponentWins | anyComponent
+	appendModes := map[string]bool{"a": true, "append": true, "t": false, "truncate": false}
+	return []row{
+		{name: "output", short: 'o', meta: "FILE", commands: batchCommands, scope: byFirstComponent, env: "SBATCH_OUTPUT",
+			help: "file for stdout: %j job, %A array, %a index, %x name, %u user, %N node (default: slurm-%j.out)", example: "/logs/%j.out",
+			set: store(verbatim, func(j *job, pattern string) { j.StdoutPath = pattern })},
+		{name: "error", short: 'e', meta: "FILE", commands: batchCommands, scope: byFirstComponent, env: "SBATCH_ERROR",
+			help: "file for stderr (default: the file for stdout)", example: "/logs/%j.err",
+			set: store(verbatim, func(j *job, pattern string) { j.StderrPath = pattern })},
+		{name: "input", short: 'i', meta: "FILE", commands: batchCommands, scope: byFirstComponent, env: "SBATCH_INPUT",
+			help: "file for the script's stdin (default: /dev/null)", example: "/data/input",
+			set: store(verbatim, func(j *job, pattern string) { j.StdinPath = pattern })},
+		{name: "open-mode", meta: "append|truncate", commands: batchCommands | Srun, env: "*_OPEN_MODE", passedToSteps: Sbatch,
+			help: "append to output files, or truncate them", example: "truncate",
+			set: store(keyword(appendModes), func(j *job, appends bool) { j.OpenAppend, j.OpenTruncate = appends, !appends })},
+		{name: "append", aliasOf: "open-mode", implied: "append", commands: MusterSubmit, help: "same as --open-mode=append"},
+		{name: "output", short: 'o', meta: "all|none|RANK|FILE", commands: Srun, env: "SLURM_STDOUTMODE", help: "where stdout goes"},
+		{name: "error", short: 'e', meta: "all|none|RANK|FILE", commands: Srun, env: "SLURM_STDERRMODE", help: "where stderr goes"},
+		{name: "input", short: 'i', meta: "all|none|RANK|FILE", commands: Srun, env: "SLURM_STDINMODE", help: "which tasks read stdin, or a file to read"},
+		{name: "stdin", meta: "all|first|none", commands: MusterRun, help: "which tasks read stdin (default: all)"},
+		{name: "label", short: 'l', commands: Srun | MusterRun, scope: perStepPart, env: "SLURM_LABELIO",
+			help: "prefix each output line with the task's rank",
+			set:  enable(func(j *job) { j.TaskOptions.Label = true })},
+		{name: "unbuffered", short: 'u', commands: Srun, scope: perStepPart, env: "SLURM_UNBUFFEREDIO",
+			help: "connect the tasks' stdout to a terminal, so that they do not buffer it"},
+		{name: "pty", meta: "FD", optional: true, commands: Srun | MusterRun,
+			help: "run task 0 in a pseudo-terminal attached to this terminal", muster: variant{boolean: true}},
+	}
+}
+
+func failureRows() []row {
+	noKillWords := map[string]bool{"": true, "1": true, "yes": true, "off": false, "no": false, "0": false}
+	return slices.Concat([]row{
+		{name: "requeue", implied: "yes", commands: Sbatch | musterCommands, env: "SBATCH_REQUEUE",
+			help:   "recover from node failures automatically: self-fence on lost nodes and restart on others",
+			muster: variant{name: "recover"},
+			set: store(verbatim, func(j *job, answer string) {
+				j.Requeue = answer != "no"
+				j.AutomaticRecovery = answer == "yes"
+			})},
+		// In sbatch the later of --requeue and --no-requeue wins; the muster commands refuse the two together.
+		{name: "no-requeue", aliasOf: "requeue", implied: "no", commands: Sbatch, env: "SBATCH_NO_REQUEUE", help: "never restart the job"},
+		{name: "no-requeue", commands: musterCommands, help: "never restart the job",
+			set: enable(func(j *job) { j.Requeue = false })},
+		{name: "no-kill", short: 'k', meta: "off", optional: true, commands: allCommands, env: "*_NO_KILL",
+			help: "keep the job running on the remaining nodes when a node fails", muster: variant{boolean: true},
+			set: store(keyword(noKillWords), func(j *job, noKill bool) { j.NoKill = noKill })},
+		{name: "kill-on-bad-exit", short: 'K', meta: "0|1", optional: true, implied: "1", commands: Srun | MusterRun, scope: perStepPart,
+			env:  "SLURM_KILL_BAD_EXIT",
+			help: "end all tasks when one fails (default: on with GPUs on several nodes)", muster: variant{boolean: true, off: "0"},
+			set: store(killOnBadExit, func(j *job, kill bool) { j.TaskOptions.KillOnBadExit = kill })},
+		{name: "wait", short: 'W', meta: "SECONDS", commands: Srun | MusterRun, env: "SLURM_WAIT",
+			help: "end the remaining tasks this long after the first one exits (0: never)"},
+	}, recoveryRows())
+}
+
+// recoveryRows are the options that package recovery declares and reads; see fillRecovery.
+func recoveryRows() []row {
+	var rows []row
 	for _, o := range recovery.Options {
-		row := option.Option{Long: o.Name, Arity: option.Required, Meta: o.Meta, Help: "(Muster's own) " + o.Help, Repeats: o.Repeats}
+		r := row{name: o.Name, meta: o.Meta, repeats: o.Repeats, commands: allCommands, help: o.Help, extension: true}
 		if o.Restarts {
-			row.Refused = refused
+			r.commands &^= Salloc
+			rows = append(rows, row{name: o.Name, meta: o.Meta, commands: Salloc,
+				unsupported: "an allocation is never restarted, because its command depends on its nodes; submit a script with sbatch"})
 		}
-		rows = append(rows, row)
+		rows = append(rows, r)
 	}
-	return append(rows, option.Option{Long: "mixed-profiles", Arity: option.None, Help: "(Muster's own) nodes with different drivers, firmware or images may be mixed"})
+	return rows
 }
 
-// Sbatch is the table of sbatch.
-func Sbatch() *option.Table {
-	const none, required, optional = option.None, option.Required, option.Optional
-	rows := append(common("SBATCH_"), []option.Option{
-		{Long: "array", Short: 'a', Arity: required, Meta: "INDEXES[%N]", Help: "a job for each index (0-15:4,20), N of them at a time", Env: "SBATCH_ARRAY_INX"},
-		{Long: "batch", Arity: required, Refused: laterFeatures, Env: "SBATCH_BATCH"},
-		{Long: "chdir", Short: 'D', Arity: required, Meta: "DIR", Help: "working directory of the job"},
-		{Long: "cpus-per-task", Short: 'c', Arity: required, Meta: "N", Help: "CPUs of each task"},
-		{Long: "error", Short: 'e', Arity: required, Meta: "FILE", Help: "file for stderr (patterns as in --output)", Env: "SBATCH_ERROR"},
-		{Long: "export", Arity: required, Meta: "ALL|NONE|NAMES", Help: "variables for the job", Env: "SBATCH_EXPORT"},
-		{Long: "export-file", Arity: required, Refused: "give the variables with --export"},
-		{Long: "get-user-env", Arity: optional, Refused: "a job gets the environment it is submitted with", Env: "SBATCH_GET_USER_ENV"},
-		{Long: "ignore-pbs", Arity: none, Help: "do not read #PBS lines", Env: "SBATCH_IGNORE_PBS"},
-		{Long: "input", Short: 'i', Arity: required, Meta: "FILE", Help: "file for stdin of the script", Env: "SBATCH_INPUT"},
-		{Long: "kill-on-invalid-dep", Arity: required, Meta: "yes|no", Help: "cancel the job if its dependencies can never be fulfilled", Env: "SBATCH_KILL_INVALID_DEP"},
-		{Long: "output", Short: 'o', Arity: required, Meta: "FILE", Help: "file for stdout (%j job, %A array, %a index, %x name, %u user, %N node)", Env: "SBATCH_OUTPUT"},
-		{Long: "parsable", Arity: none, Help: "print the job id alone"},
-		{Long: "requeue", Arity: none, Value: "yes", Help: "start again after failures that are not the job's own", Env: "SBATCH_REQUEUE"},
-		{Long: "no-requeue", Same: "requeue", Arity: none, Value: "no", Help: "never start again", Env: "SBATCH_NO_REQUEUE"},
-		{Long: "test-only", Arity: none, Help: "check the options and submit nothing"},
-		{Long: "wait", Short: 'W', Arity: none, Help: "return when the job has ended, with its exit code", Env: "SBATCH_WAIT"},
-		{Long: "wait-all-nodes", Arity: required, Meta: "0|1", Help: "start when all nodes are ready", Harmless: "no process ever starts before every node is ready", Env: "SBATCH_WAIT_ALL_NODES"},
-		{Long: "wrap", Arity: required, Meta: "COMMAND", Help: "run this shell command instead of a script"},
-	}...)
-	return &option.Table{Options: append(rows, own("")...), StopAtOperand: true}
+func commandRows() []row {
+	const everywhere = firstComponentWins | anyComponent | perStepPart
+	return []row{
+		{name: "test-only", commands: batchCommands | Srun, scope: anyComponent, env: "SLURM_TEST_ONLY",
+			help: "validate the job and estimate its start; submit nothing"},
+		{name: "parsable", commands: batchCommands, scope: anyComponent, help: "print only the job ID"},
+		{name: "wait", short: 'W', commands: batchCommands, scope: anyComponent, env: "SBATCH_WAIT",
+			help: "wait for the job to end, and exit with its exit code"},
+		{name: "count", meta: "N", commands: MusterSubmit, help: "submit N identical jobs in one request (default: 1)"},
+		{name: "detach", commands: MusterRun, help: "print the job ID and return; read the output with muster logs"},
+		{name: "ignore-pbs", commands: Sbatch, env: "SBATCH_IGNORE_PBS", help: "ignore #PBS directives"},
+		{name: "immediate", short: 'I', meta: "SECONDS", optional: true, implied: "1", commands: Srun | Salloc, env: "*_IMMEDIATE",
+			help: "give up if resources are not available within this time (1 without a value)"},
+		{name: "disable-status", short: 'X', commands: Srun, env: "SLURM_DISABLE_STATUS", help: "forward the first Ctrl-C to the tasks"},
+		{name: "quit-on-interrupt", commands: Srun, help: "end the step at the first Ctrl-C"},
+		{name: "no-shell", commands: Salloc, help: "run no command; the allocation lasts until its time limit or scancel"},
+		{name: "kill-command", short: 'K', meta: "SIGNAL", optional: true, commands: Salloc, env: "SALLOC_KILL_CMD",
+			help: "signal the command when the job ends (HUP on a terminal, otherwise TERM)"},
+		{name: "bell", implied: "yes", commands: Salloc, env: "SALLOC_BELL", help: "ring the terminal bell when the allocation is granted"},
+		{name: "no-bell", aliasOf: "bell", implied: "no", commands: Salloc, env: "SALLOC_NO_BELL", help: "do not ring the bell"},
+		{name: "clusters", short: 'M', meta: "NAME", commands: slurmCommands, env: "*_CLUSTERS", sharedEnv: true, help: "must be this cluster, or all"},
+		{name: "uid", meta: "USER", commands: slurmCommands, help: "must be the calling user", set: checkUID},
+		{name: "mail-type", meta: "NONE", commands: slurmCommands, help: "must be NONE: no mail is sent", set: checkMailType},
+		{name: "mail-user", meta: "ADDRESS", commands: slurmCommands, help: "mail address", harmless: "without --mail-type no mail is due"},
+		{name: "wait-all-nodes", meta: "0|1", commands: Sbatch | Salloc, env: "*_WAIT_ALL_NODES",
+			help: "start when all nodes are ready", harmless: "a job never starts before every node is ready"},
+		{name: "msg-timeout", meta: "SECONDS", commands: Srun, help: "timeout for messages to nodes", harmless: "srun retries until it gets an answer"},
+		{name: "threads", short: 'T', meta: "N", commands: Srun, env: "SLURM_THREADS", help: "threads of srun itself", harmless: "srun reads all nodes at once"},
+		{name: "treewidth", meta: "N", commands: Srun, env: "SLURM_TREE_WIDTH", help: "fan-out of message trees", harmless: "srun connects to each node directly"},
+		{name: "quiet", short: 'Q', commands: slurmCommands, scope: everywhere, help: "print only errors"},
+		{name: "verbose", short: 'v', commands: slurmCommands, scope: everywhere, env: "*_DEBUG", help: "print more detail"},
+		{name: "version", short: 'V', commands: slurmCommands, help: "print the Slurm version that Muster is compatible with"},
+		{name: "usage", commands: slurmCommands, help: "print a short list of options"},
+		{name: "help", short: 'h', commands: slurmCommands, help: "print this help"},
+	}
 }

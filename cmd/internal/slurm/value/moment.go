@@ -2,6 +2,7 @@ package value
 
 import (
 	"cmp"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -45,6 +46,23 @@ func Moment(s string, now time.Time, future bool) (time.Time, error) {
 		return at, nil
 	}
 	return dated(low, now)
+}
+
+// OffsetOrDate reads the times of muster's flags: "+1h30m" from now, or a local date with an optional time.
+func OffsetOrDate(s string, now time.Time) (time.Time, error) {
+	if offset, ok := strings.CutPrefix(s, "+"); ok {
+		d, err := time.ParseDuration(offset)
+		if err != nil || d < 0 || d > math.MaxInt32*time.Second {
+			return time.Time{}, ErrInvalid
+		}
+		return now.Add(d), nil
+	}
+	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02"} {
+		if at, err := time.ParseInLocation(layout, s, now.Location()); err == nil {
+			return at, nil
+		}
+	}
+	return time.Time{}, ErrInvalid
 }
 
 // relative reads "", "+1hour", "-2days".

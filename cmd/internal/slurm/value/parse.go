@@ -29,9 +29,37 @@ func TimeLimit(s string) (uint32, error) { return span(s, 60) }
 // Wait reads the same to the second.
 func Wait(s string) (uint32, error) { return span(s, 1) }
 
+// span reads a time in Slurm's dialect: rounded up to the unit, and unlimited if it is 0, -1 or too long.
 func span(s string, unit uint64) (uint32, error) {
-	switch strings.ToLower(s) {
-	case "infinite", "unlimited", "-1":
+	if s == "-1" {
+		return Unlimited, nil
+	}
+	seconds, err := parseSeconds(s)
+	if err != nil {
+		return 0, err
+	}
+	seconds = (seconds + unit - 1) / unit * unit
+	if seconds == 0 || seconds >= Unlimited {
+		return Unlimited, nil
+	}
+	return uint32(seconds), nil
+}
+
+// Seconds reads the formats of TimeLimit literally: nothing is rounded, and 0 is 0.
+func Seconds(s string) (uint32, error) {
+	seconds, err := parseSeconds(s)
+	if seconds >= Unlimited && !isUnlimited(s) {
+		return 0, errors.New(`longer than any time limit; write "unlimited"`)
+	}
+	return uint32(seconds), err
+}
+
+func isUnlimited(s string) bool {
+	return strings.EqualFold(s, "infinite") || strings.EqualFold(s, "unlimited")
+}
+
+func parseSeconds(s string) (uint64, error) {
+	if isUnlimited(s) {
 		return Unlimited, nil
 	}
 	days, clock, dashed := strings.Cut(s, "-")
@@ -65,11 +93,22 @@ func span(s string, unit uint64) (uint32, error) {
 	default:
 		seconds = n[0]*3600 + n[1]*60 + n[2]
 	}
-	seconds = (seconds + unit - 1) / unit * unit
-	if seconds == 0 || seconds >= Unlimited {
-		return Unlimited, nil
+	return seconds, nil
+}
+
+// maxLenientMemoryMB is the largest 32-bit number of TiB; anything larger is a typing error.
+const maxLenientMemoryMB = math.MaxUint32 << 20
+
+// LenientMemoryMB is MemoryMB for muster and its files, which also ignore a "B" directly after the number.
+func LenientMemoryMB(s string) (uint64, error) {
+	mb, err := MemoryMB(s)
+	if err != nil && strings.HasSuffix(strings.ToUpper(s), "B") {
+		mb, err = strconv.ParseUint(s[:len(s)-1], 10, 32)
 	}
-	return uint32(seconds), nil
+	if err != nil || mb > maxLenientMemoryMB {
+		return 0, ErrInvalid
+	}
+	return mb, nil
 }
 
 // MemoryMB reads a size with an optional unit (K, M, G, T, also "KB" …; default M) and returns MiB, rounded up.

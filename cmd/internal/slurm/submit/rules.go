@@ -1,0 +1,168 @@
+package submit
+
+import (
+	"github.com/muster-hpc/muster/cmd/internal/recovery"
+)
+
+// rule checks or completes what depends on several options. Rules run in order.
+type rule struct {
+	commands Command
+	apply    func(j *job) error
+}
+
+// conflictRules run before the setters.
+var conflictRules = []rule{
+	{allCommands, checkOneNodeList},
+	{allCommands, checkOneMemoryOption},
+}
+
+// resourceRules run after the setters, for every component of a job. The Slurm commands derive what Slurm's clients derive; the muster
+// commands send the numbers as given.
+var resourceRules = []rule{
+	{slurmCommands, placeArbitraryTasks},
+	{allCommands, dropRepeatedNodes},
+	{slurmCommands, raiseNodesToNodeList},
+	{slurmCommands, lowerNodesToTasks},
+	{slurmCommands, reconcileTasksPerNode},
+	{slurmCommands, checkTaskCountForGPUsPerTask},
+}
+
+// jobRules run last, once for the whole job.
+var jobRules = []rule{
+	{slurmCommands, holdAtPriorityZero},
+	{slurmCommands, finishArbitraryDistribution},
+	{Sbatch, makeFilePatternsAbsolute},
+	{allCommands, bindGPUsPerTask},
+	{allCommands, warnOfEarlySignal},
+	{allCommands, fillRecovery},
+}
+
+func checkOneNodeList(j *job) error {
+	if j.options.Has("nodefile") && j.options.Has("nodelist") {
+		return refused("--nodefile and --nodelist both name the nodes; give one of them")
+	}
+	return nil
+}
+
+func checkOneMemoryOption(j *job) error {
+	given := 0
+	for _, r := range j.caller.Command.rows() {
+		if r.group == memoryGroup && j.options.Has(r.name) {
+			given++
+		}
+	}
+	switch {
+	case given <= 1:
+		return nil
+	case j.caller.Command.isIn(musterCommands):
+		return refused("--memory, --memory-per-cpu and --memory-per-gpu exclude each other")
+	default:
+		return fatal("--mem, --mem-per-cpu, and --mem-per-gpu are mutually exclusive.")
+	}
+}
+
+func dropRepeatedNodes(j *job) error {
+	j.Resources.NodeList = unique(j.Resources.NodeList)
+	j.Resources.Exclude = unique(j.Resources.Exclude)
+	return nil
+}
+
+func raiseNodesToNodeList(j *job) error {
+	r := j.Resources
+	named := uint32(len(r.NodeList))
+	if named <= r.NodesMin {
+		return nil
+	}
+	if r.NodesMax != 0 && named > r.NodesMax {
+		return refused("--nodelist names %d nodes, but --nodes allows %d", named, r.NodesMax)
+	}
+	r.NodesMin = named
+	r.NodesMax = max(r.NodesMax, named)
+	return nil
+}
+
+// lowerNodesToTasks takes no more nodes than there are tasks, unless the nodes are named.
+func lowerNodesToTasks(j *job) error {
+	r := j.Resources
+	tasks := r.Ntasks
+	if tasks == 0 || r.NodesMin <= tasks || int(tasks) < len(r.NodeList) {
+		return nil
+	}
+	j.warn("%d nodes were asked for and only %d of them can have a task (--ntasks=%d): taking %d", r.NodesMin, tasks, tasks, tasks)
+	r.NodesMin = tasks
+	if r.NodesMax > 0 {
+		r.NodesMax = tasks
+	}
+	return nil
+}
+
+// reconcileTasksPerNode lets --ntasks override --ntasks-per-node, and derives --ntasks from a fixed number of nodes.
+func reconcileTasksPerNode(j *job) error {
+	r := j.Resources
+	if r.NtasksPerNode == 0 || r.NodesMax == 0 {
+		return nil
+	}
+	if r.Ntasks > r.NodesMax*r.NtasksPerNode {
+		r.NtasksPerNode = (r.Ntasks + r.NodesMax - 1) / r.NodesMax
+	}
+	if r.Ntasks == 0 && r.NodesMin == r.NodesMax {
+		r.Ntasks = r.NtasksPerNode * r.NodesMin
+	}
+	return nil
+}
+
+func checkTaskCountForGPUsPerTask(j *job) error {
+	r := j.Resources
+	if r.GpusPerTask > 0 && r.Ntasks == 0 && r.GpusTotal == 0 {
+		return fatal("--gpus-per-task needs --ntasks, or --nodes with --ntasks-per-node, or --gpus, to say how many tasks there are")
+	}
+	return nil
+}
+
+func holdAtPriorityZero(j *job) error {
+	if j.options.Has("priority") && j.Priority == 0 {
+		j.Hold = true
+	}
+	return nil
+}
+
+// makeFilePatternsAbsolute stores the paths as scontrol shows them. Agents resolve relative ones to the same files.
+func makeFilePatternsAbsolute(j *job) error {
+	j.StdoutPath = Pattern(j.WorkDir, j.StdoutPath)
+	j.StderrPath = Pattern(j.WorkDir, j.StderrPath)
+	j.StdinPath = Pattern(j.WorkDir, j.StdinPath)
+	return nil
+}
+
+// bindGPUsPerTask makes --gpus-per-task imply a binding, unless --gpu-bind chooses another.
+func bindGPUsPerTask(j *job) error {
+	j.TaskOptions.BindGpusPerTask = j.Resources.GpusPerTask > 0 && j.TaskOptions.GpuBind == ""
+	return nil
+}
+
+func warnOfEarlySignal(j *job) error {
+	if j.WarnSignal != nil && j.TimeLimitS != 0 && j.TimeLimitS <= j.WarnSignal.LeadS {
+		j.warn("--signal=%s is due at the very start with --time=%s, before a program can be ready for it",
+			j.options.Text("signal"), j.options.Text("time"))
+	}
+	return nil
+}
+
+// fillRecovery reads the options of package recovery. A job that is attached to its command restarts only on request.
+func fillRecovery(j *job) error {
+	attached := !j.caller.Command.isIn(batchCommands) && !j.options.Has("detach")
+	mode := recovery.Usual
+	switch {
+	case !j.Requeue && j.AutomaticRecovery:
+		return refused("%s restarts the job, and --no-requeue forbids it: leave one out", j.caller.Command.spell("requeue"))
+	case !j.Requeue:
+		mode = recovery.Never
+	case attached && !j.AutomaticRecovery:
+		mode = recovery.OnRequest
+		j.Requeue = false
+	}
+	if err := recovery.Fill(j.JobSpec, mode, j.options.All); err != nil {
+		return refused("%v", err)
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package submit
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/dependency"
+	"github.com/muster-hpc/muster/proto/indexes"
+)
+
+// This file has the setters that are too long for a row of the table.
+
+func setArray(a argument) error {
+	elements, throttle, err := indexes.ParseArray(a.text)
+	if err != nil {
+		return submissionFailed("Invalid job array specification", err)
+	}
+	a.job.Array = elements.String()
+	a.job.ArrayThrottle = throttle
+	return nil
+}
+
+func setDependency(a argument) error {
+	dependencies, anyOf, err := dependency.Parse(a.text)
+	if err != nil {
+		return submissionFailed("Job dependency problem", err)
+	}
+	for _, d := range dependencies {
+		a.job.Dependencies = append(a.job.Dependencies, d.Message())
+	}
+	a.job.AnyDependency = anyOf
+	return nil
+}
+
+func setSwitches(a argument) error {
+	countText, waitText, hasWait := strings.Cut(a.text, "@")
+	count, err := value.Count(countText, 1)
+	if err != nil {
+		return err
+	}
+	a.job.Resources.Switches = count
+	if hasWait {
+		a.job.Resources.SwitchesWaitS, err = value.Wait(waitText)
+	}
+	return err
+}
+
+func setExclusive(a argument) error {
+	if a.text != "" {
+		return refused("--exclusive=%s is not supported yet: only whole nodes (--exclusive)", a.text)
+	}
+	a.job.Resources.Exclusive = true
+	return nil
+}
+
+func setDistribution(a argument) error {
+	text, arbitrary, err := value.Distribution(a.text)
+	if err != nil {
+		return bindingError(a, err)
+	}
+	if arbitrary && a.job.caller.Command.isIn(musterCommands) {
+		return errors.New("an arbitrary distribution is only possible inside an allocation; use srun with SLURM_HOSTFILE")
+	}
+	a.job.TaskOptions.Distribution = text
+	a.job.arbitrary = arbitrary
+	return nil
+}
+
+func checkUID(a argument) error {
+	uid, err := a.job.caller.UserID(a.text)
+	if err != nil {
+		return value.ErrInvalid
+	}
+	if uid != a.job.caller.UID {
+		return refused("--uid=%s: a job runs as the user who submits it; call this as that user", a.text)
+	}
+	return nil
+}
+
+var mailTypes = []string{
+	"BEGIN", "END", "FAIL", "ALL", "REQUEUE", "INVALID_DEPEND", "STAGE_OUT",
+	"TIME_LIMIT", "TIME_LIMIT_90", "TIME_LIMIT_80", "TIME_LIMIT_50", "ARRAY_TASKS",
+}
+
+func checkMailType(a argument) error {
+	for word := range strings.SplitSeq(strings.ToUpper(a.text), ",") {
+		if slices.Contains(mailTypes, word) {
+			return refused("--mail-type=%s is not supported yet: Muster sends no mail; ask with squeue or sacct, or use --wait", a.text)
+		}
+		if word != "NONE" {
+			return value.ErrInvalid
+		}
+	}
+	return nil
+}
