@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,18 +14,14 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/blobs"
-	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
-	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/retention"
-	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/ledger"
@@ -117,6 +114,8 @@ type Agent struct {
 	lock     *os.File
 	handover *handover.Handover
 	journal  *journal.Journal
+	records  recordStore
+	health   *nodeHealth
 
 	// Contact with the controllers and with other nodes.
 	members  *membership.Membership
@@ -124,14 +123,6 @@ type Agent struct {
 	peerBook *peers.Book
 	poller   *peers.Poller
 	prober   *peers.Prober
-
-	// Health. conditions collects what selfCheck, gpus and storage find; health runs the site's programs and keeps their results.
-	conditions *conditions.Set
-	selfCheck  *conditions.SelfCheck
-	gpus       *gpuwatch.Watcher
-	storage    *storage.Monitor
-	health     *health.Checks
-	retest     *conditions.Retest
 
 	// Launching steps and watching jobs. ledger is nil if the agent does not look at checkpoints.
 	blobs       *blobs.Fetcher
@@ -264,12 +255,12 @@ func (a *Agent) serve(ctx context.Context) error {
 	}
 	start(a.workLoop)
 	start(a.members.Run)
-	start(a.selfCheck.Run)
-	start(a.storage.Run)
+	start(a.health.selfCheck.Run)
+	start(a.health.storage.Run)
 	start(a.progress.Run)
 	if !a.isKeeper() {
-		start(a.health.Run)
-		a.wg.Go(func() { a.retest.Run(ctx, a.checkAfterFailure, a.news.Notify) })
+		start(a.health.site.Run)
+		a.wg.Go(func() { a.health.retest.Run(ctx, a.health.checkAfterFailure, a.news.Notify) })
 	}
 	if a.ledger != nil {
 		a.wg.Go(func() {
@@ -280,7 +271,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	var inventoryChanged atomic.Bool
 	if a.cfg.Accelerators != nil {
 		a.wg.Go(func() {
-			if a.gpus.Run(ctx) {
+			if a.health.gpus.Run(ctx) {
 				inventoryChanged.Store(true)
 				cancel()
 			}
@@ -360,3 +351,6 @@ func (a *Agent) fault(point string) {
 		a.cfg.Fault(point)
 	}
 }
+
+// SocketPath is where the agent issues tokens to local users.
+func (a *Agent) SocketPath() string { return filepath.Join(a.cfg.Dir, "agent.sock") }

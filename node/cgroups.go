@@ -69,7 +69,7 @@ func (a *Agent) quarantine(at *attempt, survivors []cgroup.Process) bool {
 	if at.noted == 0 {
 		at.noted = a.boot()
 		for _, s := range at.steps { // any step has the devices of the attempt
-			a.selfCheck.AddStuck(s.describeStuck(&supervisorv1.StepState{Stuck: run.StuckProcesses(survivors)}))
+			a.health.selfCheck.AddStuck(s.describeStuck(&supervisorv1.StepState{Stuck: run.StuckProcesses(survivors)}))
 			break
 		}
 	}

@@ -6,11 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/proto/outage"
 
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/handover"
@@ -54,7 +50,7 @@ func (a *Agent) takeOverAsAgent() error {
 	return nil
 }
 
-// takeOverAsKeeper supersedes the absent agent, and begins with an empty journal and the agent's GPU conditions.
+// takeOverAsKeeper supersedes the absent agent, and begins with an empty journal.
 func (a *Agent) takeOverAsKeeper() error {
 	h, err := handover.ForKeeper(a.cfg.Keeper.Board, a.SocketPath(), a.boot)
 	if err != nil {
@@ -64,10 +60,6 @@ func (a *Agent) takeOverAsKeeper() error {
 	if err := errors.Join(os.RemoveAll(a.reportsDir()), os.MkdirAll(a.reportsDir(), 0o700)); err != nil {
 		return fmt.Errorf("empty the lease keeper's journal: %w", err)
 	}
-	away := outage.Condition(a.cfg.Spec.GetCpus())
-	away.Since = timestamppb.Now()
-	a.conditions.Preset(outage.Owner, []*apiv1.Condition{away})
-	a.conditions.Preset(gpuwatch.Owner, a.cfg.Keeper.GPUConditions)
 	return nil
 }
 
@@ -88,7 +80,7 @@ func (a *Agent) heartbeatStatus() handover.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	status := handover.Status{NeedsLease: a.needsLease(), Lease: a.peerBook.LeaseLength(), FenceWindow: a.peerBook.FenceWindow()}
-	status.GPUConditions, status.GPUsKnown = a.conditions.Of(gpuwatch.Owner)
+	status.GPUConditions, status.GPUsKnown = a.health.conditions.Of(gpuwatch.Owner)
 	return status
 }
 

@@ -60,7 +60,7 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	a.noteIncarnation(a.members.Apply(membership.Response{
 		Address: admission.Address, ClusterName: c.cluster, Position: res.GetPosition(), Members: res.GetMembers(),
 	}))
-	a.health.Configure(c.settings, c.cluster)
+	a.health.site.Configure(c.settings, c.cluster)
 	a.peerBook.Update(nil, c.settings)
 	a.mu.Unlock()
 

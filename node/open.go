@@ -14,7 +14,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/node/internal/blobs"
-	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/handover"
@@ -75,7 +74,7 @@ func newAgent(cfg Config) *Agent {
 		a.supervisors = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log)
 	}
 	a.binder = newBinder(a.isolation)
-	a.conditions = conditions.NewSet(a.news.Notify, a.log)
+	a.records = recordStore{dir: cfg.Dir, node: cfg.Spec.GetName(), isKeeper: a.isKeeper(), log: a.log}
 	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)
 	return a
 }
@@ -109,7 +108,7 @@ func (a *Agent) open() error {
 	if a.journal, err = openJournal(a.reportsDir(), a.log); err != nil {
 		return err
 	}
-	a.openHealth(a.instance.GetBootId())
+	a.health = openHealth(&a.cfg, a.instance.GetBootId(), a.liveCookies, a.news.Notify, a.log)
 	a.lease = lease.New(a.boot, a.handover)
 	if err := a.load(); err != nil {
 		return err

@@ -73,7 +73,7 @@ func (a *Agent) discard(s *step) {
 func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepState) bool {
 	a.mu.Lock()
 	a.tell(s, state)
-	a.selfCheck.AddStuck(s.describeStuck(state))
+	a.health.selfCheck.AddStuck(s.describeStuck(state))
 	s.final = state
 	s.startNS = max(s.startNS, state.GetStartBootNs())
 	s.closePort()
@@ -126,7 +126,7 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 		return false
 	}
 	if s.dir != "" && !a.isKeeper() {
-		a.markReported(s.dir)
+		a.records.markReported(s.dir)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -230,7 +230,7 @@ func clip(sentence string) string {
 func (a *Agent) missing(ctx context.Context, at *attempt, action Action) {
 	order := proto.Clone(action.Order).(*nodev1.DesiredAttempt)
 	order.Steps = []*nodev1.DesiredStep{action.StepOrder}
-	s := newStep(keyOf(action.Job, action.Fence), &nodev1.StepRecord{Order: order, Cookie: a.cookie(order)}, "")
+	s := newStep(keyOf(action.Job, action.Fence), &nodev1.StepRecord{Order: order, Cookie: a.records.cookie(order)}, "")
 	s.phase = PhaseEnded
 	s.final = &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_ENDED}
 	if action.StepOrder.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING {

@@ -21,7 +21,6 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/confine"
-	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/internal/wake"
@@ -70,11 +69,11 @@ func prepareFailure(dir string, err error) *prepareError {
 func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	order := proto.Clone(action.Order).(*nodev1.DesiredAttempt)
 	order.Steps = []*nodev1.DesiredStep{proto.Clone(action.StepOrder).(*nodev1.DesiredStep)}
-	record := &nodev1.StepRecord{Order: order, BootId: a.instance.GetBootId(), Cookie: a.cookie(order)}
+	record := &nodev1.StepRecord{Order: order, BootId: a.instance.GetBootId(), Cookie: a.records.cookie(order)}
 	for _, signal := range order.GetSignals() {
 		record.SignalsBefore = max(record.SignalsBefore, signal.GetOrdinal())
 	}
-	s := newStep(keyOf(action.Job, action.Fence), record, a.stepDir(order))
+	s := newStep(keyOf(action.Job, action.Fence), record, a.records.stepDir(order))
 	s.stages.mark(stageOrdered)
 	at.steps[s.id] = s
 	timeout := defaultPrepareTimeout
@@ -379,9 +378,9 @@ func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Req
 	cluster, _ := a.Cluster()
 	environments := environ.Tasks(environ.Request{
 		Node: a.cfg.Spec.GetName(), Cluster: cluster, AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
-		NoticeFile: a.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
+		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], User: in.User, Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
-		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.reachable(gpus), GPUFailed: a.conditions.HasFailure(gpuwatch.Owner),
+		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.reachable(gpus), GPUFailed: a.health.hasFailedGPU(),
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -41,8 +41,8 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	if a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers cannot know of it yet")
 	}
-	a.selfCheck.Check()
-	found, _ := a.conditions.Of(conditions.OwnerAgent)
+	a.health.selfCheck.Check()
+	found, _ := a.health.conditions.Of(conditions.OwnerAgent)
 	i := slices.IndexFunc(found, func(c *apiv1.Condition) bool { return c.GetCode() == "TASK_STUCK" })
 	if i < 0 || strings.Count(found[i].GetReason(), "waits in the kernel") != 1 {
 		t.Fatalf("the conditions do not name one process: %v", found)

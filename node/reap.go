@@ -55,7 +55,7 @@ func (a *Agent) unknownCookies(at *attempt, order *nodev1.DesiredAttempt) []stri
 		}
 		one := proto.Clone(order).(*nodev1.DesiredAttempt)
 		one.Steps = []*nodev1.DesiredStep{want}
-		cookies = append(cookies, a.cookie(one))
+		cookies = append(cookies, a.records.cookie(one))
 	}
 	return cookies
 }
@@ -79,6 +79,6 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt) {
 	at.record.Reaped, at.record.ReapedTime = true, timestamppb.Now()
 	at.record.Acknowledged = !a.journal.IsWaiting(id) // the controllers may have been faster
 	a.forgetRecovery(at)
-	a.save(at)
+	a.records.saveAttempt(at)
 	a.announce()
 }

@@ -115,7 +115,7 @@ func (a *Agent) forgetRecovery(at *attempt) {
 	if a.ledger != nil {
 		a.ledger.Forget(attemptFile(at.record))
 	}
-	if err := notice.Withdraw(a.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())); err != nil {
+	if err := notice.Withdraw(a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())); err != nil {
 		a.log.Warn("the notice of a job that is over stays", "job", at.record.GetJobId(), "err", err)
 	}
 }
@@ -159,7 +159,7 @@ func (a *Agent) rememberProgress(name string, memory *nodev1.ProgressRecord) {
 	for _, at := range a.attempts {
 		if attemptFile(at.record) == name {
 			at.record.Progress = memory
-			a.save(at)
+			a.records.saveAttempt(at)
 		}
 	}
 }
@@ -217,10 +217,6 @@ func (a *Agent) checkEarlyHeartbeat(uid uint32, req *nodev1.HeartbeatRequest) er
 // never is a time that does not come.
 const never = 10 * 365 * 24 * time.Hour
 
-func (a *Agent) noticeFile(job, attempt uint32) string {
-	return notice.Path(filepath.Join(a.cfg.Dir, "notices"), job, attempt)
-}
-
 // giveNotice writes down that an attempt is about to be ended, or that it is not any more, and sees to the job's warning signal: it comes as long
 // before the end as the job asked for, or at once if the end is closer. a.mu is held.
 func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
@@ -228,7 +224,7 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 	if proto.Equal(at.notice, n) {
 		return
 	}
-	job, path := order.GetJob(), a.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt())
+	job, path := order.GetJob(), a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt())
 	at.notice, at.signalAt = n, a.boot()+never
 	if n == nil {
 		a.log.Info("a job is not to be ended after all", "job", job.GetId())

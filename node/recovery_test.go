@@ -244,7 +244,7 @@ func TestANoticeReachesTheJobInEveryWay(t *testing.T) {
 	f.want(3, ended)
 	f.eventually("reaped", func() bool { return f.reaped(3) })
 	waitFor(t, func() bool { // the report may be read before the agent goes on
-		_, err := os.Stat(l.a.noticeFile(3, 1))
+		_, err := os.Stat(l.a.records.noticeFile(3, 1))
 		return errors.Is(err, os.ErrNotExist)
 	})
 }

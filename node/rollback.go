@@ -201,5 +201,5 @@ func (a *Agent) reportRollback(lost []uint32) {
 			Clears: "nothing starts here until their processes are gone",
 		})
 	}
-	a.conditions.Replace(ownerHistory, found)
+	a.health.conditions.Replace(ownerHistory, found)
 }

@@ -48,7 +48,7 @@ func (a *Agent) accountOf(owner *apiv1.JobOwner) (account, error) {
 	if refused := (*prepareError)(nil); err == nil || errors.As(err, &refused) {
 		return who, err
 	}
-	return who, a.storage.NameServiceFault(owner.GetUid(), err, func() bool {
+	return who, a.health.storage.NameServiceFault(owner.GetUid(), err, func() bool {
 		_, err := findAccount(owner)
 		return err == nil
 	})
@@ -66,7 +66,7 @@ func (a *Agent) checkAttemptStorage(ctx context.Context, order *nodev1.DesiredAt
 	if err != nil {
 		return err
 	}
-	survey := a.storage.NewSurvey(request)
+	survey := a.health.storage.NewSurvey(request)
 	if err := survey.CheckAll(ctx, a.paths.jobDirs(order)...); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (a *Agent) checkStepStorage(ctx context.Context, order *nodev1.DesiredAttem
 	if err != nil {
 		return err
 	}
-	survey := a.storage.NewSurvey(request)
+	survey := a.health.storage.NewSurvey(request)
 	job, attemptPrepares := order.GetJob(), order.GetWant() == nodev1.WorkState_WORK_STATE_PREPARED
 	if attemptPrepares && order.GetNodeIndex() == 0 {
 		survey.Required = job.GetStatus().GetStorage().GetDirectories()
@@ -150,7 +150,7 @@ func (a *Agent) checkCheckpointStorage(ctx context.Context, order *nodev1.Desire
 		return err
 	}
 	request.Directory, request.Need = dir, need
-	_, err = a.storage.Check(ctx, request)
+	_, err = a.health.storage.Check(ctx, request)
 	return err
 }
 
@@ -192,5 +192,5 @@ func (a *Agent) recheckStorage(ctx context.Context, order *nodev1.DesiredAttempt
 	}
 	src := sourceOf(order, order.GetSteps()[0])
 	dirs := slices.Concat([]string{src.workDir}, a.paths.checkpointDirs(order), a.paths.fileDirs(order, src))
-	return a.storage.NewSurvey(request).CheckAll(ctx, dirs...)
+	return a.health.storage.NewSurvey(request).CheckAll(ctx, dirs...)
 }

@@ -2,19 +2,13 @@ package node
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/internal/retention"
-	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
 // finishedItem is a finished attempt with all its steps, or one finished step of a live attempt.
@@ -42,7 +36,7 @@ func (a *Agent) sweepIfDue() {
 	a.retention.Swept(a.countItems())
 	if len(expired) > 0 {
 		highestJob := a.highest
-		a.wg.Go(func() { a.removeFiles(expired, highestJob) })
+		a.wg.Go(func() { a.records.remove(expired, highestJob) })
 	}
 }
 
@@ -122,7 +116,7 @@ func (a *Agent) settledStep(s *step) bool {
 func (a *Agent) sinceOver(at *attempt) time.Duration {
 	if at.record.GetReapedTime() == nil {
 		at.record.ReapedTime = timestamppb.Now()
-		a.save(at)
+		a.records.saveAttempt(at)
 	}
 	return age(at.record.GetReapedTime().AsTime())
 }
@@ -171,30 +165,4 @@ func (item finishedItem) diskUsage() int64 {
 		total += s.bytes
 	}
 	return total
-}
-
-// removeFiles deletes the files of forgotten items. The highest job id is saved first, because their records prove it.
-func (a *Agent) removeFiles(items []finishedItem, highestJob uint32) {
-	if slices.ContainsFunc(items, func(item finishedItem) bool { return item.step == nil }) {
-		if err := atomicfile.WriteDurable(filepath.Join(a.cfg.Dir, highestFile), fmt.Appendln(nil, highestJob), 0o600); err != nil {
-			a.log.Error("cannot save the highest job id", "err", err)
-		}
-	}
-	for _, item := range items {
-		for _, s := range item.steps() {
-			if s.dir == "" {
-				continue
-			}
-			if err := os.RemoveAll(s.dir); err != nil {
-				a.log.Error("cannot remove the directory of a finished step", "dir", s.dir, "err", err)
-			}
-		}
-		if item.step != nil {
-			continue
-		}
-		err := os.Remove(filepath.Join(attemptsDir(a.cfg.Dir), attemptFile(item.attempt.record)))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			a.log.Error("cannot remove the record of a finished attempt", "job", item.key.job, "err", err)
-		}
-	}
 }

@@ -80,7 +80,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 		Findings:  a.prober.Findings(),
 		PeerBook:  a.peerBook.Peers().GetVersion(),
 	}
-	a.addHealth(req)
+	a.health.addTo(req)
 	sent := sentSync{address: address, joins: c.joins}
 	if n := len(req.Reports); n > 0 {
 		sent.lastReport = req.Reports[n-1].GetJournalId()
@@ -158,7 +158,7 @@ func (a *Agent) applyClusterState(address string, res *nodev1.SyncResponse) {
 	c := &a.control
 	if res.GetSettings() != nil {
 		c.settings = res.GetSettings()
-		a.health.Configure(c.settings, c.cluster)
+		a.health.site.Configure(c.settings, c.cluster)
 	}
 	book := res.GetPeerBook()
 	if res.GetGrant().GetSequence() != a.lease.LastGrant() {
@@ -169,7 +169,7 @@ func (a *Agent) applyClusterState(address string, res *nodev1.SyncResponse) {
 		a.members.SetAddresses(res.GetMembers())
 		return
 	}
-	a.selfCheck.ObserveClock(res.GetControllerTime().AsTime(), time.Now())
+	a.health.selfCheck.ObserveClock(res.GetControllerTime().AsTime(), time.Now())
 	a.prober.SetQuestions(res.GetQuestions())
 	a.noteIncarnation(a.members.Apply(membership.Response{
 		Address: address, ClusterName: c.cluster, Position: res.GetPosition(), Members: res.GetMembers(),
@@ -184,9 +184,9 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	}
 	c.seen = revision
 	if !wasOvertaken(res) {
-		a.retest.SetWanted(res.GetTestWanted())
+		a.health.retest.SetWanted(res.GetTestWanted())
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended
-			a.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
+			a.health.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
 		}
 	}
 	if !res.GetUnchanged() {
@@ -219,7 +219,7 @@ func (a *Agent) acknowledge(id uint64) bool {
 		switch {
 		case report.GetAttemptReaped() != nil:
 			at.settled, at.record.Acknowledged = now, true
-			a.save(at)
+			a.records.saveAttempt(at)
 		case report.GetStepEnded() != nil:
 			at.settle(report.GetStepEnded().GetStepId(), now)
 			if report.GetStepEnded().GetDeadline() {

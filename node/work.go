@@ -101,7 +101,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		a.admit(key, action.Order)
 	case ActionBegin:
 		at.record.StartBootNs, at.admitted = int64(a.boot()), nil
-		a.save(at)
+		a.records.saveAttempt(at)
 		a.touch()
 	case ActionPrepare:
 		a.beginPrepare(ctx, at, action)
@@ -165,16 +165,8 @@ func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
 	}
 	a.attempts[key] = at
 	a.handover.WorkArrived()
-	a.save(at)
+	a.records.saveAttempt(at)
 	a.touch()
-}
-
-// save writes the attempt's record. If the disk is full the attempt goes on: its steps say so when they are prepared,
-// and without the record the node only forgets sooner that it has ended. a.mu is held.
-func (a *Agent) save(at *attempt) {
-	if err := a.writeAttempt(at.record); err != nil {
-		a.log.Error("an attempt's record could not be written", "job", at.record.GetJobId(), "err", err)
-	}
 }
 
 // append puts a report into the journal and tries again while the disk is full; false if ctx ended before.

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/health"
+)
+
+// busyNow tells the checks for idle nodes whether there is work. a.mu is held.
+func (a *Agent) busyNow() {
+	busy := false
+	for _, at := range a.attempts {
+		busy = busy || !at.record.GetReaped() && !a.ofEarlierBoot(at) && !a.settledAttempt(at)
+	}
+	a.health.site.Busy(busy)
+}
+
+// beforeJob runs what a site wants before the first step of an attempt.
+func (a *Agent) beforeJob(ctx context.Context, order *nodev1.DesiredAttempt) error {
+	err := a.health.site.BeforeJob(ctx, order)
+	if errors.Is(err, health.ErrRefused) {
+		return &prepareError{sentence: err.Error()}
+	}
+	return err
+}
+
+// vet begins beforeJob on a node where no step begins with the job: a node that fails it is to be replaced before the script runs. The leader bounds the
+// time. a.mu is held.
+func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) {
+	if at.stopVetting != nil || order.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED || len(order.GetSteps()) > 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	at.stopVetting = func() { cancel(); <-done }
+	a.wg.Go(func() {
+		defer close(done)
+		defer cancel()
+		err := a.health.site.BeforeJob(ctx, order)
+		if err == nil {
+			err = a.checkAttemptStorage(ctx, order)
+		}
+		if err == nil {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			at.vetted = true
+			a.announce()
+		} else if ctx.Err() == nil {
+			a.unprepared(ctx, order, err)
+		}
+	})
+}
+
+// afterJob runs what a site wants after the last step of an attempt; false if the agent ends. An attempt of which a later placement is
+// here goes on.
+func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) bool {
+	fence := at.record.GetFence()
+	a.mu.Lock()
+	if order == nil {
+		order = at.admitted
+	}
+	goesOn := slices.ContainsFunc(a.control.desired, func(o *nodev1.DesiredAttempt) bool {
+		f := o.GetFence()
+		return o.GetJob().GetId() == at.record.GetJobId() && f.GetIncarnation() == fence.GetIncarnation() && f.GetAttempt() == fence.GetAttempt() &&
+			f.GetPlacement() > fence.GetPlacement() && o.GetWant() != nodev1.WorkState_WORK_STATE_ENDED
+	})
+	failed := false
+	for _, s := range at.steps {
+		if s.final == nil {
+			continue
+		}
+		for _, e := range s.exits() {
+			failed = failed || (e.GetCode() != 0 || e.GetSignal() != 0 || e.GetLaunchError() != "") && !e.GetEndedBySupervisor()
+		}
+	}
+	a.mu.Unlock()
+	if goesOn || order.GetJob() == nil {
+		return true
+	}
+	over := a.health.site.AfterJob(ctx, order, failed)
+	a.health.gpus.JobEnded()
+	return over
+}
