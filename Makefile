@@ -3,7 +3,8 @@ SHELL   := /bin/bash
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X github.com/muster-hpc/muster/ops/version.Version=$(VERSION)
-BUILD   := CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
+# The tag removes the planted bugs that tests switch on; see fsm/planted.
+BUILD   := CGO_ENABLED=0 $(GO) build -tags release -trimpath -ldflags '$(LDFLAGS)'
 TOOL    := $(GO) tool -modfile=tools.mod
 # Only muster-gpu has cgo (NVIDIA's library). Without a C compiler it is built, too, and answers that it knows nothing. The
 # library is found at run time, so that symbols must not be bound before they are called.
@@ -12,7 +13,7 @@ export CGO_CFLAGS  ?= -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := sbatch srun salloc sattach sbcast sstat squeue scancel sinfo scontrol sacct sacctmgr sprio sshare
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
-# The newest release; the protos stay compatible with it.
+# The newest release; the exported Go names and the protos stay compatible with it.
 RELEASE := ad523a8784c22ab5f6705d907d32030699925003
 
 .DEFAULT_GOAL := help
@@ -76,14 +77,20 @@ generate: ## regenerate the protobuf and Connect code
 	$(TOOL) buf generate
 
 .PHONY: lint
-lint: ## formatting, vet, staticcheck, protos, generated code, house rules
+lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibility
+	@git rev-parse HEAD >/dev/null 2>&1 || { echo "make lint needs a git clone: gofmt, apidiff and buf breaking read its files and history"; exit 1; }
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "gofmt would change:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
 	$(GO) vet -tags integration ./...
 	$(TOOL) staticcheck -tags integration ./...
 	$(TOOL) buf lint
 	$(TOOL) buf generate
 	@git diff --exit-code -- proto || { echo "generated code differs: run make generate and commit"; exit 1; }
-	@if git cat-file -e $(RELEASE):proto 2>/dev/null; then $(TOOL) buf breaking --against ".git#ref=$(RELEASE)"; fi
+	$(GO) mod tidy -diff
+	@$(MAKE) --no-print-directory compatibility
+
+.PHONY: compatibility
+compatibility: ## check that the Go API and the protos are compatible with the last release (part of lint)
+	GO=$(GO) .ci/check-compatibility $(RELEASE)
 
 .PHONY: clean
 clean: ## remove what was built
