@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 
 	"github.com/muster-hpc/muster/node/bind"
+	"github.com/muster-hpc/muster/ops/stepbinding"
 )
 
 // BatchStep is the id of the step that runs the batch script, Slurm's number for it.
@@ -123,16 +124,11 @@ func Tasks(r Request) [][]string {
 	return tasks
 }
 
-// unsetInheritedBinding drops the CPU binding of the step from which this one, or its job, was submitted. A SLURM_CPU_BIND that is
-// not the sum of its parts was set by the user, as a default for srun, and stays.
+// unsetInheritedBinding drops the CPU binding of the step from which this one, or its job, was submitted.
 func unsetInheritedBinding(v *vars) {
-	reported := v.get("SLURM_CPU_BIND_VERBOSE") + "," + v.get("SLURM_CPU_BIND_TYPE") + v.get("SLURM_CPU_BIND_LIST")
-	if v.get("SLURM_CPU_BIND") == reported {
-		v.unset("SLURM_CPU_BIND")
+	for _, name := range stepbinding.Variables(v.get) {
+		v.unset(name)
 	}
-	v.unset("SLURM_CPU_BIND_VERBOSE")
-	v.unset("SLURM_CPU_BIND_TYPE")
-	v.unset("SLURM_CPU_BIND_LIST")
 }
 
 // Late returns the variables that are known only when the step starts: the place of the rendezvous, the job's times,

@@ -3,6 +3,8 @@ package submit
 import (
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/ops/stepbinding"
 )
 
 // ForNewJob returns the environment without the bindings and step defaults of the job in which the command was called. They describe
@@ -22,15 +24,10 @@ func ForNewJob(environ []string) []string {
 	return withoutVariables(environ, stepDefaults)
 }
 
-// WithoutStepBinding returns the environment without the variables that report a task's CPU binding. SLURM_CPU_BIND is both such
-// a report and the default of --cpu-bind: it stays if it is not the sum of the reported parts, because then the user set it.
+// WithoutStepBinding returns the environment without the variables that report a task's CPU binding.
 func WithoutStepBinding(environ []string) []string {
-	names := []string{"SLURM_CPU_BIND_VERBOSE", "SLURM_CPU_BIND_TYPE", "SLURM_CPU_BIND_LIST"}
-	reported := variable(environ, names[0]) + "," + variable(environ, names[1]) + variable(environ, names[2])
-	if variable(environ, "SLURM_CPU_BIND") == reported {
-		names = append(names, "SLURM_CPU_BIND")
-	}
-	return withoutVariables(environ, names)
+	getenv := func(name string) string { return variable(environ, name) }
+	return withoutVariables(environ, stepbinding.Variables(getenv))
 }
 
 func variable(environ []string, name string) string {

@@ -21,7 +21,7 @@ const referenceIntro = `# Job options
 
 The options of 'sbatch', 'srun', 'salloc', 'muster submit' ("submit") and 'muster run' ("run").
 
-- **Names.** Where the 'muster' commands have their own name for an option, they accept Slurm's name too.
+- **Names.** Where the 'muster' commands have their own name for an option, they accept the Slurm name too.
   Their switches take '=true' and '=false'; all their other options need a value. Options marked † are not in Slurm.
 - **Variables.** '*' stands for 'SBATCH', 'SALLOC' or, for 'srun', 'SLURM'. The command line overrides variables,
   which override '#SBATCH' directives. The 'muster' commands read neither.
