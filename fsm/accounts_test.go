@@ -100,7 +100,7 @@ func TestWhatRunningJobsMayStillUseCounts(t *testing.T) {
 	first, second := limited(3600), limited(3600)
 	fence := r.start(first, r.placement(1, 1, 1))
 	if got := r.refusedWith("QUOTA_REACHED", r.place(second, r.placement(2, 2, 1))); got !=
-		"user alice in account lab may use 100 GPU-minutes in all, and 60 are used or promised to its jobs; the job needs 60" {
+		"user alice in account lab may use a total of 100 GPU-minutes, and 60 are used or held by its jobs; the job needs 60" {
 		t.Errorf("%q", got)
 	}
 	r.ms += 600_000

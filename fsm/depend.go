@@ -443,7 +443,7 @@ func (m *Machine) letGo(job *apiv1.Job, begin *timestamppb.Timestamp) {
 func (m *Machine) neverStarts(job *apiv1.Job, what string) {
 	if job.Spec.KillOnInvalidDependency {
 		m.changeJob(job, func(s *apiv1.JobStatus) {
-			m.endWaiting(s, jobCancelled, "cancelled because what it depends on can't happen any more: "+what)
+			m.endWaiting(s, jobCancelled, m.standardText("cancelled because what it depends on can't happen any more: "+what))
 			s.Dependency, s.Reason = what, reasonNever
 		})
 		return
@@ -454,7 +454,7 @@ func (m *Machine) neverStarts(job *apiv1.Job, what string) {
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.Dependency = what
 		if s.Reason = standing(s); s.Held == 0 {
-			s.Sentence = "what it depends on can't happen any more: cancel it, or change its dependency"
+			s.Sentence = m.standardText("what it depends on can't happen any more: cancel it, or change its dependency")
 		}
 	})
 }

@@ -57,10 +57,12 @@ func (m *Machine) follow(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
 }
 
 func (m *Machine) decide(job *apiv1.Job, a *apiv1.Attempt, class apiv1.FailureClass, sentence string, at *timestamppb.Timestamp) recovery.Decision {
-	return recovery.Decide(recovery.Case{
+	decision := recovery.Decide(recovery.Case{
 		Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
 		Failure: class, Sentence: sentence, Started: a.StartTime != nil, RanS: ranS(a, at),
 	})
+	decision.Held = m.standardText(decision.Held)
+	return decision
 }
 
 // note writes into an ended attempt what follows on it, and for how long its nodes are kept.

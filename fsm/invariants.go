@@ -46,10 +46,10 @@ func checkJob(v *View, job *apiv1.Job) error {
 			return fmt.Errorf("attempt %d follows attempt %d", a.Number, i)
 		}
 		if open != nil && (a.StartTime != nil || v.Level() < level.Recovery) {
-			return fmt.Errorf("attempt %d began before attempt %d was accounted for on nodes %v", a.Number, open.Number, open.Unaccounted)
+			return fmt.Errorf("attempt %d started before cleanup of attempt %d was confirmed on nodes %v", a.Number, open.Number, open.Unaccounted)
 		}
 		if open != nil && slices.ContainsFunc(nodesOf(a.Placement), func(n uint32) bool { return isLive(a) && slices.Contains(open.Unaccounted, n) }) {
-			return fmt.Errorf("attempt %d has a node that has not accounted for attempt %d", a.Number, open.Number)
+			return fmt.Errorf("attempt %d has a node that has not confirmed cleanup of attempt %d", a.Number, open.Number)
 		}
 		if err := checkAttempt(v, a); err != nil {
 			return fmt.Errorf("attempt %d: %w", a.Number, err)
@@ -112,7 +112,7 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 	}
 	for _, number := range a.Unaccounted {
 		if h, _ := holding(a, number); h == nil {
-			return fmt.Errorf("node %d has not accounted for it and holds nothing of it", number)
+			return fmt.Errorf("node %d has not confirmed its cleanup and holds nothing of it", number)
 		}
 	}
 	if err := checkStepDevices(v, a); err != nil {

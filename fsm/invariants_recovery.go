@@ -16,7 +16,7 @@ func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
 	waits := a.Number == job.Status.Attempt && !isLive(a) && a.FinalState == jobPending && job.Status.Held == 0
 	switch {
 	case a.KeepUntil != nil && !waits:
-		return fmt.Errorf("it is %s and keeps nodes until %v for a job that does not wait to begin again", a.State, a.KeepUntil.AsTime())
+		return fmt.Errorf("it is %s and keeps nodes until %v for a job that is not waiting to restart", a.State, a.KeepUntil.AsTime())
 	case len(a.Kept) > 0 && a.KeepUntil == nil && !isLive(a):
 		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
 	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):
@@ -24,7 +24,7 @@ func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
 	}
 	for _, l := range a.Kept {
 		if slices.Contains(a.Unaccounted, l.Node) {
-			return fmt.Errorf("node %d is kept, and has not accounted for it", l.Node)
+			return fmt.Errorf("node %d is kept, and has not confirmed its cleanup", l.Node)
 		}
 		if n := v.Node(l.Node); isLive(a) && slices.Contains(nodesOf(a.Placement), l.Node) {
 			return fmt.Errorf("it runs on its spare node %s", n.Spec.Name)
@@ -48,7 +48,7 @@ func checkBudget(job *apiv1.Job, attempts []*apiv1.Attempt) error {
 	}
 	switch {
 	case counted > s.Restarts:
-		return fmt.Errorf("it began again %d times, and %d times by class", s.Restarts, counted)
+		return fmt.Errorf("it restarted %d times, and %d times by class", s.Restarts, counted)
 	case s.StalledRestarts > started:
 		return fmt.Errorf("%d of its attempts were started, and %d restarts in a row made no progress", started, s.StalledRestarts)
 	case s.Ahead && state.Ended(s.State):

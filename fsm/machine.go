@@ -156,6 +156,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 			m.stopped = &EntryError{index, i, operation(cmd), err}
 			return nil, m.stopped
 		}
+		m.standardizeResult(results[i])
 		m.noteTerm(index, term, cmd)
 	}
 	return results, nil

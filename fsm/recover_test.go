@@ -402,7 +402,7 @@ func TestABudgetOfAClassEndsInAHold(t *testing.T) {
 	if r.again(job, 6000) {
 		t.Fatalf("a third restart: %s", text(r.status(job)))
 	}
-	if s := r.status(job); !strings.Contains(s.Sentence, "it began again 2 times because of failed hardware") {
+	if s := r.status(job); !strings.Contains(s.Sentence, "it restarted 2 times because of failed hardware") {
 		t.Errorf("held: %s", s.Sentence)
 	}
 }

@@ -249,30 +249,30 @@ func New(highest uint32, ops map[protoreflect.Name]uint32, fields map[protorefle
 		arm := arms.Get(i)
 		level, found := ops[arm.Name()]
 		if !found {
-			return nil, fmt.Errorf("ladder: operation %s has no row", arm.Name())
+			return nil, fmt.Errorf("feature levels: operation %s has no row", arm.Name())
 		}
 		l.ops[arm.Number()] = level
 	}
 	if len(ops) != arms.Len() {
-		return nil, fmt.Errorf("ladder: %d rows for %d operations", len(ops), arms.Len())
+		return nil, fmt.Errorf("feature levels: %d rows for %d operations", len(ops), arms.Len())
 	}
 	for name, level := range ops {
 		if level == 0 || level > highest {
-			return nil, fmt.Errorf("ladder: operation %s needs level %d; the highest is %d", name, level, highest)
+			return nil, fmt.Errorf("feature levels: operation %s needs level %d; the highest is %d", name, level, highest)
 		}
 	}
 	for name, level := range fields {
 		d, err := protoregistry.GlobalFiles.FindDescriptorByName(name)
 		if err != nil {
-			return nil, fmt.Errorf("ladder: field %s: %w", name, err)
+			return nil, fmt.Errorf("feature levels: field %s: %w", name, err)
 		}
 		switch d.(type) {
 		case protoreflect.FieldDescriptor, protoreflect.EnumValueDescriptor:
 		default:
-			return nil, fmt.Errorf("ladder: %s is not a field, nor a value of one", name)
+			return nil, fmt.Errorf("feature levels: %s is not a field, nor a value of one", name)
 		}
 		if level == 0 || level > highest {
-			return nil, fmt.Errorf("ladder: field %s needs level %d; the highest is %d", name, level, highest)
+			return nil, fmt.Errorf("feature levels: field %s needs level %d; the highest is %d", name, level, highest)
 		}
 	}
 	l.lead((&logv1.Command{}).ProtoReflect().Descriptor())

@@ -166,7 +166,7 @@ func (c *Config) check() error {
 	case c.RaftListen == "":
 		return errors.New("replica: Config.RaftListen is empty: name the HOST:PORT for other members")
 	case c.LevelOf == nil:
-		return errors.New("replica: Config.LevelOf is nil: the level of a command can't be told")
+		return errors.New("replica: Config.LevelOf is nil: the feature level of a command cannot be determined")
 	case c.TLS != nil && c.TLS.RootCAs == nil:
 		return errors.New("replica: Config.TLS has no RootCAs: members are known by the cluster's own CA")
 	}
