@@ -14,7 +14,7 @@ import (
 
 // ErrInventoryChanged is the error of Run when the node has other accelerators than it said: the agent is to be opened again with another
 // specification. All work goes on meanwhile, as when an agent is started again.
-var ErrInventoryChanged = errors.New("the node has other accelerators than before")
+var ErrInventoryChanged = errors.New("the node's GPU inventory has changed")
 
 // Accelerators is what the agent needs of a gpu.Monitor.
 type Accelerators interface {

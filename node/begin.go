@@ -113,7 +113,7 @@ func (a *Agent) firstFailure(ctx context.Context, s *step) *apiv1.FailedTask {
 		data, err = who.Tail(ctx, path, from, most)
 	}
 	if err != nil { // a device, or a file system that does not answer
-		a.log.Debug("the last words of a task are not known", "step", label(s.key, s.id), "err", err)
+		a.log.Debug("cannot read the last output of a task", "step", label(s.key, s.id), "err", err)
 	}
 	failed.LastLines = lastWords(ownWords(data, beginning(order)))
 	return failed

@@ -40,12 +40,12 @@ func (a *Agent) forceEnd(s *step) {
 	case err != nil:
 		a.log.Error("a supervisor that did not end its step in time could not be killed", "step", label(s.key, s.id), "err", err)
 	case noResult == nil: // it had ended its step by itself
-		a.log.Debug("a step was over before it had to be ended by force", "step", label(s.key, s.id), "killed", killed)
+		a.log.Debug("a step finished before it had to be killed", "step", label(s.key, s.id), "killed", killed)
 	case killed > 0:
-		a.log.Error("a supervisor did not end its step in time; it was killed, and its processes follow", "step", label(s.key, s.id),
+		a.log.Error("a supervisor did not stop its step in time; killing it and the step's processes", "step", label(s.key, s.id),
 			"killed", killed)
 	default:
-		a.log.Warn("a step that should be over has neither supervisor nor result; its processes are ended", "step", label(s.key, s.id))
+		a.log.Warn("an overdue step has neither supervisor nor result; killing its processes", "step", label(s.key, s.id))
 	}
 }
 

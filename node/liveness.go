@@ -64,14 +64,14 @@ func (a *Agent) checkLiveness(ctx context.Context, s *step, handle *run.Handle, 
 		live.noteHeard()
 		return
 	}
-	a.log.Warn("a supervisor does not answer; it is continued in case it was stopped", "step", label(s.key, s.id),
+	a.log.Warn("a supervisor is not responding; sending SIGCONT in case it was stopped", "step", label(s.key, s.id),
 		"processes", continued, "silent_for", live.silence().Round(time.Millisecond), "err", err)
 	if live.ping(ctx, handle, live.timeouts.afterContinue) || ctx.Err() != nil {
 		return
 	}
 	silence := live.silence().Round(time.Second)
 	killed, err := killSupervisor(s.dir)
-	a.log.Error("a supervisor still does not answer; it is killed, and its processes follow", "step", label(s.key, s.id),
+	a.log.Error("a supervisor is still not responding; killing it and the step's processes", "step", label(s.key, s.id),
 		"killed", killed, "silent_for", silence, "err", err)
 	a.mu.Lock()
 	s.silent = fmt.Sprintf("The supervisor of this step did not answer for %v, even after SIGCONT; it and the step's processes were killed.", silence)

@@ -191,7 +191,7 @@ func (a *Agent) listen(ctx context.Context, s *step, handle *run.Handle, live *l
 			a.fault("dismiss")
 			dismissCtx, cancel := context.WithTimeout(ctx, commandTimeout)
 			if err := handle.Dismiss(dismissCtx); err != nil && ctx.Err() == nil && !errors.Is(err, run.ErrClosed) {
-				a.log.Warn("a supervisor was not dismissed; it leaves by itself", "step", label(s.key, s.id), "err", err)
+				a.log.Warn("cannot dismiss a supervisor; it will exit on its own", "step", label(s.key, s.id), "err", err)
 			}
 			cancel()
 			return true
@@ -290,7 +290,7 @@ func (a *Agent) tell(s *step, state *supervisorv1.StepState) {
 	}
 	if fresh || s.told != 0 && a.boot()-s.told >= tellAgain {
 		s.told = a.boot()
-		a.log.Warn("a step is ending but not over", "step", label(s.key, s.id), "why", sentence, "dir", s.dir)
+		a.log.Warn("a step is still terminating", "step", label(s.key, s.id), "why", sentence, "dir", s.dir)
 	}
 }
 
@@ -385,7 +385,7 @@ func (a *Agent) deliver(ctx context.Context, handle *run.Handle, s *step, signal
 // supervisor then told again what still holds.
 func (a *Agent) told(s *step, what string, err error) bool {
 	if err != nil && !errors.Is(err, context.Canceled) {
-		a.log.Warn("a supervisor did not do what it was told", "step", label(s.key, s.id), "what", what, "err", err)
+		a.log.Warn("a supervisor request failed", "step", label(s.key, s.id), "what", what, "err", err)
 	}
 	return err == nil
 }

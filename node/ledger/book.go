@@ -103,7 +103,7 @@ func (b *book) lookNow(ctx context.Context, a Attempt) {
 		said = err.Error()
 	}
 	if said != b.said && said != "" {
-		b.k.cfg.Log.Warn("a job's checkpoints cannot be looked at; tried again at every interval", "job", a.job(), "err", err)
+		b.k.cfg.Log.Warn("cannot scan a job's checkpoints; retrying at every interval", "job", a.job(), "err", err)
 	}
 	b.said = said
 }

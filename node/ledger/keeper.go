@@ -244,7 +244,7 @@ func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
 	limited, cancel := context.WithTimeout(ctx, lastTimeout)
 	defer cancel()
 	if err := b.look(ctx, limited, a, true); err != nil && ctx.Err() == nil {
-		k.cfg.Log.Warn("the last look at a job's checkpoints failed: what was saved last may be missing in its ledger", "job", a.job(), "err", err)
+		k.cfg.Log.Warn("the final scan of a job's checkpoints failed: its latest save may be missing from its ledger", "job", a.job(), "err", err)
 	}
 	return ctx.Err() == nil
 }

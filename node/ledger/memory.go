@@ -21,7 +21,7 @@ func (k *Keeper) load(a Attempt) map[string]*nodev1.KnownCheckpoint {
 		err = proto.Unmarshal(data, record)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		k.cfg.Log.Warn("it is forgotten which checkpoints were told; they are told again", "job", a.job(), "err", err)
+		k.cfg.Log.Warn("the record of reported checkpoints is lost; reporting them again", "job", a.job(), "err", err)
 	}
 	for _, c := range record.GetKnown() {
 		known[c.GetPath()] = c
@@ -53,14 +53,14 @@ func (k *Keeper) save(a Attempt, known map[string]*nodev1.KnownCheckpoint) {
 		err = atomicfile.Write(k.file(a.Name), data, 0o600)
 	}
 	if err != nil {
-		k.cfg.Log.Warn("it could not be written which checkpoints were told", "job", a.job(), "err", err)
+		k.cfg.Log.Warn("cannot save the record of reported checkpoints", "job", a.job(), "err", err)
 	}
 }
 
 // remove deletes the file of an attempt that is over.
 func (k *Keeper) remove(name string) {
 	if err := os.Remove(k.file(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		k.cfg.Log.Warn("what was told of an attempt's checkpoints could not be removed", "attempt", name, "err", err)
+		k.cfg.Log.Warn("cannot remove an attempt's record of reported checkpoints", "attempt", name, "err", err)
 	}
 }
 
@@ -68,7 +68,7 @@ func (k *Keeper) remove(name string) {
 func (k *Keeper) Clean(keep func(name string) bool) {
 	entries, err := os.ReadDir(k.cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		k.cfg.Log.Warn("what was told of checkpoints could not be listed", "err", err)
+		k.cfg.Log.Warn("cannot list the records of reported checkpoints", "err", err)
 	}
 	for _, e := range entries {
 		if !keep(e.Name()) {

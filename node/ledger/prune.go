@@ -25,7 +25,7 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 	reasons, err := b.remove(ctx, a, old)
 	if err != nil {
 		if ctx.Err() == nil {
-			b.k.cfg.Log.Warn("old checkpoints could not be removed; tried again after the next look", "job", a.job(), "err", err)
+			b.k.cfg.Log.Warn("old checkpoints could not be removed; retrying after the next scan", "job", a.job(), "err", err)
 		}
 		b.looked = false
 		return

@@ -32,7 +32,7 @@ func (b *book) prepare(ctx context.Context) {
 	var outage *storage.Fault
 	if a.looksBefore() && !b.looked {
 		if err := b.catchUp(ctx, a); err != nil && ctx.Err() == nil && !errors.As(err, &outage) {
-			b.k.cfg.Log.Warn("nobody knows whether a job has checkpoints that are not in its ledger", "job", a.job(), "err", err)
+			b.k.cfg.Log.Warn("cannot check whether a job has checkpoints that are missing from its ledger", "job", a.job(), "err", err)
 		}
 		b.looked = outage == nil
 		a = b.attempt()
@@ -68,7 +68,7 @@ func (b *book) verify(ctx context.Context, a Attempt, candidates []*apiv1.Checkp
 	}
 	check := &logv1.ResumeCheck{Path: found.Path, ManifestHash: found.Manifest}
 	for _, t := range found.Torn {
-		b.k.cfg.Log.Warn("a checkpoint is not as it was entered and is not resumed from", "job", a.job(), "path", t.Path, "why", t.Reason)
+		b.k.cfg.Log.Warn("a checkpoint changed after it was recorded; not resuming from it", "job", a.job(), "path", t.Path, "why", t.Reason)
 		check.Torn, check.Reasons = append(check.Torn, t.Path), append(check.Reasons, t.Reason)
 	}
 	return check, nil

@@ -74,5 +74,5 @@ func asFault(err error) error {
 	if errors.As(err, &fault) {
 		return fault
 	}
-	return &storage.Fault{Report: &apiv1.StorageFault{Message: storage.Printable(fmt.Sprint("the job's checkpoints cannot be looked at on this node: ", err))}}
+	return &storage.Fault{Report: &apiv1.StorageFault{Message: storage.Printable(fmt.Sprint("the job's checkpoints cannot be read on this node: ", err))}}
 }

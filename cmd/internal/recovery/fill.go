@@ -73,25 +73,25 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	restarts := r.restarts()
 	switch {
 	case mode == Never && restarts:
-		return errors.New("--on-failure lets the job begin again, and --no-requeue forbids it: leave one out")
+		return errors.New("--on-failure restarts the job, but --no-requeue forbids it: omit one of them")
 	case mode != Usual && !restarts:
 		for _, o := range Options {
 			if !o.Restarts || o.Name == "on-failure" || len(given(o.Name)) == 0 {
 				continue
 			}
 			if mode == Never {
-				return fmt.Errorf("--%s is about a job that begins again, and --no-requeue forbids it: leave one out", o.Name)
+				return fmt.Errorf("--%s applies to a job that restarts, but --no-requeue forbids it: omit one of them", o.Name)
 			}
-			return fmt.Errorf("--%s is about a job that begins again, which this one does only with --on-failure, for example --on-failure=hardware:in-place", o.Name)
+			return fmt.Errorf("--%s applies to a job that restarts, which this one does only with --on-failure, for example --on-failure=hardware:in-place", o.Name)
 		}
 	}
 	if (r.policy.Spares > 0 || r.policy.SparePercent > 0) && !r.keepsNodes() {
-		return errors.New("--spares is of use only where the job keeps its nodes after a failure: add --on-failure=hardware:in-place")
+		return errors.New("--spares applies only to a job that keeps its nodes after a failure: add --on-failure=hardware:in-place")
 	}
 	if len(r.checkpoint.Directories) == 0 {
 		for _, name := range []string{"checkpoint-format", "checkpoint-keep", "checkpoint-accept"} {
 			if len(given(name)) > 0 {
-				return fmt.Errorf("--%s needs --checkpoint-dir: only in declared directories are checkpoints looked for", name)
+				return fmt.Errorf("--%s needs --checkpoint-dir: checkpoints are detected only in those directories", name)
 			}
 		}
 	}
@@ -129,19 +129,19 @@ func (r *reader) onFailure(text string) error {
 	for word := range strings.SplitSeq(text, ",") {
 		class, rest, ok := strings.Cut(strings.TrimSpace(word), ":")
 		if !ok {
-			return fmt.Errorf("%q says nothing to do: write CLASS:ACTION, for example hardware:in-place or user-code:requeue:3", word)
+			return fmt.Errorf("%q has no action: use CLASS:ACTION, for example hardware:in-place or user-code:requeue:3", word)
 		}
 		action, tries, counted := strings.Cut(rest, ":")
 		rule := &apiv1.RecoveryRule{}
 		if rule.Failure, ok = classes.value(class); !ok {
-			return fmt.Errorf("%q is no class of failures: there are %s", class, classes.words(", "))
+			return fmt.Errorf("%q is not a failure class: use one of %s", class, classes.words(", "))
 		}
 		if rule.Action, ok = actions.value(action); !ok {
-			return fmt.Errorf("%q is no action: there are %s", action, actions.words(", "))
+			return fmt.Errorf("%q is not an action: use one of %s", action, actions.words(", "))
 		}
 		if counted {
 			if rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_FAIL || rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD {
-				return fmt.Errorf("a number of tries counts restarts, and %s starts nothing: leave the number out", action)
+				return fmt.Errorf("the number limits restarts, and %s does not restart the job: omit the number", action)
 			}
 			var err error
 			if rule.Tries, err = count(tries); err != nil {
@@ -150,7 +150,7 @@ func (r *reader) onFailure(text string) error {
 		}
 		for _, other := range r.policy.Rules {
 			if other.Failure == rule.Failure {
-				return fmt.Errorf("there are two rules for %s: leave one out", class)
+				return fmt.Errorf("there are two rules for %s: omit one of them", class)
 			}
 		}
 		r.policy.Rules = append(r.policy.Rules, rule)
@@ -166,9 +166,9 @@ func (r *reader) spares(text string) error {
 	n, err := count(number)
 	switch {
 	case err != nil:
-		return errors.New("write a number of nodes from 1, or a part of the job's nodes, for example 2 or 5%")
+		return errors.New("use a positive number of nodes or a percentage of the job's nodes, for example 2 or 5%")
 	case percent && n > 100:
-		return errors.New("write at most 100%")
+		return errors.New("use at most 100%")
 	case percent:
 		r.policy.SparePercent = n
 	default:
@@ -187,7 +187,7 @@ func (r *reader) directory(text string) error {
 		return errors.New("name a directory")
 	}
 	if len(r.checkpoint.Directories) == maxDirectories {
-		return fmt.Errorf("this is the ninth directory; %d are looked at: declare one above them", maxDirectories)
+		return fmt.Errorf("too many directories; at most %d are scanned: give a common parent directory", maxDirectories)
 	}
 	r.checkpoint.Directories = append(r.checkpoint.Directories, r.absolute(text))
 	return nil
@@ -219,7 +219,7 @@ func (r *reader) accept(text string) error {
 		case "unknown":
 			r.checkpoint.AcceptUnknown = true
 		default:
-			return fmt.Errorf("%q is no kind of checkpoints: write older, unknown or both", word)
+			return fmt.Errorf("%q is not a kind of checkpoint: use older, unknown or both", word)
 		}
 	}
 	return nil
@@ -239,7 +239,7 @@ func (r *reader) resumeArgs(text string) error {
 	for _, word := range words {
 		for _, name := range placeholder.FindAllString(word, -1) {
 			if name != "{path}" && name != "{step}" {
-				return fmt.Errorf("nothing is known as %s: there are {path}, the checkpoint's path, and {step}, its step", name)
+				return fmt.Errorf("unknown placeholder %s: use {path} for the checkpoint's path or {step} for its step", name)
 			}
 		}
 	}
@@ -278,13 +278,13 @@ func (r *reader) progressFile(text string) error {
 func Seconds(text string) (uint32, error) {
 	if d, err := time.ParseDuration(text); err == nil && text != "0" {
 		if d < time.Second || d >= value.Unlimited*time.Second {
-			return 0, errors.New("write a time of at least a second, for example 90s, 10m or 1:30:00")
+			return 0, errors.New("use a time of at least a second, for example 90s, 10m or 1:30:00")
 		}
 		return uint32(d / time.Second), nil
 	}
 	seconds, err := value.Seconds(text)
 	if err != nil || seconds == 0 || seconds == value.Unlimited {
-		return 0, errors.New("write minutes, H:M:S or a number with a unit, for example 10, 1:30:00 or 90s")
+		return 0, errors.New("use minutes, H:M:S or a number with a unit, for example 10, 1:30:00 or 90s")
 	}
 	return seconds, nil
 }
@@ -293,7 +293,7 @@ func Seconds(text string) (uint32, error) {
 func count(text string) (uint32, error) {
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil || n == 0 {
-		return 0, fmt.Errorf("%q is no number from 1", text)
+		return 0, fmt.Errorf("%q is not a positive number", text)
 	}
 	return uint32(n), nil
 }

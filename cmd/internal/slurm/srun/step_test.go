@@ -347,7 +347,7 @@ func TestPartsOfAStep(t *testing.T) {
 				t.Errorf("%s: %+v", words, got)
 			}
 		}
-		if got := try(t, quick(t), nil, "--spares=1", "a", ":", "b"); got.Code != 1 || !strings.Contains(got.Stderr, "--spares is about a job that begins again") {
+		if got := try(t, quick(t), nil, "--spares=1", "a", ":", "b"); got.Code != 1 || !strings.Contains(got.Stderr, "--spares applies to a job that restarts") {
 			t.Errorf("outside: %+v", got)
 		}
 	})

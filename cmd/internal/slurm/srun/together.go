@@ -18,7 +18,7 @@ import (
 func (r *run) checkTogether() error {
 	for _, o := range recovery.Options {
 		if r.options.Has(o.Name) {
-			return refused("--%s is about a job that begins again, and srun runs several programs (A : B) once: give it to sbatch OPTIONS : OPTIONS", o.Name)
+			return refused("--%s applies to a job that restarts, but srun runs several programs (A : B) once: give it to sbatch OPTIONS : OPTIONS", o.Name)
 		}
 	}
 	if !r.options.Has("kill-on-bad-exit") && slices.ContainsFunc(r.asks(), submit.RequestsGPUs) { // each part has nodes of its own: see killByDefault
