@@ -125,6 +125,6 @@ func (a *Agent) adopt(ctx context.Context) {
 		}
 	}
 	if n := len(a.attempts); n > 0 {
-		a.log.Info("adopted what was on the node", "attempts", n, "unacknowledged", a.journal.Count())
+		a.log.Info("adopted the existing steps", "attempts", n, "unacknowledged", a.journal.Count())
 	}
 }

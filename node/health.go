@@ -74,7 +74,7 @@ func (h *nodeHealth) addTo(req *nodev1.SyncRequest) {
 
 // checkAfterFailure runs the site's checks and the agent's own. It returns false if ctx interrupted them.
 func (h *nodeHealth) checkAfterFailure(ctx context.Context) bool {
-	h.log.Info("a failure was charged to the node; running its checks before it gets new work")
+	h.log.Info("a job failure was attributed to the node; running its checks before it gets new work")
 	if !h.site.AfterFailure(ctx) {
 		return false
 	}

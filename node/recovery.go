@@ -116,7 +116,7 @@ func (a *Agent) forgetRecovery(at *attempt) {
 		a.ledger.Forget(attemptFile(at.record))
 	}
 	if err := notice.Withdraw(a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())); err != nil {
-		a.log.Warn("the notice of a job that is over stays", "job", at.record.GetJobId(), "err", err)
+		a.log.Warn("cannot remove the notice file of a finished job", "job", at.record.GetJobId(), "err", err)
 	}
 }
 
@@ -227,14 +227,14 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 	job, path := order.GetJob(), a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt())
 	at.notice, at.signalAt = n, a.boot()+never
 	if n == nil {
-		a.log.Info("a job is not to be ended after all", "job", job.GetId())
+		a.log.Info("a job's termination notice was withdrawn", "job", job.GetId())
 		if err := notice.Withdraw(path); err != nil {
-			a.log.Error("a notice that does not hold any more stays", "job", job.GetId(), "err", err)
+			a.log.Error("cannot remove a withdrawn notice file", "job", job.GetId(), "err", err)
 		}
 	} else {
-		a.log.Info("a job is about to be ended", "job", job.GetId(), "at", notice.End(n), "why", n.GetSentence())
+		a.log.Info("a job has a termination notice", "job", job.GetId(), "at", notice.End(n), "why", n.GetSentence())
 		if err := notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n); err != nil {
-			a.log.Error("a job is not told that it is about to be ended", "job", job.GetId(), "err", err)
+			a.log.Error("cannot deliver a job's termination notice", "job", job.GetId(), "err", err)
 		}
 		lead := time.Duration(job.GetSpec().GetWarnSignal().GetLeadS()) * time.Second
 		if !notice.ReplacesOwnSignal(n, job.GetSpec().GetWarnSignal()) {

@@ -35,7 +35,7 @@ const (
 	defaultKillGraceS = 30
 )
 
-const lostWorkMessage = "The controllers' state went back in time and has no record of this work."
+const lostWorkMessage = "The controllers' state was rolled back and has no record of this job."
 
 // rollback is what the agent has noticed of the last rollback. Guarded by Agent.mu.
 type rollback struct {
@@ -52,7 +52,7 @@ func (a *Agent) noteIncarnation(before, now *logv1.Position) {
 	if before.GetRevision() == nil || now.GetRevision().GetIncarnation() <= before.GetRevision().GetIncarnation() {
 		return
 	}
-	a.log.Warn("the controllers' state went back in time; work that it does not know will be ended",
+	a.log.Warn("the controllers' state was rolled back; jobs that are missing from it will be terminated",
 		"seen_index", before.GetRevision().GetIndex(), "seen_job_id", before.GetLastJobId(), "incarnation", now.GetRevision().GetIncarnation())
 	a.rollback = rollback{since: time.Now()}
 	for _, at := range a.attempts {
@@ -179,14 +179,14 @@ func (a *Agent) reportRollback(lost []uint32) {
 	slices.Sort(lost)
 	for _, job := range lost {
 		if !slices.Contains(r.ended, job) {
-			a.log.Error("ending work that the controllers do not know: their state went back in time", "job", job)
+			a.log.Error("terminating a job that is missing from the controllers' rolled-back state", "job", job)
 			r.since, r.ended = cmp.Or(r.since, time.Now()), append(r.ended, job)
 		}
 	}
 	if r.since.IsZero() {
 		return
 	}
-	reason := "the controllers' state went back in time"
+	reason := "state rollback detected on the controllers"
 	if len(r.ended) > 0 {
 		reason += fmt.Sprintf("; jobs that it did not know were ended here: %v", r.ended[:min(len(r.ended), maxNamedJobs)])
 	}

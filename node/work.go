@@ -42,7 +42,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 			a.carryOut(ctx, action)
 		}
 	}
-	a.log.Error("reconciling does not come to an end; it goes on at the next change")
+	a.log.Error("reconciliation did not converge; it continues at the next change")
 }
 
 // local describes the node for Reconcile. Attempts and steps that are settled and of which no order speaks are left out.

@@ -71,7 +71,7 @@ func TestWrongValuesGetASentenceWithThePossibleOnes(t *testing.T) {
 		"--on-failure=gpu:requeue":                      "hardware, hang, preemption, user-code, out-of-memory, time-limit",
 		"--on-failure=launch:requeue":                   "hardware, hang",
 		"--on-failure=hardware:restart":                 "in-place, requeue, requeue-front, hold, fail",
-		"--on-failure=hardware:requeue:many":            "no number from 1",
+		"--on-failure=hardware:requeue:many":            "not a positive number",
 		"--on-failure=hardware:hold:3":                  "hold starts nothing",
 		"--on-failure=hang:hold --on-failure=hang:fail": "two rules for hang",
 		"--spares=0":    "2 or 5%",
@@ -85,13 +85,13 @@ func TestWrongValuesGetASentenceWithThePossibleOnes(t *testing.T) {
 		"--checkpoint-dir=/a --checkpoint-accept=any":                "older, unknown",
 		"--resume-args=":                                             "--resume {path}",
 		"--resume-args='x":                                           "not closed",
-		"--resume-args={pth}":                                        "{path}, the checkpoint's path, and {step}",
-		"--resume-args=--at={step}-{Path}":                           "nothing is known as {Path}",
+		"--resume-args={pth}":                                        "{path} for the checkpoint's path or {step}",
+		"--resume-args=--at={step}-{Path}":                           "unknown placeholder {Path}",
 		"--hang-timeout=soon":                                        "or auto",
 		"--hang-timeout=0":                                           "or auto",
 		"--hang-timeout=10ms":                                        "at least a second",
 		"--progress-file=":                                           "name a file",
-		strings.TrimSpace(strings.Repeat("--checkpoint-dir=/a ", 9)): "8 are looked at",
+		strings.TrimSpace(strings.Repeat("--checkpoint-dir=/a ", 9)): "at most 8 are scanned",
 	} {
 		err := Fill(&apiv1.JobSpec{WorkDir: "/w", Requeue: true}, Usual, given(strings.Fields(word)...))
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -33,7 +33,7 @@ func unsupportedRows() []row {
 		{name: "gpus-per-socket", meta: "VALUE", commands: slurmCommands, unsupported: useBindingOptions, env: "*_GPUS_PER_SOCKET"},
 		{name: "gres-flags", meta: "VALUE", commands: slurmCommands, unsupported: useBindingOptions, env: "*_GRES_FLAGS"},
 		{name: "mcs-label", meta: "VALUE", commands: slurmCommands, unsupported: notApplicable},
-		{name: "mem-bind", meta: "VALUE", commands: slurmCommands, scope: perStepPart, tolerated: []string{"none", "no", "q", "quiet", "quiet,none", "q,none", "local", "quiet,local", "q,local"}, unsupported: "memory comes from the NUMA node of the CPU that first touches it (--mem-bind=local), wherever there is room", env: "*_MEM_BIND"},
+		{name: "mem-bind", meta: "VALUE", commands: slurmCommands, scope: perStepPart, tolerated: []string{"none", "no", "q", "quiet", "quiet,none", "q,none", "local", "quiet,local", "q,local"}, unsupported: "memory comes from the NUMA node of the CPU that first touches it (--mem-bind=local), or from any node with free memory", env: "*_MEM_BIND"},
 		{name: "mincpus", meta: "VALUE", commands: slurmCommands, unsupported: "ask with --cpus-per-task and --ntasks-per-node"},
 		{name: "network", meta: "VALUE", commands: slurmCommands, unsupported: useTopologyOptions, env: "*_NETWORK"},
 		{name: "ntasks-per-core", meta: "VALUE", commands: slurmCommands, unsupported: useBindingOptions, env: "*_NTASKS_PER_CORE"},
