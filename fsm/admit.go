@@ -103,7 +103,7 @@ func (m *Machine) checkSubmission(job *apiv1.Job) *apiv1.ErrorDetail {
 	if m.s.Level() < level.Accounts {
 		return nil
 	}
-	if refusal := m.lodge(job); refusal != nil {
+	if refusal := lodge(&m.s.View, job); refusal != nil {
 		return refusal
 	}
 	who := m.s.Sums().SubjectOf(job)
@@ -118,13 +118,17 @@ func (m *Machine) checkSubmission(job *apiv1.Job) *apiv1.ErrorDetail {
 
 // lodge has a job that is not stored yet wait in the first of its partitions whose limits take it, with a time limit that is allowed there if it names none.
 // counted are the sums that have it already.
-func (m *Machine) lodge(job *apiv1.Job, counted ...tally.Key) (refusal *apiv1.ErrorDetail) {
-	v, names := &m.s.View, []string{job.Status.Partition}
-	if m.s.Level() >= level.LimitsPerPartition && len(job.Spec.Partitions) > 1 {
+func lodge(v *View, job *apiv1.Job, counted ...tally.Key) (refusal *apiv1.ErrorDetail) {
+	names := []string{job.Status.Partition}
+	if v.Level() >= level.LimitsPerPartition && len(job.Spec.Partitions) > 1 {
 		open := slices.DeleteFunc(slices.Clone(job.Spec.Partitions), func(name string) bool {
 			return admitted(v, v.Partition(name), job.Spec, nil) != nil || checkPartition(v, job.Spec, v.Partition(name)) != nil
 		})
-		if len(open) > 0 {
+		// A job should not count against the limits of a partition that is too small for it. The estimate only chooses; it refuses nothing.
+		likely := slices.DeleteFunc(slices.Clone(open), func(name string) bool { return estimateCapacity(v, job.Spec, v.Partition(name)) != nil })
+		if len(likely) > 0 {
+			names = likely
+		} else if len(open) > 0 {
 			names = open
 		}
 	}
@@ -151,7 +155,7 @@ func (m *Machine) relodge(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.Job
 	next := state.CopyJob(job)
 	next.Spec, next.Status = state.CopyJobSpec(job.Spec), state.CopyJobStatus(job.Status)
 	change(next.Spec, next.Status)
-	refusal := m.lodge(next, slices.Collect(m.s.Sums().Keys(m.s.Sums().SubjectOf(job)))...)
+	refusal := lodge(&m.s.View, next, slices.Collect(m.s.Sums().Keys(m.s.Sums().SubjectOf(job)))...)
 	return func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		change(spec, s)
 		s.Partition, s.TimeLimitS = next.Status.Partition, next.Status.TimeLimitS

@@ -361,7 +361,7 @@ func TestElementsAreChangedByThemselves(t *testing.T) {
 }
 
 func TestAJobThatWaitsCanAskForOtherNodes(t *testing.T) {
-	r := twoNodes(t)
+	r := rigWithNodes(t, lastEstimatingLevel, 3)
 	job := r.submit(alice, batchSpec())
 	ask := func(nodes uint32) []*apiv1.ErrorDetail {
 		return r.do(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Resources{

@@ -190,7 +190,7 @@ func (m *Machine) guardedUpdate(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv
 	approved := job.Status.HookApproved
 	changedSince := CompareRevisions(approved, hookSaw) > 0 && CompareRevisions(approved, m.rev) != 0
 	if hookSaw != nil && changedSince {
-		return refuse("JOB_CHANGED", jobSubject(job.Id), "job %d was changed while the submit hook checked this update; repeat the update", job.Id)
+		return refuse("JOB_CHANGED", jobSubject(job.Id), "job %d was changed while this update was being checked; repeat the update", job.Id)
 	}
 	if spec := change.Resubmission(); spec != nil {
 		if refusal, _ := ValidateSpec(&m.s.View, spec, change.Owner()); refusal != nil {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,19 +58,27 @@ func checkAsked(v *View, r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 	if refusal := checkConstraint(v, r); refusal != nil {
 		return refusal
 	}
-	segment, need := uint64(r.GetSegment()), shape.Of(r)
-	if v.Level() >= level.UnevenLayouts && need.GPUsPerNode == 0 {
-		need.NodesMax = mostNodes(r, need)
-	} else if v.Level() >= level.UnevenLayouts && r.GetNodesMin() == 0 && need.GPUsTotal >= need.GPUsPerNode {
-		need.NodesMin, need.NodesMax = need.GPUsTotal/need.GPUsPerNode, need.GPUsTotal/need.GPUsPerNode
-	}
-	switch {
-	case segment > maxSegment:
+	if segment := r.GetSegment(); segment > maxSegment {
 		return refuse("REQUEST_INVALID", "segment", "asks for segments of %d nodes; at most %d are possible", segment, maxSegment)
-	case segment > 0 && need.NodesMax/segment*segment < need.NodesMin:
-		down := need.NodesMin / segment * segment
-		return refuse("REQUEST_INVALID", "segment", "asks for %d nodes in segments of %d, which does not divide them; ask for %d nodes, or for other segments",
-			need.NodesMin, segment, max(down, segment))
+	}
+	if v.Level() >= level.PlannerDecidesFit {
+		return checkAmounts(r)
+	}
+	return estimateSegments(v, r)
+}
+
+// checkAmounts refuses amounts that make no sense on any cluster.
+func checkAmounts(r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
+	// The bound also keeps the planner's products of memory and CPUs from overflowing.
+	if memory := max(r.GetMemoryPerNodeMb(), r.GetMemoryPerCpuMb(), r.GetMemoryPerGpuMb()); memory > maxMemoryMB {
+		return refuse("REQUEST_INVALID", "resources", "asks for %d MiB of memory, more than any node can have; check the unit", memory)
+	}
+	if r.GetGpusPerNode() == 0 || r.GetNtasks() == 0 {
+		return nil
+	}
+	if nodes := r.GetGpusTotal() / r.GetGpusPerNode(); nodes > r.GetNtasks() {
+		return refuse("REQUEST_INVALID", "resources", "--gpus=%d with --gpus-per-node=%d takes %d nodes, but --ntasks=%d leaves some without a task; "+
+			"raise --ntasks or lower --gpus", r.GetGpusTotal(), r.GetGpusPerNode(), nodes, r.GetNtasks())
 	}
 	return nil
 }
@@ -113,12 +122,16 @@ func allJoined(v *View) bool {
 	})
 }
 
-// CheckReach says with numbers why no partition of a job has nodes with what it asks of them besides their size, if nothing ran; nil if it cannot be
-// excluded. It looks at every node, so that servers ask it once for a submission and Apply does not; the planner finds the same later.
+// CheckReach makes the checks of a submission that servers make and Apply does not: a heterogeneous job has no spare nodes, and
+// the time limit fits into the job's reservation. Below level.PlannerDecidesFit it also estimates whether a partition has enough nodes
+// with the features and the topology that the job asks for; from that level on only the planner judges this.
 func CheckReach(v *View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	partitions, refusal := candidatePartitions(v, spec)
 	if refusal != nil || v.Level() < level.Constraints {
 		return refusal
+	}
+	if v.Level() >= level.PlannerDecidesFit {
+		return cmp.Or(checkSpares(spec), checkReservationTimes(v, spec, partitions))
 	}
 	if refusal := checkRoom(v, spec, partitions); refusal != nil {
 		return refusal

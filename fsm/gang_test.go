@@ -9,9 +9,11 @@ import (
 )
 
 // gangRig has six nodes: n1 to n4 at switch s1 in blocks of two, n5 and n6 at s2 in a block; n4 has another driver; n6 reports where it is.
-func gangRig(t *testing.T) *rig {
+func gangRig(t *testing.T) *rig { return gangRigAt(t, MaxLevel) }
+
+func gangRigAt(t *testing.T, featureLevel uint32) *rig {
 	r := newRig(t)
-	r.boot()
+	r.bootAt(featureLevel)
 	r.must(root, &logv1.Configure{Configuration: &apiv1.Configuration{
 		ClusterName: "test", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}},
 		Settings: &apiv1.Settings{Switches: []*apiv1.Switch{
@@ -123,7 +125,7 @@ func TestComponentsHaveNodesOfTheirOwn(t *testing.T) {
 }
 
 func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
-	r := gangRig(t)
+	r := gangRigAt(t, lastEstimatingLevel)
 	for _, c := range []struct {
 		asks *apiv1.ResourceRequest
 		want string
@@ -160,7 +162,7 @@ func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
 }
 
 func TestWhatNeverFitsWithItsSparesOrInItsReservationIsRefused(t *testing.T) {
-	r := reservedRig(t, 4)
+	r := rigWithNodes(t, lastEstimatingLevel, 4)
 	r.must(root, creating(r.reservation("course", 1, 3, "n[1-2]", "alice")))
 	for _, c := range []struct {
 		in                   string

@@ -14,7 +14,7 @@ import (
 
 func TestLaunchOptionsAreCheckedWithASentence(t *testing.T) {
 	r := newRig(t)
-	r.boot()
+	r.bootAt(lastEstimatingLevel)
 	spec := nodeSpec("n1", 8, 4)
 	spec.Gres = []*apiv1.Gres{{Name: "ib", Type: "hdr", Count: 1}, {Name: "ib", Type: "ndr", Count: 1}}
 	spec.Gpus[3].Type = "2g.24gb"

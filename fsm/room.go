@@ -12,6 +12,47 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
+// checkSpares refuses spare nodes for a heterogeneous job.
+func checkSpares(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
+	hasSpares := spec.Recovery.GetSpares() > 0 || spec.Recovery.GetSparePercent() > 0
+	if hasSpares && len(spec.Resources.GetComponents()) > 0 {
+		return refuse("REQUEST_INVALID", "spares", "a heterogeneous job can have no spare nodes; a free node takes the place of one that it loses")
+	}
+	return nil
+}
+
+// checkReservationTimes refuses a job whose time limit fits into none of the reservations that it names.
+func checkReservationTimes(v *View, spec *apiv1.JobSpec, partitions []*apiv1.Partition) *apiv1.ErrorDetail {
+	var first *apiv1.ErrorDetail
+	for _, name := range WantedReservations(spec) {
+		refusal := checkReservationTime(v, v.Entry(state.EntryReservation.Key(name)).GetReservation(), spec, partitions)
+		if refusal == nil {
+			return nil
+		}
+		first = cmp.Or(first, refusal)
+	}
+	return first
+}
+
+func checkReservationTime(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, partitions []*apiv1.Partition) *apiv1.ErrorDetail {
+	if r == nil || r.Flex {
+		return nil
+	}
+	limit := Unlimited
+	for _, p := range partitions {
+		limit = min(limit, timeLimit(spec.TimeLimitS, p))
+	}
+	span := reserve.First(r)
+	if reserve.Period(r) == 0 {
+		span.Begin = max(span.Begin, v.Now().GetSeconds(), spec.BeginTime.GetSeconds())
+	}
+	if left := max(span.End-span.Begin, 0); int64(limit) > left {
+		return refuse("TIME_LIMIT_INVALID", "reservation "+r.Name, "asks for %s; reservation %s has room for %s: give it a shorter --time", duration(limit), r.Name,
+			duration(uint32(left)))
+	}
+	return nil
+}
+
 // checkRoom says why a job never fits with its spares into any of its partitions, or into any of the reservations that it asks for.
 func checkRoom(v *View, spec *apiv1.JobSpec, partitions []*apiv1.Partition) *apiv1.ErrorDetail {
 	if spec.Recovery == nil && spec.Reservation == "" || v.NodeCount() == 0 {
@@ -19,8 +60,8 @@ func checkRoom(v *View, spec *apiv1.JobSpec, partitions []*apiv1.Partition) *api
 	}
 	nodes := max(shape.Of(spec.Resources).NodesMin, 1)
 	spares := uint64(spec.Recovery.GetSpares()) + (nodes*uint64(spec.Recovery.GetSparePercent())+99)/100
-	if spares > 0 && len(spec.Resources.GetComponents()) > 0 {
-		return refuse("REQUEST_INVALID", "spares", "a heterogeneous job can have no spare nodes; a free node takes the place of one that it loses")
+	if refusal := checkSpares(spec); refusal != nil {
+		return refusal
 	}
 	largest := slices.MaxFunc(partitions, func(a, b *apiv1.Partition) int { return v.PartitionSize(a.Name) - v.PartitionSize(b.Name) }).Name
 	if size := v.PartitionSize(largest); spares > 0 && nodes+spares > uint64(size) {
@@ -41,7 +82,7 @@ func checkRoomIn(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, partitions 
 	if r == nil || r.Flex {
 		return nil
 	}
-	subject, usable, limit := "reservation "+r.Name, uint64(0), Unlimited
+	subject, usable := "reservation "+r.Name, uint64(0)
 	for _, p := range partitions {
 		n := uint64(0)
 		for _, number := range r.Nodes {
@@ -49,7 +90,7 @@ func checkRoomIn(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, partitions 
 				n++
 			}
 		}
-		usable, limit = max(usable, min(n, uint64(max(len(r.Nodes)-int(r.Spares), 0)))), min(limit, timeLimit(spec.TimeLimitS, p))
+		usable = max(usable, min(n, uint64(max(len(r.Nodes)-int(r.Spares), 0))))
 	}
 	if nodes > usable {
 		return refuse("NODES_TOO_MANY", subject, "asks for %d nodes; reservation %s has %d that it could use", nodes, r.Name, usable)
@@ -59,14 +100,7 @@ func checkRoomIn(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, partitions 
 			return refuse("RESOURCES_IMPOSSIBLE", subject, "asks for node %s, which is not in reservation %s", name, r.Name)
 		}
 	}
-	span := reserve.First(r)
-	if reserve.Period(r) == 0 {
-		span.Begin = max(span.Begin, v.Now().GetSeconds(), spec.BeginTime.GetSeconds())
-	}
-	if left := max(span.End-span.Begin, 0); int64(limit) > left {
-		return refuse("TIME_LIMIT_INVALID", subject, "asks for %s; reservation %s has room for %s: give it a shorter --time", duration(limit), r.Name, duration(uint32(left)))
-	}
-	return nil
+	return checkReservationTime(v, r, spec, partitions)
 }
 
 // longestRow returns the most nodes that follow one another in the order of names, all fit, and have those among them that must be.

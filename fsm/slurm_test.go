@@ -54,7 +54,7 @@ func TestAPriorityReleasesAndZeroHolds(t *testing.T) {
 }
 
 func TestRequestsThatCannotBeMeantAreRefused(t *testing.T) {
-	r := twoNodes(t)
+	r := rigWithNodes(t, lastEstimatingLevel, 3)
 	for want, request := range map[string]*apiv1.ResourceRequest{
 		"node nosuch does not exist":            {Exclude: []string{"nosuch"}},
 		"excludes every node of partition main": {Exclude: []string{"n1", "n2", "n3"}},

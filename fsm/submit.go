@@ -105,12 +105,7 @@ func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
 	}
 	s := &apiv1.JobStatus{
 		State: jobPending, SubmitTime: m.now(), EligibleTime: m.now(), Partition: partition.Name,
-		Priority: priorityOf(spec), TimeLimitS: timeLimit(spec.TimeLimitS, partition),
-	}
-	if m.s.Level() >= level.Arrays { // Of several partitions the longest: it is not known where the job starts, and it must not be killed there by the limit of another.
-		for _, name := range spec.Partitions {
-			s.TimeLimitS = max(s.TimeLimitS, timeLimit(spec.TimeLimitS, m.s.Partition(name)))
-		}
+		Priority: priorityOf(spec), TimeLimitS: firstTimeLimit(&m.s.View, spec, partition),
 	}
 	if spec.BeginTime != nil && later(spec.BeginTime, m.now()) {
 		s.EligibleTime, s.Reason = spec.BeginTime, apiv1.WaitReason_WAIT_REASON_BEGIN_TIME
@@ -122,6 +117,18 @@ func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
 		s.Held, s.Reason, s.EligibleTime = heldByUser, apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER, nil
 	}
 	return s
+}
+
+// firstTimeLimit returns the time limit of a new job, given its first partition. Of several partitions it takes the longest limit:
+// it is not known where the job starts, and it must not be killed there by the limit of another.
+func firstTimeLimit(v *View, spec *apiv1.JobSpec, first *apiv1.Partition) uint32 {
+	limit := timeLimit(spec.TimeLimitS, first)
+	if v.Level() >= level.Arrays {
+		for _, name := range spec.Partitions {
+			limit = max(limit, timeLimit(spec.TimeLimitS, v.Partition(name)))
+		}
+	}
+	return limit
 }
 
 // timeLimit returns the limit in force for one asked for, in seconds.

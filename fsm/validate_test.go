@@ -11,7 +11,7 @@ import (
 
 func TestImpossibleJobsAreRefusedWithTheSentence(t *testing.T) {
 	r := newRig(t)
-	r.boot()
+	r.bootAt(lastEstimatingLevel)
 	configuration := testConfiguration()
 	configuration.Partitions = append(configuration.Partitions,
 		&apiv1.Partition{Name: "gpu", Nodes: "g[1-2]", MaxTimeS: 7200, MaxNodes: 1},
@@ -180,7 +180,7 @@ func testStepsStayWithinTheAllocation(t *testing.T, level uint32) {
 }
 
 func TestGPUsInAllAreTakenIfTheyCanBeSpread(t *testing.T) {
-	r := reservedRig(t, 2) // 8 CPUs and 4 GPUs each
+	r := rigWithNodes(t, lastEstimatingLevel, 2) // 8 CPUs and 4 GPUs each
 	for _, c := range []struct {
 		gpus, nodes, tasks uint32
 		refusal            string

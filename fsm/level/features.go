@@ -108,4 +108,6 @@ const (
 	// StorageOutages records a job's mounts, and lets a job wait for storage or the name service without using up launch tries
 	// or draining nodes.
 	StorageOutages = 8
+	// PlannerDecidesFit leaves it to the planner whether a request fits the nodes. Apply checks only form and policy.
+	PlannerDecidesFit = 8
 )

@@ -193,6 +193,10 @@ func (s *State) PutNode(n *apiv1.Node) {
 		s.admit(n, old.Spec)
 		s.indexFeatures(n, old.Spec.Features)
 	}
+	specChanged := old == nil || old.Spec != n.Spec
+	if at := RevOf(n.Revision); specChanged && at.Compare(s.nodeSpecsAt) > 0 {
+		s.nodeSpecsAt = at
+	}
 	if Ailing(n) {
 		s.ailing.Put(n.Number)
 	} else if old != nil && Ailing(old) {

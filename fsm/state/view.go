@@ -71,12 +71,13 @@ type View struct {
 	uploadKeys []BlobKey
 
 	// horizon is the newest revision at which removals have been forgotten: changes are complete only after it.
-	horizon    Rev
-	clusterRev Rev // last ChangeCluster
-	entriesAt  [entryKinds]Rev
-	partitions []*partition
-	network    *fabric.Map
-	digest     uint64
+	horizon     Rev
+	clusterRev  Rev // last ChangeCluster
+	entriesAt   [entryKinds]Rev
+	nodeSpecsAt Rev
+	partitions  []*partition
+	network     *fabric.Map
+	digest      uint64
 }
 
 // Revision returns the revision of the last command applied; nil before the first.
@@ -110,6 +111,10 @@ func (v *View) Configuration() *apiv1.Configuration { return v.configuration }
 
 // ConfigurationRevision returns when the configuration was set.
 func (v *View) ConfigurationRevision() *apiv1.Revision { return v.configuredAt }
+
+// NodeSpecsChanged returns a revision that rises whenever a node registers or reports its hardware again. It serves to invalidate
+// caches. It is not part of the state: a replica that restored a snapshot may return a later one.
+func (v *View) NodeSpecsChanged() Rev { return v.nodeSpecsAt }
 
 // Settings returns the settings with every 0 replaced by its default.
 func (v *View) Settings() *apiv1.Settings { return v.settings }

@@ -59,10 +59,22 @@ func (s *Server) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobReque
 		passed.JobIds, passed.Elements = nil, nil
 	}
 	op := &logv1.UpdateJobs{Request: passed}
-	if view.Settings().GetSubmitHook() != "" && view.Level() >= level.CheckedUpdates && !stopsJobs(request) {
+	// Apply repeats neither the hook's nor the planner's verdict. HookSaw makes it refuse a job that another such update changed meanwhile.
+	askedHook := view.Settings().GetSubmitHook() != "" && !stopsJobs(request)
+	if view.Level() >= level.CheckedUpdates && (askedHook || changesFit(request)) {
 		op.HookSaw = view.Revision()
 	}
 	return op, r, nil
+}
+
+// changesFit reports whether a request changes which nodes a job needs or may use.
+func changesFit(request *apiv1.UpdateJobRequest) bool {
+	switch request.Change.(type) {
+	case *apiv1.UpdateJobRequest_Resources, *apiv1.UpdateJobRequest_Partition, *apiv1.UpdateJobRequest_Reservation:
+		return true
+	default:
+		return false
+	}
 }
 
 // stopsJobs reports whether a request holds, suspends or resumes jobs, about which the hook is not asked.

@@ -110,7 +110,7 @@ type Control struct {
 	mu     sync.Mutex
 	reign  *reign
 	status apiv1.SchedulerStatus // of the last reign; guarded by mu
-	reach  reach
+	fit    fitChecker
 }
 
 // New returns a Control that does not lead yet. It starts nothing.

@@ -45,6 +45,11 @@ func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
 // SetPolicy chooses how jobs may pass others that wait. Leaders have sched.Promises.
 func (m *Manual) SetPolicy(p sched.Policy) { m.r.c.limits.Policy = p }
 
+// CheckFit is Control.CheckFit, which a server calls before it proposes a job.
+func (m *Manual) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	return m.r.c.CheckFit(v, spec, owner)
+}
+
 // Plan places jobs and says why others wait. It returns nothing while the outcome of a placement is not known; see Placed.
 func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	if !v.Bootstrapped() || len(m.waits) > 0 {

@@ -180,14 +180,11 @@ func (m *mirror) node(v *fsm.View, number uint32) bool {
 		h = hardwareOf(s)
 		m.hardware[id] = h
 	}
-	place := v.Place(s)
-	node := sched.Node{
-		ID: id, Name: s.Name, Epoch: n.Epoch, Reason: n.Reason, CPUs: s.Cpus, Cores: shape.CoresOf(s), MemoryMB: s.MemoryMb,
-		UsedCPUs: n.CpusAllocatedMask, UsedGPUs: n.GpusAllocatedMask, UsedMemoryMB: n.MemoryAllocatedMb, Owners: len(n.Owners),
-		UnusableCPUs: n.CpusUnusableMask, UnusableGPUs: n.GpusUnusableMask, UsedGres: shares(n.GresAllocated),
-		GPUs: h.gpus, Wiring: h.wiring, NearCPUs: h.near, Gres: h.gres, Suspect: n.Suspect, LentCPUs: n.CpusLentMask,
-		Block: place.Block, Switches: place.Switches, Features: s.Features, Profile: strings.Join(s.Profile, ", "),
-	}
+	node := idleNode(v, id, h)
+	node.Epoch, node.Reason, node.Suspect = n.Epoch, n.Reason, n.Suspect
+	node.UsedCPUs, node.UsedGPUs, node.UsedGres = n.CpusAllocatedMask, n.GpusAllocatedMask, shares(n.GresAllocated)
+	node.UsedMemoryMB, node.LentCPUs, node.Owners = n.MemoryAllocatedMb, n.CpusLentMask, len(n.Owners)
+	node.UnusableCPUs, node.UnusableGPUs = n.CpusUnusableMask, n.GpusUnusableMask
 	ailments(n, &node)
 	node.Degraded = node.Degraded || n.LaunchFailures > 0 // Else a job spends all its tries on the node that stays free.
 	switch {
@@ -206,22 +203,36 @@ func (m *mirror) node(v *fsm.View, number uint32) bool {
 	return !known || old != s.Name
 }
 
+// idleNode translates a node as if it were up, healthy and empty.
+func idleNode(v *fsm.View, id sched.NodeID, h hardware) sched.Node {
+	s := h.spec
+	place := v.Place(s)
+	return sched.Node{
+		ID: id, Name: s.Name, CPUs: s.Cpus, Cores: shape.CoresOf(s), MemoryMB: s.MemoryMb,
+		GPUs: h.gpus, Wiring: h.wiring, NearCPUs: h.near, Gres: h.gres,
+		Block: place.Block, Switches: place.Switches, Features: s.Features, Profile: strings.Join(s.Profile, ", "),
+	}
+}
+
 func (m *mirror) partitions(v *fsm.View) {
 	var all []sched.Partition
 	for _, p := range v.Configuration().GetPartitions() {
-		part := sched.Partition{
-			Name: p.Name, Tier: p.PriorityTier, Down: p.Down, Exclusive: p.Exclusive, MaxNodes: p.MaxNodes, MaxTimeS: p.MaxTimeS,
-			DefaultMemoryPerCPUMB: p.DefaultMemoryPerCpuMb,
-		}
-		if set := v.PartitionNodes(p.Name); set != nil {
-			for number := range set.All() {
-				part.Nodes = append(part.Nodes, sched.NodeID(number))
-			}
-		}
-		all = append(all, part)
+		all = append(all, partitionOf(v, p))
 	}
 	m.view.SetPartitions(all)
 	m.configured = v.ConfigurationRevision()
+}
+
+// partitionOf translates a partition with its registered nodes.
+func partitionOf(v *fsm.View, p *apiv1.Partition) sched.Partition {
+	part := sched.Partition{
+		Name: p.Name, Tier: p.PriorityTier, Down: p.Down, Exclusive: p.Exclusive, MaxNodes: p.MaxNodes, MaxTimeS: p.MaxTimeS,
+		DefaultMemoryPerCPUMB: p.DefaultMemoryPerCpuMb,
+	}
+	for number := range v.PartitionNodes(p.Name).All() {
+		part.Nodes = append(part.Nodes, sched.NodeID(number))
+	}
+	return part
 }
 
 // job takes in a job if it waits, or begins again.

@@ -78,6 +78,11 @@ func (w *world) submit(i int) {
 		return
 	}
 	who := &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000 + t.User, Gid: 1000 + t.Group, Name: userOf(t)}
+	if refusal := w.checkSpec(spec, who); refusal != nil {
+		w.out.Outcomes[i].Refused = refusal.Sentence
+		w.left--
+		return
+	}
 	w.propose(who, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{
 		Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{{Sha256: scriptSum, Data: script}}}}}, func(r *logv1.Result) {
 		refusal := r.Refusal
@@ -91,6 +96,14 @@ func (w *world) submit(i int) {
 		}
 		w.jobs[r.Submitted[0].JobId] = &job{index: i}
 	})
+}
+
+// checkSpec refuses a job as a server would before proposing it.
+func (w *world) checkSpec(spec *apiv1.JobSpec, who *apiv1.Principal) *apiv1.ErrorDetail {
+	if refusal, _ := fsm.ValidateSpec(w.view, spec, who); refusal != nil {
+		return refusal
+	}
+	return w.leader.CheckFit(w.view, spec, who)
 }
 
 // follow lets nodes do what the state wants of them: prepare what was placed, run what was started, end and clean up what is over.

@@ -1,0 +1,127 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/quota"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/sched"
+)
+
+// CheckFit answers "can this job ever run?" for a specification that fsm.ValidateSpec accepts. It returns nil if the planner could
+// place the job in one of its partitions with every node up and idle, and else the cause and a remedy. Any controller answers.
+//
+// Conditions that pass are no reason to refuse: nodes that are down, drained or busy, failed devices, a partition that is down or
+// whose MaxNodes is below --nodes, nodes of different profiles, and --switches. While a partition names nodes that have never
+// registered, their size is unknown, and only the number of nodes and the request itself are checked.
+func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	if v.NodeCount() == 0 {
+		return nil
+	}
+	draft := fsm.Draft(v, spec, owner)
+	if draft == nil {
+		return nil
+	}
+	job := waitingJob(v, draft)
+	var refusal *apiv1.ErrorDetail
+	for _, partition := range job.Partitions {
+		for _, reservation := range usableReservations(v, spec) {
+			query := fitQuery{
+				resources: spec.Resources, request: job.Request, partition: partition, reservation: reservation,
+				limits: jobLimits(v, draft, partition),
+			}
+			why := c.fit.check(v, &query)
+			if why == nil && len(job.Partitions) > 1 {
+				why = checkMaxTime(v.Partition(partition), job.TimeLimitS)
+			}
+			if why == nil {
+				return nil
+			}
+			refusal = closerToRunning(refusal, why)
+		}
+	}
+	// Cached refusals are shared, and callers may edit theirs.
+	return &apiv1.ErrorDetail{Reason: refusal.Reason, Subject: refusal.Subject, Sentence: refusal.Sentence}
+}
+
+// fitQuery asks whether one request fits one partition.
+type fitQuery struct {
+	// request is the planner's translation of resources, with the job's spare nodes.
+	resources *apiv1.ResourceRequest
+	request   sched.Request
+	partition string
+	// reservation is the advance reservation that confines the job; empty if it may use the whole partition.
+	reservation string
+	// limits bound the size of one job.
+	limits []sched.Quota
+}
+
+// job returns a planner's job that makes the given request in the query's reservation.
+func (q *fitQuery) job(request sched.Request, partition string) sched.Job {
+	job := sched.Job{Request: request, Partitions: []string{partition}}
+	if q.reservation != "" {
+		job.Windows, job.Windowed = []string{q.reservation}, true
+	}
+	return job
+}
+
+// wholePartition is what usableReservations returns for a job that no reservation confines.
+var wholePartition = []string{""}
+
+// usableReservations returns the reservations in one of which the job must fit. It is never empty.
+func usableReservations(v *fsm.View, spec *apiv1.JobSpec) []string {
+	wanted := fsm.WantedReservations(spec)
+	isFlex := func(name string) bool { return v.Entry(state.EntryReservation.Key(name)).GetReservation().GetFlex() }
+	if len(wanted) == 0 || slices.ContainsFunc(wanted, isFlex) {
+		return wholePartition
+	}
+	longEnough := slices.DeleteFunc(slices.Clone(wanted), func(name string) bool {
+		single := state.CopyJobSpec(spec)
+		single.Reservation = name
+		return fsm.CheckReach(v, single) != nil
+	})
+	if len(longEnough) == 0 {
+		return wanted
+	}
+	return longEnough
+}
+
+// jobLimits returns the account, user and QOS limits on the size of one job in a partition.
+func jobLimits(v *fsm.View, job *apiv1.Job, partition string) []sched.Quota {
+	if !quota.Enforced(v) {
+		return nil
+	}
+	var limits []sched.Quota
+	for _, q := range quota.Of(v, v.Sums().SubjectIn(job, partition)) {
+		if each, bounded := q.Each(); bounded {
+			limits = append(limits, sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Each: useOf(each), BoundsEach: true})
+		}
+	}
+	return limits
+}
+
+// checkMaxTime rules out one of several partitions. A job has one time limit, which may come from another of its partitions.
+func checkMaxTime(p *apiv1.Partition, limitS uint32) *apiv1.ErrorDetail {
+	if p.MaxTimeS == 0 || limitS <= p.MaxTimeS {
+		return nil
+	}
+	most := time.Duration(p.MaxTimeS) * time.Second
+	return &apiv1.ErrorDetail{Reason: "TIME_LIMIT_INVALID", Subject: "partition " + p.Name, Sentence: fmt.Sprintf(
+		"the job fits partition %s, but its time limit exceeds the %s allowed there; set a shorter --time", p.Name, most)}
+}
+
+// closerToRunning chooses which of two refusals to report: the first, unless the second found the nodes sufficient.
+func closerToRunning(first, second *apiv1.ErrorDetail) *apiv1.ErrorDetail {
+	nodesSuffice := func(d *apiv1.ErrorDetail) bool {
+		return d.GetReason() == "LIMIT_EXCEEDED" || d.GetReason() == "TIME_LIMIT_INVALID"
+	}
+	if nodesSuffice(second) && !nodesSuffice(first) {
+		return second
+	}
+	return cmp.Or(first, second)
+}

@@ -1,0 +1,129 @@
+package control
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/shape"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// maxFitVerdicts bounds the request classes whose verdict is cached. For each class with a constraint the planner keeps about one
+// byte per node, so this allows 50 MB at 10,000 nodes. A full cache starts again from nothing.
+const maxFitVerdicts = 4096
+
+// fitChecker caches the planner's verdicts by request class. The zero value is ready to use.
+type fitChecker struct {
+	// planning guards cluster and is taken before mu. Cached verdicts do not wait for it.
+	planning sync.Mutex
+	cluster  *idleCluster
+
+	// mu guards the fields below. Invariant: they change only while planning is held too, and verdicts hold for inventory.
+	mu        sync.RWMutex
+	inventory inventory
+	verdicts  map[fitClass]fitVerdict
+}
+
+// inventory identifies everything in the state that a verdict depends on and that is not part of the request class.
+type inventory struct{ nodeSpecs, configuration, reservations state.Rev }
+
+func inventoryOf(v *fsm.View) inventory {
+	return inventory{v.NodeSpecsChanged(), state.RevOf(v.ConfigurationRevision()), v.EntriesChanged(state.EntryReservation)}
+}
+
+// fitClass is a hash of a query. Its size is fixed although a request may list 20,000 nodes.
+type fitClass [sha256.Size]byte
+
+// class hashes the whole resource request, so that a new job option needs no change here.
+func (q *fitQuery) class() fitClass {
+	key := make([]byte, 0, 256)
+	for _, text := range []string{q.partition, q.reservation} {
+		key = append(append(key, text...), 0)
+	}
+	for _, number := range []uint32{q.request.Spares, q.request.SparePercent, uint32(len(q.limits))} {
+		key = binary.BigEndian.AppendUint32(key, number)
+	}
+	for _, limit := range q.limits {
+		key = fmt.Appendf(key, "%q%d", limit.Name, limit.Each)
+	}
+	// The only error is invalid UTF-8, which decoding the request has ruled out.
+	key, _ = proto.MarshalOptions{Deterministic: true}.MarshalAppend(key, q.resources)
+	return sha256.Sum256(key)
+}
+
+type fitVerdict struct {
+	// refusal is nil if the request fits.
+	refusal *apiv1.ErrorDetail
+	// survivesNewNodes is set if more nodes cannot change the verdict. While thousands of nodes register, this spares
+	// each submission a new index of all nodes.
+	survivesNewNodes bool
+}
+
+// check returns the refusal of a query, or nil. The caller must not change the result.
+func (f *fitChecker) check(v *fsm.View, q *fitQuery) *apiv1.ErrorDetail {
+	class := q.class()
+	if verdict, known := f.lookUp(v, class); known {
+		return verdict.refusal
+	}
+	f.planning.Lock()
+	defer f.planning.Unlock()
+	f.catchUp(v)
+	verdict, known := f.verdicts[class]
+	if known {
+		return verdict.refusal
+	}
+	verdict.refusal = f.cluster.judge(q)
+	// A new node may interrupt a contiguous range, be the last one whose size was unknown, or take a share that no spare can hold.
+	hasSpares := q.request.Spares > 0 || q.request.SparePercent > 0
+	contiguous := slices.ContainsFunc(shape.Components(q.resources), (*apiv1.ResourceRequest).GetContiguous)
+	verdict.survivesNewNodes = verdict.refusal == nil && !contiguous && !hasSpares && f.cluster.knowsNodes(q)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.verdicts[class] = verdict
+	return verdict.refusal
+}
+
+func (f *fitChecker) lookUp(v *fsm.View, class fitClass) (verdict fitVerdict, known bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	verdict, known = f.verdicts[class]
+	return verdict, known && f.inventory == inventoryOf(v)
+}
+
+// catchUp brings the idle cluster up to v, drops the verdicts that may have changed, and makes room for one more. A caller
+// whose view is older than the idle cluster gets the newer answer.
+func (f *fitChecker) catchUp(v *fsm.View) {
+	current := inventoryOf(v)
+	startAgain := f.cluster == nil || len(f.verdicts) >= maxFitVerdicts
+	var change inventoryChange
+	switch {
+	case startAgain:
+		f.cluster = newIdleCluster(v)
+		change = changedOtherwise
+	case current == f.inventory || fsm.CompareRevisions(v.Revision(), f.cluster.revision) < 0:
+		return
+	default:
+		change = f.cluster.update(v, current.configuration != f.inventory.configuration)
+		if current.configuration != f.inventory.configuration || current.reservations != f.inventory.reservations {
+			change = changedOtherwise
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.inventory = current
+	switch change {
+	case nothingChanged:
+	case nodesAdded:
+		maps.DeleteFunc(f.verdicts, func(_ fitClass, verdict fitVerdict) bool { return !verdict.survivesNewNodes })
+	case changedOtherwise:
+		f.verdicts = map[fitClass]fitVerdict{}
+	}
+}
