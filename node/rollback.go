@@ -188,7 +188,7 @@ func (a *Agent) reportRollback(lost []uint32) {
 	}
 	reason := "state rollback detected on the controllers"
 	if len(r.ended) > 0 {
-		reason += fmt.Sprintf("; jobs that it did not know were ended here: %v", r.ended[:min(len(r.ended), maxNamedJobs)])
+		reason += fmt.Sprintf("; jobs missing from the restored state were terminated here: %v", r.ended[:min(len(r.ended), maxNamedJobs)])
 	}
 	found := []*apiv1.Condition{{
 		Owner: ownerHistory, Code: codeRolledBack, Severity: conditions.Info, Reason: health.Line(reason), Clears: "see `muster cluster status`",

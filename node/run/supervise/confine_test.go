@@ -197,7 +197,7 @@ func TestGroupsThatCannotBeMadeFailThePreparation(t *testing.T) {
 		Roots: []*supervisorv1.ControlRoot{{Controller: cgroup.Unified, Path: "/proc/no/such"}}}
 	s := launch(t, normal, plan)
 	if state := s.ended(); state.GetPhase() != supervisorv1.Phase_PHASE_FAILED || state.GetUsersFault() ||
-		!strings.Contains(state.GetSentence(), "control group") {
+		!strings.Contains(state.GetSentence(), "cgroup") {
 		t.Errorf("state %v", state)
 	}
 }
