@@ -69,7 +69,7 @@ func (s *Server) submit(ctx context.Context, request *apiv1.SubmitJobsRequest) (
 	}
 	if refused && s.answered(ctx, command) {
 		return nil, rpc.Refuse(connect.CodeAborted, "ANSWERED_BEFORE", request.RequestId,
-			"this request was carried out before, but would be refused in part now: look at your jobs instead of repeating it")
+			"this request was already executed, but part of it would be refused now: check your jobs instead of repeating it")
 	}
 	return s.store(ctx, command, submissions)
 }
@@ -239,7 +239,7 @@ func (s *Server) store(ctx context.Context, command *logv1.Command, all []*submi
 		}
 		if len(result.Submitted) != len(submissions) {
 			return nil, rpc.Refuse(connect.CodeAborted, "ANSWERED_BEFORE", command.RequestId, fmt.Sprintf(
-				"this request was carried out before, with %d jobs where there are %d now: look at your jobs instead of repeating it",
+				"this request was already executed, with %d jobs instead of %d: check your jobs instead of repeating it",
 				len(result.Submitted), len(submissions)))
 		}
 		for i, sub := range submissions {

@@ -24,10 +24,10 @@ import (
 )
 
 // ErrNotLeading is returned where this controller does not lead (any more). Ask the leader; nothing was granted or decided.
-var ErrNotLeading = errors.New("this controller does not lead")
+var ErrNotLeading = errors.New("this controller is not the leader")
 
 // ErrBlocked is returned while nothing may be decided because the controllers' digests differ without a majority.
-var ErrBlocked = errors.New("the controllers' states differ and no majority agrees: nothing is decided until an operator restores one")
+var ErrBlocked = errors.New("the controllers' states differ and no majority agrees: scheduling is halted until an operator restores one")
 
 // RefusedError is a decision not to do what was asked; the detail is for the caller.
 type RefusedError struct{ Detail *apiv1.ErrorDetail }
@@ -188,7 +188,7 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 	} {
 		group.Go(func() error {
 			if err := duty.do(ctx); err != nil && ctx.Err() == nil {
-				return fmt.Errorf("duty %s of term %d: %w", duty.name, term, err)
+				return fmt.Errorf("control loop %s of term %d: %w", duty.name, term, err)
 			}
 			return nil
 		})
@@ -247,7 +247,7 @@ func (r *reign) alarm(key, sentence string) {
 	case sentence != "" && old == "":
 		r.log.Error("alarm", "alarm", key, "sentence", sentence)
 	case sentence == "" && old != "":
-		r.log.Info("alarm is over", "alarm", key)
+		r.log.Info("alarm cleared", "alarm", key)
 	}
 }
 

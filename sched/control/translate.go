@@ -160,7 +160,7 @@ func (m *mirror) plan(at sched.Time, limits sched.Limits) *sched.Decisions {
 }
 
 // untested is why a node gets no new work after a failure was charged to it.
-const untested = "a failure was charged to it, and its checks have not passed since"
+const untested = "a job failure was attributed to it, and its health checks have not passed since"
 
 // node takes in a node; true if the partitions must be looked at again.
 func (m *mirror) node(v *fsm.View, number uint32) bool {
