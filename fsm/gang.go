@@ -207,7 +207,7 @@ func checkReach(v *View, r *apiv1.ResourceRequest, p *apiv1.Partition) *apiv1.Er
 	case seats.Left() > 0:
 		return impossible("counts nodes with the features %s; partition %s lacks %d of them", r.Constraint, p.Name, seats.Left())
 	case segment > 0 && fabric.MostInSegments(areas, segment) < need:
-		return impossible("asks for %d nodes, each %d of them in one block; the blocks of partition %s have room for %d nodes in such segments",
+		return impossible("asks for %d nodes, each %d of them in one block; the blocks of partition %s can hold %d nodes in such segments",
 			need, segment, p.Name, fabric.MostInSegments(areas, segment))
 	case switches > 0 && fabric.MostAtSwitches(areas, switches) < need:
 		return impossible("asks for %d nodes at %d switches; in partition %s so many switches have %d nodes at most", need, switches, p.Name,

@@ -137,7 +137,7 @@ func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
 		{&apiv1.ResourceRequest{NodesMin: 4, Constraint: "[r1|r2]"}, "partition main has 3"},
 		{&apiv1.ResourceRequest{NodesMin: 4, Constraint: "b*3"}, "lacks 1 of them"},
 		{&apiv1.ResourceRequest{NodesMin: 3, Segment: 2}, "asks for 3 nodes in segments of 2, which does not divide them; ask for 2 nodes"},
-		{&apiv1.ResourceRequest{NodesMin: 3, Segment: 3}, "have room for 0 nodes"},
+		{&apiv1.ResourceRequest{NodesMin: 3, Segment: 3}, "can hold 0 nodes"},
 		{&apiv1.ResourceRequest{NodesMin: 5, Switches: 1}, "so many switches have 4 nodes at most"},
 		{&apiv1.ResourceRequest{NodesMin: 1, Components: []*apiv1.ResourceRequest{{}}}, "besides its components"},
 		{&apiv1.ResourceRequest{Components: []*apiv1.ResourceRequest{{}, {NodesMin: 7}}}, "asks for 8 nodes for all its components; partition main has 6"},

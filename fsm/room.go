@@ -47,7 +47,7 @@ func checkReservationTime(v *View, r *apiv1.Reservation, spec *apiv1.JobSpec, pa
 		span.Begin = max(span.Begin, v.Now().GetSeconds(), spec.BeginTime.GetSeconds())
 	}
 	if left := max(span.End-span.Begin, 0); int64(limit) > left {
-		return refuse("TIME_LIMIT_INVALID", "reservation "+r.Name, "asks for %s; reservation %s has room for %s: give it a shorter --time", duration(limit), r.Name,
+		return refuse("TIME_LIMIT_INVALID", "reservation "+r.Name, "asks for %s; reservation %s allows at most %s: give it a shorter --time", duration(limit), r.Name,
 			duration(uint32(left)))
 	}
 	return nil
