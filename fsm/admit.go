@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/accounts"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -180,7 +181,7 @@ func Barred(v *View, job *apiv1.Job, partition string) *apiv1.ErrorDetail {
 
 // checkQuotas says which limit a placement would exceed.
 func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail {
-	if m.s.Level() < level.Accounts || m.faults.IgnoreQuotas {
+	if m.s.Level() < level.Accounts || planted.Active(m.faults.IgnoreQuotas) {
 		return nil
 	}
 	next := &apiv1.Attempt{Placement: p.Placement, State: attemptPreparing, TimeLimitS: job.Status.TimeLimitS}

@@ -11,9 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
@@ -72,7 +71,8 @@ type Peers interface {
 	Quarantine(ctx context.Context, member string, request *peerv1.QuarantineRequest) error
 }
 
-// Faults are bugs planted on purpose, to see that tests of the guarantees fail then. No program sets any.
+// Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
+// The set is frozen: plant new bugs with `go test -overlay`. See package planted.
 type Faults struct {
 	// GrantWithoutCommit acknowledges liveness at once (breaks the lease of section 5 of the design).
 	GrantWithoutCommit bool
