@@ -80,7 +80,7 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 		number("SLURM_NTASKS", uint64(status.GetNumTasks()))
 		number("SLURM_NPROCS", uint64(status.GetNumTasks()))
 	}
-	maps.Copy(set, submit.Salloc.StepDefaults(r.options, spec))
+	maps.Copy(set, submit.Salloc.StepDefaults(r.options, r.spec))
 	if ask.GetOneThreadPerCore() {
 		set["SLURM_THREADS_PER_CORE"] = "1"
 	}

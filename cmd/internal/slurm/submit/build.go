@@ -102,16 +102,15 @@ func Merge(line, env, script *option.Set) *option.Set {
 
 // hideGroups drops from lower the options of every group that upper has an option of.
 func hideGroups(upper, lower *option.Set) {
-	rows := table()
 	hidden := map[string]bool{}
-	for i := range rows {
-		if rows[i].group != "" && upper.Has(rows[i].name) {
-			hidden[rows[i].group] = true
+	for _, r := range table() {
+		if r.group != "" && upper.Has(r.name) {
+			hidden[r.group] = true
 		}
 	}
-	for i := range rows {
-		if hidden[rows[i].group] {
-			lower.Drop(rows[i].name)
+	for _, r := range table() {
+		if hidden[r.group] {
+			lower.Drop(r.name)
 		}
 	}
 }

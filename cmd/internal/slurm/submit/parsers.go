@@ -99,7 +99,11 @@ func atLeast(low uint32) parser[uint32] {
 	return func(a argument) (uint32, error) {
 		n, err := value.Count(a.text, low)
 		if err != nil {
-			return 0, malformed(CodeRefused, "Invalid numeric value \"%s\" for --%s.", a.text, a.name)
+			return 0, &Error{
+				Text:  fmt.Sprintf("Invalid numeric value \"%s\" for --%s.", a.text, a.name),
+				Code:  CodeRefused,
+				cause: fmt.Errorf("expected a whole number from %d to %d", low, math.MaxInt32),
+			}
 		}
 		return n, nil
 	}

@@ -170,9 +170,9 @@ func (r *row) option(c Command) option.Option {
 func (c Command) rows() []*row {
 	all := table()
 	taken := make([]*row, 0, len(all))
-	for i := range all {
-		if c.isIn(all[i].commands) {
-			taken = append(taken, &all[i])
+	for _, r := range all {
+		if c.isIn(r.commands) {
+			taken = append(taken, r)
 		}
 	}
 	return taken

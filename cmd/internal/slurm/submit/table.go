@@ -1,7 +1,6 @@
 package submit
 
 import (
-	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -13,12 +12,14 @@ import (
 
 // table returns all rows, in the order of the help and of the setters. It is built on first use, so that squeue and the other
 // commands in the same binary do not pay for it.
-var table = sync.OnceValue(func() []row {
-	var rows []row
-	for _, s := range sections() {
-		rows = append(rows, s.rows...)
+var table = sync.OnceValue(func() []*row {
+	var rows []*row
+	for _, s := range append(sections(), section{rows: unsupportedRows()}) {
+		for i := range s.rows {
+			rows = append(rows, &s.rows[i])
+		}
 	}
-	return append(rows, unsupportedRows()...)
+	return rows
 })
 
 // section is a part of the table, and of docs/reference/job-options.md.
@@ -36,7 +37,8 @@ func sections() []section {
 		{"Placement", placementRows()},
 		{"Task launch", launchRows()},
 		{"Input and output", streamRows()},
-		{"Failures and checkpoints", failureRows()},
+		{"Failures", failureRows()},
+		{"Recovery and checkpoints", recoveryRows()},
 		{"The command itself", commandRows()},
 	}
 }
@@ -313,7 +315,7 @@ func streamRows() []row {
 
 func failureRows() []row {
 	noKillWords := map[string]bool{"": true, "1": true, "yes": true, "off": false, "no": false, "0": false}
-	return slices.Concat([]row{
+	return []row{
 		{name: "requeue", implied: "yes", commands: Sbatch | musterCommands, env: "SBATCH_REQUEUE",
 			help:   "recover from node failures automatically: self-fence on lost nodes and restart on others",
 			muster: variant{name: "recover"},
@@ -334,12 +336,12 @@ func failureRows() []row {
 			set: store(killOnBadExit, func(j *job, kill bool) { j.TaskOptions.KillOnBadExit = kill })},
 		{name: "wait", short: 'W', meta: "SECONDS", commands: Srun | MusterRun, env: "SLURM_WAIT",
 			help: "end the remaining tasks this long after the first one exits (0: never)"},
-	}, recoveryRows())
+	}
 }
 
 // recoveryRows are the options that package recovery declares and reads; see fillRecovery.
 func recoveryRows() []row {
-	var rows []row
+	rows := make([]row, 0, 2*len(recovery.Options))
 	for _, o := range recovery.Options {
 		r := row{name: o.Name, meta: o.Meta, repeats: o.Repeats, commands: allCommands, help: o.Help, extension: true}
 		if o.Restarts {

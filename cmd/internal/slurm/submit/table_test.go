@@ -253,7 +253,7 @@ func TestMusterErrorsNameTheFlagAndTheRemedy(t *testing.T) {
 	for word, want := range map[string]string{
 		"--memory=much":  `--memory "much": expected SIZE, for example 64G`,
 		"--tasks=-1":     `--tasks "-1": expected a whole number from 0 to 4294967295`,
-		"--segment=0":    `--segment "0": expected N, for example 4`,
+		"--segment=0":    `--segment "0": expected a whole number from 1`,
 		"--array=x":      `--array "x": `,
 		"--dependency=x": `--dependency "x": `,
 		"--nodelist=n[":  `--nodelist "n[": `,
