@@ -33,7 +33,7 @@ func TestJobsRunOnTheNodesThatTheyAskFor(t *testing.T) {
 	on("n3 n3 n4", "-n3", "--gpus=16", "-C", "b2")
 	on("n2 n2", "-n2", "--ntasks-per-node=1000", "-C", "b1")
 	on("n2 n3", "-N2", "--contiguous", "-w", "n2")
-	if out := c.Run(c.Dir, "srun", "-N3", "--segment=3", "true"); out.Code == 0 || !strings.Contains(out.Stderr, "have room for 0 nodes in such segments") {
+	if out := c.Run(c.Dir, "srun", "-N3", "--segment=3", "true"); out.Code == 0 || !strings.Contains(out.Stderr, "each 3 of them in one block") {
 		t.Errorf("three nodes in a block of two: exit %d, %s", out.Code, out.Stderr)
 	}
 	if out := c.Run(c.Dir, "srun", "--constraint=nosuch", "true"); out.Code == 0 || !strings.Contains(out.Stderr, "no node has the feature nosuch; there are b1, b2, s1, s2") {

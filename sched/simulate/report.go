@@ -82,7 +82,7 @@ func (r *Result) Report(cfg *Config) *Report {
 	}
 	slices.SortStableFunc(report.Refusals, func(a, b Refusal) int { return b.Jobs - a.Jobs })
 	if more := len(report.Refusals) - refusalsMost; more > 0 {
-		report.Refusals = append(report.Refusals[:refusalsMost], Refusal{fmt.Sprintf("(%d other sentences)", more), 0})
+		report.Refusals = append(report.Refusals[:refusalsMost], Refusal{fmt.Sprintf("(%d other messages)", more), 0})
 	}
 	return report
 }
