@@ -13,7 +13,7 @@ import (
 type arranger struct {
 	x *index
 	s *classShape
-	a *asks
+	a *constraints
 	// units is what each slot takes; 0: it can't be part.
 	units []uint32
 	// order has a number for each slot: the lowest is preferred.
@@ -32,17 +32,17 @@ func (x *index) arrange(s *classShape, from bitset, units func(s *classShape, sl
 	if s.parts != nil {
 		return x.gather(s, from, units, order, at)
 	}
-	g := &arranger{x: x, s: s, a: s.asks, units: make([]uint32, len(x.nodes)), order: order, at: at, must: newBitset(len(x.nodes))}
+	g := &arranger{x: x, s: s, a: s.constraints, units: make([]uint32, len(x.nodes)), order: order, at: at, must: newBitset(len(x.nodes))}
 	for _, slot := range s.include {
 		g.must.set(slot)
 	}
-	for w, word := range s.asks.union() {
+	for w, word := range s.constraints.union() {
 		for word &= from[w]; word != 0; word &= word - 1 {
 			slot := w<<6 + bits.TrailingZeros64(word)
 			g.units[slot] = units(s, slot)
 		}
 	}
-	for _, set := range s.asks.sets {
+	for _, set := range s.constraints.sets {
 		var slots []int
 		set.each(func(slot int) bool {
 			if g.units[slot] > 0 {

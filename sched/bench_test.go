@@ -74,7 +74,7 @@ func benchmarkPlan(b *testing.B, v *View, limits Limits) {
 	placed, considered, began := 0, 0, cpu()
 	for b.Loop() {
 		if limits.Refreshes < 0 {
-			v.promises = nil
+			v.backfill.reservations = nil
 		}
 		d := v.Plan(0, limits)
 		placed, considered = len(d.Placements), d.Considered

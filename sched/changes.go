@@ -9,11 +9,13 @@ import "slices"
 // on its class's verdict and whether it is the first there. So a job becomes loose when it changes, when its time comes, when it is
 // or was the first of its class; and all jobs of a class do when the verdict on those behind the first changes.
 
-// loosen has a job looked at when changes are asked for.
-func (v *View) loosen(j *job) {
+// looseJobs are the jobs whose reasons Decisions.Changes must look at.
+type looseJobs []*job
+
+func (l *looseJobs) add(j *job) {
 	if !j.loose {
 		j.loose = true
-		v.loose = append(v.loose, j)
+		*l = append(*l, j)
 	}
 }
 
@@ -25,17 +27,17 @@ func (v *View) loosenClasses() {
 		}
 		if !c.verdict.tells(c.told) {
 			for _, j := range c.queue {
-				v.loosen(j)
+				v.loose.add(j)
 			}
 			c.told = c.verdict.rest
 		}
 		var head *job
 		if c.cursor < len(c.queue) {
 			head = c.queue[c.cursor]
-			v.loosen(head) // Its sentence has numbers that change with every pass.
+			v.loose.add(head) // Its sentence has numbers that change with every pass.
 		}
 		if c.head != nil && c.head != head {
-			v.loosen(c.head)
+			v.loose.add(c.head)
 		}
 		c.head = head
 	}

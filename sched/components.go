@@ -12,14 +12,14 @@ import (
 // narrows the choice works on it; who chooses nodes, or says what a node gives, asks the components.
 
 // componentsOf makes the shape of a heterogeneous job out of those of its components.
-func (v *View) componentsOf(j *job, part *partition) classShape {
+func (inv *inventory) componentsOf(j *job, part *partition) classShape {
 	s := classShape{part: part}
 	s.whole, s.memoryAll = true, true
 	s.fixed = amount{tasks: maxInAll, cpus: maxInAll, gpus: maxInAll, memory: 1 << 62}
 	for i := range j.Request.Components {
 		one := *j
 		one.Request = j.Request.Components[i]
-		c := v.shapeFor(&one, part)
+		c := inv.shapeFor(&one, part)
 		if c.never.Code == BadConstraints { // Permanent: outranks what other components wait for.
 			s.never = c.never
 			return s
@@ -28,8 +28,8 @@ func (v *View) componentsOf(j *job, part *partition) classShape {
 		if s.never.Code != None {
 			continue
 		}
-		if c.asks == nil {
-			c.asks = &asks{sets: []bitset{part.slots}}
+		if c.constraints == nil {
+			c.constraints = &constraints{sets: []bitset{part.slots}}
 		}
 		least := c.least()
 		s.fixed = amount{min(s.fixed.tasks, least.tasks), min(s.fixed.cpus, least.cpus), min(s.fixed.gpus, least.gpus), min(s.fixed.memory, least.memory)}
@@ -45,8 +45,8 @@ func (v *View) componentsOf(j *job, part *partition) classShape {
 		return s
 	}
 	s.largest = 1
-	s.asks = &asks{sets: []bitset{part.slots}, joint: true}
-	s.never = v.possible(&s)
+	s.constraints = &constraints{sets: []bitset{part.slots}, joint: true}
+	s.never = inv.possible(&s)
 	return s
 }
 
@@ -89,7 +89,7 @@ func (x *index) gather(s *classShape, from bitset, units func(s *classShape, slo
 		part := &s.parts[i]
 		takes[i] = make([]uint32, len(x.nodes))
 		spare[i] = -int(part.nodesMin)
-		for w, word := range part.asks.union() {
+		for w, word := range part.constraints.union() {
 			for word &= from[w]; word != 0; word &= word - 1 {
 				slot := w<<6 + bits.TrailingZeros64(word)
 				if slices.Contains(part.exclude, slot) {

@@ -44,7 +44,7 @@ func (v *View) End(id JobID) {
 				continue
 			}
 			free := n.Node
-			free.UsedCPUs, free.UsedGPUs = n.UsedCPUs.without(n.leftBy(nil, func(h *hold) bool { return h.job == c.Job })), n.UsedGPUs.without(g.GPUs)
+			free.UsedCPUs, free.UsedGPUs = n.UsedCPUs.without(n.cpusOwnedOnlyBy(nil, func(h *allocation) bool { return h.job == c.Job })), n.UsedGPUs.without(g.GPUs)
 			free.UsedMemoryMB -= min(n.UsedMemoryMB, g.MemoryMB)
 			free.UsedGres = minusUnits(n.UsedGres, g.Gres)
 			free.Owners = max(n.Owners-1, 0)
@@ -80,10 +80,10 @@ func (v *View) Emptying(now Time, nodes []NodeID) (idleGPUSeconds uint64, free T
 	free = now
 	for _, id := range nodes {
 		if n := v.nodes[id]; n != nil {
-			for i := range n.holds {
-				free = max(free, n.holds[i].end)
+			for i := range n.allocations {
+				free = max(free, n.allocations[i].end)
 			}
-			if n.Owners > len(n.holds) {
+			if n.Owners > len(n.allocations) {
 				free = Never // Something there has ended and is not accounted for.
 			}
 		}
@@ -97,8 +97,8 @@ func (v *View) Emptying(now Time, nodes []NodeID) (idleGPUSeconds uint64, free T
 			continue
 		}
 		idle := n.all.Count() * int(free-now)
-		for i := range n.holds {
-			idle -= n.holds[i].gpus.Count() * int(max(n.holds[i].end, now)-now)
+		for i := range n.allocations {
+			idle -= n.allocations[i].gpus.Count() * int(max(n.allocations[i].end, now)-now)
 		}
 		idleGPUSeconds += uint64(idle) / 1000
 	}

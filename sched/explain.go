@@ -39,7 +39,7 @@ func (v *View) Obstacles(now Time, id JobID, promises []Reservation) []Obstacle 
 		}
 		if s := v.shapeFor(j, part); s.never.Code == None || s.never.Code == NodeNotAvail {
 			o := obstacles{v: v, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, promises), groups: map[string]*Obstacle{}}
-			if in := v.berthsOf(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
+			if in := v.idx.reservationsFor(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
 				o.in = in[0]
 			}
 			components := s.parts
@@ -47,7 +47,7 @@ func (v *View) Obstacles(now Time, id JobID, promises []Reservation) []Obstacle 
 				components = []classShape{s}
 			}
 			for i := range components {
-				o.s = components[i].inAll()
+				o.s = components[i].withSpares()
 				if len(components) > 1 {
 					o.which = fmt.Sprintf("component %d: ", i)
 				}
@@ -80,10 +80,7 @@ func (v *View) keptBefore(j *job, promises []Reservation) map[NodeID]*Reservatio
 }
 
 // placeIn is a job's place in the order.
-func (v *View) placeIn(j *job) position {
-	c := class{tier: v.tierOf(j.Partitions), headRank: j.rank(), headID: j.ID}
-	return c.position()
-}
+func (v *View) placeIn(j *job) position { return positionOf(v.tierOf(j.Partitions), j.rank(), j.ID) }
 
 // obstacles gathers groups of nodes.
 type obstacles struct {
@@ -93,7 +90,7 @@ type obstacles struct {
 	which string
 	// now and end are when the job would run, in is the reservation in which; nil if in none.
 	now, end Time
-	in       *window
+	in       *advanceReservation
 	kept     map[NodeID]*Reservation
 	groups   map[string]*Obstacle
 }
@@ -101,7 +98,7 @@ type obstacles struct {
 // look finds out what is missing on one node. One that could not be part even if nothing ran there is left out.
 func (o *obstacles) look(n *node) {
 	x := o.v.idx
-	if x.capacity(n.kind, o.s) == 0 || slices.Contains(o.s.exclude, n.slot) || !o.s.asks.admits(n.slot) {
+	if x.capacity(n.kind, o.s) == 0 || slices.Contains(o.s.exclude, n.slot) || !o.s.constraints.admits(n.slot) {
 		return
 	}
 	if len(o.s.include) >= int(o.s.nodesMax) && !slices.Contains(o.s.include, n.slot) {
@@ -127,7 +124,7 @@ func (o *obstacles) look(n *node) {
 }
 
 // shut returns a reservation that keeps a node from the job if it began now, and until when; nil if there is none. Its own has to have begun.
-func (o *obstacles) shut(n *node) (*window, Time) {
+func (o *obstacles) shut(n *node) (*advanceReservation, Time) {
 	if o.in != nil && !o.in.admits(o.now, o.end) {
 		for _, s := range o.in.Spans {
 			if s.Start > o.now {
@@ -140,7 +137,7 @@ func (o *obstacles) shut(n *node) (*window, Time) {
 		return nil, Never
 	}
 	for _, w := range o.v.idx.reserved[n.slot] {
-		if !w.keeps(n.slot, o.in) {
+		if !w.excludes(n.slot, o.in) {
 			continue
 		}
 		for _, s := range w.Spans {
@@ -161,7 +158,8 @@ func ifAny(before, text string) string {
 
 // busy finds out who has what is missing on a node that is up.
 func (o *obstacles) busy(n *node) {
-	f := roomNow(o.v.idx, n, o.s.typ)
+	f := o.v.idx.base.capacityOf(n.slot, o.s.typ)
+	f.threads = n.Cores.Threads
 	if o.takes(n, f, nil) {
 		if r := o.kept[n.ID]; r != nil {
 			o.add(n, Obstacle{Sentence: "it is free, and promised to a job before this one", Jobs: []JobID{r.Job}, Kept: true, Free: Never})
@@ -172,12 +170,12 @@ func (o *obstacles) busy(n *node) {
 	}
 	missing := o.missing(n, f)
 	var jobs []JobID
-	var back []hold
-	for i, h := range n.holds { // By their ends.
-		f.take(n, o.v.idx, o.s.typ, &h)
-		jobs, back = append(jobs, h.job), n.holds[:i+1]
+	var back []allocation
+	for i, h := range n.allocations { // By their ends.
+		f.release(o.v.idx, n, o.s.typ, &h)
+		jobs, back = append(jobs, h.job), n.allocations[:i+1]
 		if len(n.LentCPUs) > 0 {
-			f.cpus = int(o.v.idx.base.cpus[n.slot]) + n.leftBy(nil, func(h *hold) bool { return slices.Contains(jobs, h.job) }).Count()
+			f.cpus = int(o.v.idx.base.cpus[n.slot]) + n.cpusOwnedOnlyBy(nil, func(h *allocation) bool { return slices.Contains(jobs, h.job) }).Count()
 		}
 		if o.takes(n, f, back) {
 			o.add(n, Obstacle{Sentence: missing, Jobs: jobs, Free: max(h.end, o.now)})
@@ -188,51 +186,32 @@ func (o *obstacles) busy(n *node) {
 	o.add(n, Obstacle{Sentence: missing, Jobs: jobs, Free: Never})
 }
 
-// takes tells whether a node with this room can be part. back are holds that were given back.
-func (o *obstacles) takes(n *node, f room, back []hold) bool {
+// takes reports whether a node with this free capacity can take part. released are the allocations that have ended.
+func (o *obstacles) takes(n *node, f freeCapacity, released []allocation) bool {
+	x := o.v.idx
 	for _, e := range o.s.extra {
-		free := o.v.idx.base.gpus[e.typ][n.slot]
-		if e.typ == 0 {
-			free = o.v.idx.base.gres[e.pool][n.slot]
+		free := int(x.base.extraOn(n.slot, e))
+		for i := range released {
+			free += x.extraIn(n, &released[i], e)
 		}
-		for i := range back {
-			if e.typ == 0 {
-				free += int32(unitsIn(back[i].gres, o.v.idx.pools[e.pool].name).countIn(n.units[e.pool]))
-			} else {
-				free += int32(back[i].gpus.without(n.UnusableGPUs).countIn(n.byType[o.v.idx.types[e.typ]]))
-			}
-		}
-		if free < int32(e.count) {
+		if free < int(e.count) {
 			return false
 		}
 	}
 	return o.s.capacity(f) > 0
 }
 
-// roomNow is what is free on a node.
-func roomNow(x *index, n *node, typ int) room {
-	return room{
-		cpus: int(x.base.cpus[n.slot]), threads: n.Cores.Threads, gpus: int(x.base.gpus[typ][n.slot]), memory: x.base.memory[n.slot],
-		idle: x.base.owners[n.slot] == 0, memoryWhole: x.base.used[n.slot] == 0,
-	}
-}
-
-// take adds what a hold gives back. The last one leaves the node idle.
-func (f *room) take(n *node, x *index, typ int, h *hold) {
-	f.cpus += int(h.owned.cpus) - h.cpus.countIn(n.UnusableCPUs)
-	f.memory = min(f.memory+h.owned.memory, n.MemoryMB)
-	if typ == 0 {
-		f.gpus += int(h.owned.gpus) - h.gpus.countIn(n.UnusableGPUs)
-	} else {
-		f.gpus += h.gpus.without(n.UnusableGPUs).countIn(n.byType[x.types[typ]])
-	}
-	last := &n.holds[len(n.holds)-1]
-	f.idle = h.job == last.job && h.end == last.end && int(x.base.owners[n.slot]) <= len(n.holds)
+// release adds what one of a node's allocations frees. The last allocation leaves the node idle.
+func (f *freeCapacity) release(x *index, n *node, gpuType int, a *allocation) {
+	f.addReleased(x, n, gpuType, a)
+	f.memory = min(f.memory, n.MemoryMB)
+	last := &n.allocations[len(n.allocations)-1]
+	f.idle = a.job == last.job && a.end == last.end && int(x.base.owners[n.slot]) <= len(n.allocations)
 	f.memoryWhole = f.idle
 }
 
 // missing says what a node lacks: "2 of its 8 GPUs are free, and the job needs 4 on each node".
-func (o *obstacles) missing(n *node, f room) string {
+func (o *obstacles) missing(n *node, f freeCapacity) string {
 	s := o.s
 	least := s.least()
 	if s.units <= 1 {

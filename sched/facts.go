@@ -23,8 +23,8 @@ type facts struct {
 	bases []area
 	// names has the slots in the order of names.
 	names []int32
-	// asks has what was resolved, by partition and words.
-	asks map[string]resolved
+	// constraints has what was resolved, by partition and words.
+	constraints map[string]resolved
 }
 
 // area is a part of the network: slots in the words from the first up to the last.
@@ -56,7 +56,7 @@ func besides(a, b *node) int {
 func (f *facts) learn(nodes []*node) {
 	n := len(nodes)
 	f.marks, f.blocks, f.leaves = make([]int32, n), make([]int32, n), make([]int32, n)
-	f.names, f.asks = make([]int32, n), map[string]resolved{}
+	f.names, f.constraints = make([]int32, n), map[string]resolved{}
 	lists, profiles, silent := map[string]int32{}, map[string]bitset{}, newBitset(n)
 	places, order := map[string]*area{}, []string(nil)
 	numbers := map[string]int32{}

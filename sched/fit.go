@@ -2,381 +2,422 @@ package sched
 
 import (
 	"cmp"
-	"math"
 	"math/bits"
 	"slices"
 )
 
-// classShape is what a class asks of one of its partitions.
-type classShape struct {
-	// Most jobs fail as others did before; what it takes to see that is side by side.
-	//
-	// never is why it can't start there as the cluster is now configured; code None if it can.
-	never Reason
-	part  *partition
-	// demand is found by pass.demandOf.
-	demand *demand
-	// over: a quota has no room for it in this pass.
-	over bool
-	// include and exclude are slots.
-	include []int
-	exclude []int
-	// extra are the devices that each node must have besides.
-	extra []extra
-	shape
-
-	// lookAt is when pass.prospect looks again; nowhere tells that it found no nodes at any time.
-	lookAt  Time
-	nowhere bool
-
-	typ int
-	// largest is the most units that an empty node of the partition takes.
-	largest uint32
-	// unasked is the least that it gets of any node because it takes all of something.
-	unasked amount
-	// asks is what nodes must have or be besides; nil if nothing. only, if not nil, has the slots that may be part.
-	asks *asks
-	only bitset
-	// parts are the components of a heterogeneous job; see componentsOf.
-	parts []classShape
-}
-
-// pick is a chosen node and the units it takes.
+// pick is a chosen node and the number of units that it takes.
 type pick struct {
 	slot  int
 	units uint32
-	// component of a heterogeneous job
+	// component is the index of the component in a heterogeneous job.
 	component uint32
 }
 
-// fit finds nodes on which a job that ends at the given time can start now, without delaying a reservation. It returns nil if there are
-// none. The result is valid until the next call.
-func (p *pass) fit(s *classShape, end Time) []pick {
-	if len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 || p.ask.firm || p.ask.passing != nil {
-		return p.search(s, end)
+// searchScratch is memory that searches for nodes reuse.
+type searchScratch struct {
+	candidates bitset
+	picks      []pick
+	counts     []int
+	waiting    candidateHeap
+}
+
+func (s *searchScratch) resize(slots int) {
+	if len(s.candidates) != (slots+63)/64 {
+		s.candidates = newBitset(slots)
 	}
-	n := p.demandOf(s)
-	if n.pass != p.v.passes {
-		n.pass, n.failed = p.v.passes, n.failed[:0]
+}
+
+// fitter finds the nodes on which a job can start now, without delaying a backfill reservation that it must respect
+// or running into an advance reservation. It allocates nothing; starter does.
+type fitter struct {
+	ledger   *ledger
+	calendar *calendar
+	timeline *timeline
+	demands  *demandCache
+	scratch  *searchScratch
+	// work counts node visits, for Limits.Work.
+	work int
+}
+
+// fit returns nodes for a shape; nil if there are none. It is search, skipped if a smaller search has failed in this
+// pass. The result is valid until the next search.
+func (f *fitter) fit(q *query, s *classShape) []pick {
+	unusual := len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0
+	if unusual || q.firm || q.preempting {
+		return f.search(q, s)
 	}
-	this := failure{s.nodesMin, s.nodesMax, s.units, end}
-	if this.most >= this.units { // More nodes would not help.
-		this.most = math.MaxUint32
+	demand := f.demands.lookup(f.ledger.idx, s, q.within)
+	size := failureOf(s, q.endAt(f.ledger.now))
+	if demand.mustFail(size) {
+		return nil
 	}
-	for _, f := range n.failed {
-		if f.implies(this) {
-			return nil
+	picks := f.search(q, s)
+	// A job with a reservation respects more reservations than other jobs do, so its failure says nothing about them.
+	if picks == nil && q.own == nil {
+		demand.addFailure(size)
+	}
+	return picks
+}
+
+// search looks at the nodes for a shape. The result is valid until the next search.
+func (f *fitter) search(q *query, s *classShape) []pick {
+	search := f.newSearch(q)
+	switch {
+	case s.constraints == nil:
+		return search.choose(s)
+	case s.constraints.arranges(f.ledger.now):
+		return search.arrange(s)
+	}
+	for _, set := range s.constraints.sets {
+		if picks := search.choose(s.among(set)); picks != nil {
+			return picks
 		}
 	}
-	picks := p.search(s, end)
-	// Who has a promise leaves room that others may take: his failure is his own.
-	if picks == nil && p.ask.own == nil {
-		if n.failed = slices.DeleteFunc(n.failed, this.implies); len(n.failed) < failuresKept {
-			n.failed = append(n.failed, this)
+	return nil
+}
+
+// fitPreferred is fit, with as many nodes as possible among those that advance reservations make preferable.
+func (f *fitter) fitPreferred(q *query, s *classShape) []pick {
+	picks := f.fit(q, s)
+	if picks == nil {
+		return nil
+	}
+	preferred := f.calendar.preferredSlots(q)
+	if preferred == nil {
+		return picks
+	}
+	picks = slices.Clone(picks)
+	narrow := *s
+	narrow.only = preferred
+	if better := f.search(q, &narrow); len(better) >= len(picks) {
+		return better
+	}
+
+	// Too few preferred nodes are free: require all of those, and take the rest elsewhere.
+	wide := *s
+	narrow.include, wide.include = nil, slices.Clone(s.include)
+	search := f.newSearch(q)
+	free, _ := search.candidates(&narrow, s.least())
+	free.each(func(slot int) bool {
+		if s.constraints.admits(slot) && !slices.Contains(s.include, slot) && search.capacity(slot, s) > 0 {
+			wide.include = append(wide.include, slot)
+		}
+		return true
+	})
+	if n := len(wide.include); n > len(s.include) && n <= len(picks) && s.parts == nil {
+		if better := f.search(q, &wide); len(better) == len(picks) {
+			return better
 		}
 	}
 	return picks
 }
 
-// search looks at the nodes.
-func (p *pass) search(s *classShape, end Time) []pick {
-	blocked := p.blockedFor(end)
-	switch a := s.asks; {
-	case a == nil:
-		return p.choose(s, blocked)
-	case a.arranges(p.now):
-		cand, n := p.candidates(s, s.least())
-		if n < int(s.nodesMin) {
-			return nil
+// nodeSearch is one search for nodes: a query, and the slots that reservations restrict for it.
+type nodeSearch struct {
+	fitter *fitter
+	idx    *index
+	free   *state
+	q      query
+	// contested has the slots where the job may delay a backfill reservation.
+	contested footprint
+	// closed has the slots that advance reservations close to the job.
+	closed bitset
+}
+
+func (f *fitter) newSearch(q *query) nodeSearch {
+	search := f.newUnrestrictedSearch(q)
+	search.contested = f.timeline.contested(q)
+	search.closed = f.calendar.closedNow(q)
+	return search
+}
+
+// newUnrestrictedSearch returns a search that ignores reservations of both kinds.
+func (f *fitter) newUnrestrictedSearch(q *query) nodeSearch {
+	return nodeSearch{fitter: f, idx: f.ledger.idx, free: f.ledger.free, q: *q}
+}
+
+// capacity returns how many units of a shape a slot can take now; 0 if it can take none.
+func (ns *nodeSearch) capacity(slot int, s *classShape) uint32 {
+	f := ns.fitter
+	contested := ns.contested.slots != nil && ns.contested.slots.has(slot)
+	if len(s.extra) > 0 {
+		// Bookings do not record GRES, so a reservation counts as taking all of them.
+		reserved := contested && f.timeline.overlapsReservation(&ns.q, slot, f.ledger.now)
+		if reserved || !s.hasExtras(ns.free, slot) {
+			return 0
 		}
-		return p.x.arrange(s, cand, func(s *classShape, slot int) uint32 { return p.capacity(slot, s, blocked) }, p.preferred(s), p.now)
-	default:
-		for _, set := range a.sets {
-			if picks := p.choose(s.among(set), blocked); picks != nil {
-				return picks
-			}
-		}
-		return nil
 	}
+	f.work++
+	free := ns.free.capacityOf(slot, s.typ)
+	if s.cores { // Read only if needed: the node itself is seldom in the processor's cache.
+		free.threads = ns.idx.nodes[slot].Cores.Threads
+	}
+	if contested {
+		f.timeline.limitToBackfill(&ns.q, slot, s.typ, &free)
+	}
+	return s.capacity(free)
 }
 
-// preferred orders slots: others before degraded ones, and the fullest first.
-func (p *pass) preferred(s *classShape) func(slot int) uint64 {
-	return func(slot int) uint64 {
-		return uint64(boolInt(p.x.degraded.has(slot)))<<62 | uint64(p.st.gpus[s.typ][slot])<<32 | uint64(p.st.cpus[slot])
-	}
-}
-
-// choose finds nodes for a shape that asks nothing of them but their size.
-func (p *pass) choose(s *classShape, blocked bitset) []pick {
-	if s.units <= 1 {
-		return p.fitEqual(s, blocked, s.units, int(s.nodesMin), int(s.nodesMax))
-	}
-	// Equal shares on the fewest nodes that could do need no look at every node.
-	k := max(s.nodesMin, (s.units+s.largest-1)/s.largest)
-	if picks := p.fitEqual(s, blocked, (s.units+k-1)/k, int(k), int(k)); picks != nil {
-		return picks
-	}
-	return p.fitUnits(s, blocked)
-}
-
-// candidates fills the set of slots that may have the least amount free, and returns their number; 0 if a node that must be part is not
-// among them.
-func (p *pass) candidates(s *classShape, least amount) (bitset, int) {
-	out := p.v.work.candidates
-	levels := p.st.levels[s.typ]
+// candidates returns the slots that may have the least amount free, and their number. The number is 0 if a required
+// node is not among them. The set is valid until the next call.
+func (ns *nodeSearch) candidates(s *classShape, least amount) (bitset, int) {
+	gpuLevels := ns.free.levels[s.typ]
 	cpuLevel := bits.Len32(least.cpus) - 1
-	if int(least.gpus) >= len(levels) || cpuLevel >= len(p.st.cpuLevels) {
+	if int(least.gpus) >= len(gpuLevels) || cpuLevel >= len(ns.free.cpuLevels) {
 		return nil, 0
 	}
-	gpus := levels[least.gpus]
-	for w := range out {
-		out[w] = s.part.slots[w] & p.x.takes[w] & gpus[w]
-	}
+	out := ns.fitter.scratch.candidates
+	copy(out, s.part.slots)
+	out.intersect(ns.idx.takes)
+	out.intersect(gpuLevels[least.gpus])
 	if cpuLevel >= 0 {
-		for w, word := range p.st.cpuLevels[cpuLevel] {
-			out[w] &= word
-		}
+		out.intersect(ns.free.cpuLevels[cpuLevel])
 	}
 	if s.whole {
-		for w, word := range p.st.idle {
-			out[w] &= word
-		}
+		out.intersect(ns.free.idle)
 	}
-	for w, word := range s.only {
-		out[w] &= word
+	if s.only != nil {
+		out.intersect(s.only)
 	}
-	p.bar(out, least)
+	if least.gpus > 0 {
+		out.subtract(ns.contested.noGPU)
+	} else {
+		out.subtract(ns.contested.noCPU)
+	}
+	out.subtract(ns.closed)
 	for _, slot := range s.exclude {
 		out.clear(slot)
 	}
-	for _, slot := range s.include {
-		if !out.has(slot) {
-			return nil, 0
-		}
+	if !out.hasAll(s.include) {
+		return nil, 0
 	}
-	p.work += len(out)/8 + 1
+	ns.fitter.work += len(out)/8 + 1
 	return out, out.count()
 }
 
-// roomOf returns what a job may take on a slot now.
-func (p *pass) roomOf(slot int, s *classShape, blocked bitset) room {
-	p.work++
-	f := room{
-		cpus: int(p.st.cpus[slot]), gpus: int(p.st.gpus[s.typ][slot]), memory: p.st.memory[slot],
-		idle: p.st.owners[slot] == 0, memoryWhole: p.st.used[slot] == 0,
+// arrange finds nodes that have to suit each other. The receiver is a value so that only this rare path moves a
+// search to the heap.
+func (ns nodeSearch) arrange(s *classShape) []pick {
+	candidates, n := ns.candidates(s, s.least())
+	if n < int(s.nodesMin) {
+		return nil
 	}
-	if s.cores { // The node itself is seldom in the processor's cache.
-		f.threads = p.x.nodes[slot].Cores.Threads
-	}
-	if blocked != nil && blocked.has(slot) {
-		p.limit(slot, s.typ, &f, p.endAt(p.now))
-	}
-	return f
+	capacity := func(s *classShape, slot int) uint32 { return ns.capacity(slot, s) }
+	ledger := ns.fitter.ledger
+	return ns.idx.arrange(s, candidates, capacity, ledger.preference(s), ledger.now)
 }
 
-// tightest calls f for each candidate, those with the fewest free GPUs first, so that nodes with many stay whole.
-// Degraded nodes come after all others.
-func (p *pass) tightest(s *classShape, cand bitset, least amount, f func(slot, level int) bool) {
-	worse := false
-	for w, word := range cand {
-		worse = worse || word&p.x.degraded[w] != 0
+// choose finds nodes for a shape that asks only for free capacity.
+func (ns *nodeSearch) choose(s *classShape) []pick {
+	if s.units <= 1 {
+		return ns.fitEqualShares(s, s.units, int(s.nodesMin), int(s.nodesMax))
 	}
-	if !worse {
-		p.tightestIn(s, cand, least, f)
-		return
+	// Equal shares on the fewest possible nodes can be found without visiting every node.
+	nodes := max(s.nodesMin, (s.units+s.largest-1)/s.largest)
+	if picks := ns.fitEqualShares(s, (s.units+nodes-1)/nodes, int(nodes), int(nodes)); picks != nil {
+		return picks
 	}
-	more := true
-	for _, degraded := range []bool{false, true} {
-		some := newBitset(len(p.x.nodes))
-		for w, word := range cand {
-			if degraded {
-				some[w] = word & p.x.degraded[w]
-			} else {
-				some[w] = word &^ p.x.degraded[w]
-			}
-		}
-		if more {
-			p.tightestIn(s, some, least, func(slot, level int) bool {
-				more = f(slot, level)
-				return more
-			})
-		}
-	}
+	return ns.fitUnevenShares(s)
 }
 
-// tightestIn does so for some of the candidates.
-func (p *pass) tightestIn(s *classShape, cand bitset, least amount, f func(slot, level int) bool) {
-	levels := p.st.levels[s.typ]
-	for k := int(least.gpus); k < len(levels); k++ {
-		more := true
-		for w, word := range cand {
-			word &= levels[k][w]
-			if k+1 < len(levels) {
-				word &^= levels[k+1][w]
-			}
-			for word != 0 && more {
-				more = f(w<<6+bits.TrailingZeros64(word), k)
-				word &= word - 1
-			}
-			if !more {
-				return
-			}
-		}
-	}
-}
-
-// fitEqual finds nodes that can take this number of units each (0: the fixed amount only), at least low and as many as high.
-func (p *pass) fitEqual(s *classShape, blocked bitset, units uint32, low, high int) []pick {
+// fitEqualShares finds between low and high nodes that each take this many units; 0 means the fixed amount only.
+func (ns *nodeSearch) fitEqualShares(s *classShape, units uint32, low, high int) []pick {
 	least := s.share(units)
-	cand, n := p.candidates(s, least)
+	candidates, n := ns.candidates(s, least)
 	if n < low {
 		return nil
 	}
 	want := max(units, 1)
-	picks := p.v.work.picks[:0]
+	picks := ns.fitter.scratch.picks[:0]
 	for _, slot := range s.include {
-		if p.capacity(slot, s, blocked) < want {
+		if ns.capacity(slot, s) < want {
 			return nil
 		}
 		picks = append(picks, pick{slot: slot, units: units})
-		cand.clear(slot)
+		candidates.clear(slot)
 	}
 	if high == 1 && len(picks) == 0 {
-		picks = p.fitOne(s, blocked, cand, least, units)
+		if slot, found := ns.bestSingleNode(s, candidates, least, want); found {
+			picks = append(picks, pick{slot: slot, units: units})
+		}
 	} else if len(picks) < high {
-		p.closest(s, cand, least, func() int { return high - len(picks) }, func(slot, _ int) bool {
-			if p.capacity(slot, s, blocked) >= want {
+		missing := func() int { return high - len(picks) }
+		ns.visitClosest(s, candidates, least, missing, func(slot, _ int) bool {
+			if ns.capacity(slot, s) >= want {
 				picks = append(picks, pick{slot: slot, units: units})
 			}
 			return len(picks) < high
 		})
 	}
-	p.v.work.picks = picks
-	if len(picks) < low {
+	ns.fitter.scratch.picks = picks
+	if len(picks) == 0 || len(picks) < low {
 		return nil
 	}
 	return picks
 }
 
-// fitOne finds the node that a job of one node leaves the least of: fewest free GPUs, then fewest free CPUs, then the first.
-func (p *pass) fitOne(s *classShape, blocked, cand bitset, least amount, units uint32) []pick {
-	best, level, cpus := -1, 0, int32(0)
-	p.tightest(s, cand, least, func(slot, k int) bool {
-		if best >= 0 && (k > level || p.x.degraded.has(slot) && !p.x.degraded.has(best)) {
-			return false
+// bestSingleNode finds the tightest fit for a job of one node: fewest free GPUs, then fewest free CPUs, then the first.
+func (ns *nodeSearch) bestSingleNode(s *classShape, candidates bitset, least amount, want uint32) (int, bool) {
+	degraded := ns.idx.degraded
+	best, bestGPUs, bestCPUs := -1, 0, int32(0)
+	ns.visitTightest(s, candidates, least, func(slot, gpus int) bool {
+		if best >= 0 && (gpus > bestGPUs || (degraded.has(slot) && !degraded.has(best))) {
+			return false // All further candidates are worse.
 		}
-		if free := p.st.cpus[slot]; (best < 0 || free < cpus) && p.capacity(slot, s, blocked) >= max(units, 1) {
-			best, level, cpus = slot, k, free
+		cpus := ns.free.cpus[slot]
+		if (best < 0 || cpus < bestCPUs) && ns.capacity(slot, s) >= want {
+			best, bestGPUs, bestCPUs = slot, gpus, cpus
 		}
-		return best < 0 || cpus != int32(least.cpus)
+		exactFit := best >= 0 && bestCPUs == int32(least.cpus)
+		return !exactFit
 	})
 	if best < 0 {
-		return nil
+		return 0, false
 	}
-	if len(p.x.bases) > 0 && p.st.idle.has(best) {
-		best = p.fullest(best, func(slot int) bool {
-			return cand.has(slot) && p.st.gpus[s.typ][slot] == int32(level) && p.st.cpus[slot] == cpus && p.x.degraded.has(slot) == p.x.degraded.has(best) &&
-				p.capacity(slot, s, blocked) >= max(units, 1)
-		})
+	if len(ns.idx.bases) == 0 || !ns.free.idle.has(best) {
+		return best, true
 	}
-	return append(p.v.work.picks[:0], pick{slot: best, units: units})
+	equallyGood := func(slot int) bool {
+		sameFree := ns.free.gpus[s.typ][slot] == int32(bestGPUs) && ns.free.cpus[slot] == bestCPUs
+		return candidates.has(slot) && sameFree && degraded.has(slot) == degraded.has(best) && ns.capacity(slot, s) >= want
+	}
+	return ns.idleNodeInFullestArea(best, equallyGood), true
 }
 
-// fitUnits finds the fewest nodes that hold all units together.
-func (p *pass) fitUnits(s *classShape, blocked bitset) []pick {
+// fitUnevenShares finds the fewest nodes that hold all units together.
+func (ns *nodeSearch) fitUnevenShares(s *classShape) []pick {
 	least := s.least()
-	cand, n := p.candidates(s, least)
+	candidates, n := ns.candidates(s, least)
 	if n < int(s.nodesMin) || uint64(n)*uint64(s.largest) < uint64(s.units) {
 		return nil
 	}
-	picks := p.v.work.picks[:0]
-	must := len(s.include)
+	scratch := ns.fitter.scratch
+	picks := scratch.picks[:0]
 	for _, slot := range s.include {
-		c := p.capacity(slot, s, blocked)
-		if c == 0 {
+		units := ns.capacity(slot, s)
+		if units == 0 {
 			return nil
 		}
-		picks = append(picks, pick{slot: slot, units: c})
-		cand.clear(slot)
+		picks = append(picks, pick{slot: slot, units: units})
+		candidates.clear(slot)
 	}
-	p.tightest(s, cand, least, func(slot, _ int) bool {
-		if c := p.capacity(slot, s, blocked); c > 0 {
-			picks = append(picks, pick{slot: slot, units: c})
+	ns.visitTightest(s, candidates, least, func(slot, _ int) bool {
+		if units := ns.capacity(slot, s); units > 0 {
+			picks = append(picks, pick{slot: slot, units: units})
 		}
 		return true
 	})
-	p.v.work.picks = picks
-	return chooseUnits(&s.shape, picks, must, func(slot int) int32 { return p.st.cpus[slot] }, &p.v.work.counts)
+	scratch.picks = picks
+	return chooseUnits(&s.shape, picks, len(s.include), ns.fitter.ledger.freeCPUs, &scratch.counts)
 }
 
-// chooseUnits chooses of nodes, in order of preference, the first must of them and as few others as hold all units. Where equal shares
-// fit it takes the preferred nodes, otherwise the roomiest. It reorders picks and returns a part of it, nil if they do not suffice.
-func chooseUnits(s *shape, picks []pick, must int, freeCPUs func(slot int) int32, counts *[]int) []pick {
-	k := fewest(s, picks, must, counts)
-	if k == 0 {
+// slotVisitor is called with a slot and its number of free GPUs. It returns false to end the visit.
+type slotVisitor func(slot, freeGPUs int) bool
+
+// visitTightest visits the candidates with the fewest free GPUs first, so that nodes with many stay whole. Degraded
+// nodes come after all others.
+func (ns *nodeSearch) visitTightest(s *classShape, candidates bitset, least amount, visit slotVisitor) {
+	degraded := ns.idx.degraded
+	if !Mask(candidates).Overlaps(Mask(degraded)) {
+		ns.visitByFreeGPUs(s, candidates, least, visit)
+		return
+	}
+	healthy := slices.Clone(candidates)
+	healthy.subtract(degraded)
+	if ns.visitByFreeGPUs(s, healthy, least, visit) {
+		ns.visitByFreeGPUs(s, both(candidates, degraded), least, visit)
+	}
+}
+
+// visitByFreeGPUs visits slots in ascending order of free GPUs. It returns false if the visitor ended the visit.
+func (ns *nodeSearch) visitByFreeGPUs(s *classShape, slots bitset, least amount, visit slotVisitor) bool {
+	levels := ns.free.levels[s.typ]
+	for gpus := int(least.gpus); gpus < len(levels); gpus++ {
+		for w, word := range slots {
+			word &= levels[gpus][w]
+			if gpus+1 < len(levels) {
+				word &^= levels[gpus+1][w]
+			}
+			for ; word != 0; word &= word - 1 {
+				if !visit(w<<6+bits.TrailingZeros64(word), gpus) {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
+// chooseUnits chooses the required picks, which come first, and as few others as hold all units. Where equal shares
+// fit it takes the nodes in their order of preference, otherwise those with the most capacity. It reorders picks and
+// returns a part of it; nil if they do not suffice.
+func chooseUnits(s *shape, picks []pick, required int, freeCPUs func(slot int) int32, counts *[]int) []pick {
+	nodes := fewestNodesFor(s, picks, required, counts)
+	if nodes == 0 {
 		return nil
 	}
-	if k == 1 && must == 0 {
+	if nodes == 1 && required == 0 {
 		best := -1
-		for i, c := range picks {
-			if c.units >= s.units && (best < 0 || freeCPUs(c.slot) < freeCPUs(picks[best].slot)) {
+		for i, p := range picks {
+			if p.units >= s.units && (best < 0 || freeCPUs(p.slot) < freeCPUs(picks[best].slot)) {
 				best = i
 			}
 		}
 		return picks[best : best+1]
 	}
-	share := (s.units + uint32(k) - 1) / uint32(k)
-	chosen := must
-	for i := must; i < len(picks) && chosen < k; i++ {
+	share := (s.units + uint32(nodes) - 1) / uint32(nodes)
+	chosen := required
+	for i := required; i < len(picks) && chosen < nodes; i++ {
 		if picks[i].units >= share {
 			picks[chosen], picks[i] = picks[i], picks[chosen]
 			chosen++
 		}
 	}
-	if chosen == k && !slices.ContainsFunc(picks[:must], func(c pick) bool { return c.units < share }) {
-		return picks[:k]
+	equalSharesFit := chosen == nodes && !slices.ContainsFunc(picks[:required], func(p pick) bool { return p.units < share })
+	if !equalSharesFit {
+		slices.SortStableFunc(picks[required:], func(a, b pick) int { return cmp.Compare(b.units, a.units) })
 	}
-	// Equal shares do not fit: the roomiest, and among equals the preferred.
-	slices.SortStableFunc(picks[must:], func(a, b pick) int { return cmp.Compare(b.units, a.units) })
-	return picks[:k]
+	return picks[:nodes]
 }
 
-// fewest returns the smallest number of nodes within the bounds that holds all units, 0 if there is none.
-func fewest(s *shape, picks []pick, must int, counts *[]int) int {
-	most, sum := uint32(0), uint64(0)
-	for i, c := range picks {
-		if i < must {
-			sum += uint64(c.units)
-		} else {
-			most = max(most, c.units)
+// fewestNodesFor returns the smallest allowed number of picks that holds all units; 0 if there is none.
+// counts is memory to reuse.
+func fewestNodesFor(s *shape, picks []pick, required int, counts *[]int) int {
+	sum, largest := uint64(0), uint32(0)
+	for _, p := range picks[:required] {
+		sum += uint64(p.units)
+	}
+	for _, p := range picks[required:] {
+		largest = max(largest, p.units)
+	}
+	if len(*counts) <= int(largest) {
+		*counts = make([]int, largest+1)
+	}
+	nodesWith := (*counts)[:largest+1]
+	clear(nodesWith)
+	for _, p := range picks[required:] {
+		nodesWith[p.units]++
+	}
+	nodes := required
+	enough := func() bool { return nodes >= int(s.nodesMin) && sum >= uint64(s.units) }
+	for units := int(largest); units > 0; {
+		if enough() {
+			return nodes
 		}
-	}
-	if len(*counts) <= int(most) {
-		*counts = make([]int, most+1)
-	}
-	byUnits := (*counts)[:most+1]
-	clear(byUnits)
-	for _, c := range picks[must:] {
-		byUnits[c.units]++
-	}
-	k := must
-	for c := int(most); c > 0; {
-		if k >= int(s.nodesMin) && sum >= uint64(s.units) {
-			return k
-		}
-		if byUnits[c] == 0 {
-			c--
+		if nodesWith[units] == 0 {
+			units--
 			continue
 		}
-		byUnits[c]--
-		if k++; k > int(s.nodesMax) {
+		nodesWith[units]--
+		nodes++
+		if nodes > int(s.nodesMax) {
 			return 0
 		}
-		sum += uint64(c)
+		sum += uint64(units)
 	}
-	if k >= int(s.nodesMin) && k <= int(s.nodesMax) && sum >= uint64(s.units) {
-		return k
+	if enough() && nodes <= int(s.nodesMax) {
+		return nodes
 	}
 	return 0
 }

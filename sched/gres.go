@@ -104,27 +104,7 @@ func gresWords(name, kind string) string {
 	return name + ":" + kind
 }
 
-// capacity is how many units of a shape a slot takes now, 0 if it can't be part.
-func (p *pass) capacity(slot int, s *classShape, blocked bitset) uint32 {
-	// What a promise leaves of other devices is not kept: nothing.
-	if len(s.extra) > 0 && (blocked != nil && blocked.has(slot) && p.promised(slot, p.now) || !s.hasExtra(p.st, slot)) {
-		return 0
-	}
-	return s.capacity(p.roomOf(slot, s, blocked))
-}
-
-// capacityAt is the same at a time if every job runs to its limit, promises are kept, and nothing else starts.
-func (p *pass) capacityAt(slot int, s *classShape, at Time) uint32 {
-	if len(s.extra) > 0 && (p.promised(slot, at) || !p.hasExtraAt(slot, s, at)) {
-		return 0
-	}
-	if p.shut(slot, at) {
-		return 0
-	}
-	return s.capacity(p.roomFor(slot, s.typ, at))
-}
-
-// capacity is the same of a node of a kind when nothing runs there.
+// capacity returns how many units of a shape an empty node of a kind can take.
 func (x *index) capacity(k int, s *classShape) uint32 {
 	for _, e := range s.extra {
 		have := x.kinds[k].gpus[e.typ]
@@ -138,43 +118,30 @@ func (x *index) capacity(k int, s *classShape) uint32 {
 	return s.shape.capacity(x.whole(k, s.typ))
 }
 
-func (s *classShape) hasExtra(st *state, slot int) bool {
+// hasExtras reports whether the shape's GRES and typed GPUs are free on a slot.
+func (s *classShape) hasExtras(free *state, slot int) bool {
 	for _, e := range s.extra {
-		if free(st, slot, e) < e.count {
+		if free.extraOn(slot, e) < e.count {
 			return false
 		}
 	}
 	return true
 }
 
-func free(st *state, slot int, e extra) int32 {
+// extraOn returns how many devices of an extra are free on a slot.
+func (s *state) extraOn(slot int, e extra) int32 {
 	if e.typ > 0 {
-		return st.gpus[e.typ][slot]
+		return s.gpus[e.typ][slot]
 	}
-	return st.gres[e.pool][slot]
+	return s.gres[e.pool][slot]
 }
 
-func (p *pass) hasExtraAt(slot int, s *classShape, at Time) bool {
-	n := p.x.nodes[slot]
-	for _, e := range s.extra {
-		have := int(free(p.st, slot, e))
-		for _, list := range [2][]hold{n.holds, p.later[slot]} {
-			for i := range list {
-				h := &list[i]
-				switch {
-				case p.until(h) > at:
-				case e.typ > 0:
-					have += h.gpus.without(n.UnusableGPUs).countIn(n.byType[p.x.types[e.typ]])
-				default:
-					have += unitsIn(h.gres, p.x.pools[e.pool].name).countIn(n.units[e.pool])
-				}
-			}
-		}
-		if have < int(e.count) {
-			return false
-		}
+// extraIn returns how many usable devices of an extra an allocation has.
+func (x *index) extraIn(n *node, a *allocation, e extra) int {
+	if e.typ > 0 {
+		return a.gpus.without(n.UnusableGPUs).countIn(n.byType[x.types[e.typ]])
 	}
-	return true
+	return unitsIn(a.gres, x.pools[e.pool].name).countIn(n.units[e.pool])
 }
 
 // devices chooses GPUs, CPUs close to them, and other devices of one node for an amount. The caller knows that they are free.

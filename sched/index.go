@@ -29,8 +29,8 @@ type index struct {
 	base state
 	facts
 	// windows are the reservations, reserved those of each slot; nil if there are none.
-	windows  []*window
-	reserved [][]*window
+	windows  []*advanceReservation
+	reserved [][]*advanceReservation
 }
 
 // kind is what a node has when nothing runs on it; most clusters have few kinds.
@@ -108,7 +108,7 @@ func (v *View) rebuild() {
 		p.count(x, v.nodes)
 	}
 	x.learn(x.nodes)
-	x.addWindows(v)
+	x.addWindows(v.windows, v.nodes)
 	v.idx, v.stale = x, false
 	for _, n := range x.nodes {
 		x.refresh(n)
@@ -246,18 +246,6 @@ func (s *state) copyFrom(o *state) {
 	}
 	for j := range o.cpuLevels {
 		copy(s.cpuLevels[j], o.cpuLevels[j])
-	}
-}
-
-// each calls f for each member in ascending order until f returns false.
-func (b bitset) each(f func(i int) bool) {
-	for w, word := range b {
-		for word != 0 {
-			if !f(w<<6 + bits.TrailingZeros64(word)) {
-				return
-			}
-			word &= word - 1
-		}
 	}
 }
 

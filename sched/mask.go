@@ -136,3 +136,56 @@ func (b bitset) count() int {
 	}
 	return n
 }
+
+// hasAll reports whether the set has all of the slots.
+func (b bitset) hasAll(slots []int) bool {
+	for _, slot := range slots {
+		if !b.has(slot) {
+			return false
+		}
+	}
+	return true
+}
+
+// intersect removes the slots that another set of the same size lacks.
+func (b bitset) intersect(o bitset) {
+	b = b[:len(o)]
+	for w, word := range o {
+		b[w] &= word
+	}
+}
+
+// subtract removes the slots of another set, which may be nil.
+func (b bitset) subtract(o bitset) {
+	b = b[:len(o)]
+	for w, word := range o {
+		b[w] &^= word
+	}
+}
+
+func both(a, b bitset) bitset {
+	c := make(bitset, len(a))
+	for w := range c {
+		c[w] = a[w] & b[w]
+	}
+	return c
+}
+
+// each calls f for each member in ascending order until f returns false.
+func (b bitset) each(f func(i int) bool) {
+	for w, word := range b {
+		for word != 0 {
+			if !f(w<<6 + bits.TrailingZeros64(word)) {
+				return
+			}
+			word &= word - 1
+		}
+	}
+}
+
+func boolInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,389 +1,224 @@
 package sched
 
-import (
-	"cmp"
-	"slices"
-	"sort"
-)
+import "slices"
 
 const (
-	// preemptions bounds the jobs for which claims are looked for in a pass.
-	preemptions = 4
-	// preemptAgainS is when a job for which none were found is looked at again, if nothing gets better before.
-	preemptAgainS = 60
-	// fewerTries bounds how often it is tried to do with a victim less.
-	fewerTries = 64
-	// elementWork bounds the elements of an array for which way is made at a time, times the nodes of the cluster.
-	elementWork = 100_000
-	// restartS is what a claim loses at least by its end, in seconds: less does not count when victims are chosen.
-	restartS = 60
+	// maxVictimSearches bounds the jobs for which victims are searched in one pass.
+	maxVictimSearches = 4
+	// victimSearchInterval is when a fruitless search is repeated if nothing improves before, in milliseconds.
+	victimSearchInterval Time = 60_000
+	// maxElementWork bounds the array elements that preempt at once, times the nodes of the cluster.
+	maxElementWork = 100_000
 )
 
-// yielder is a claim that could make way, now or when it is no longer exempt.
-type yielder struct {
-	*Claim
-	// lost are the GPU-seconds that its end costs, and restart those that beginning again costs in any case.
-	lost, restart uint64
+// preemptor decides which running jobs are ended for a blocked job, and reserves their nodes for it.
+type preemptor struct {
+	now       Time
+	idx       *index
+	victims   *victimSearch
+	backfill  *backfiller
+	timeline  *timeline
+	finder    *startFinder
+	quotas    *quotaHolds
+	decisions *Decisions
+
+	searches int
+	// postponed is set if a job's first search was left to a later pass.
+	postponed bool
 }
 
-// yielders returns the claims that could make way, those with the least to lose first.
-func (p *pass) yielders() []yielder {
-	if p.makeWay != nil {
-		return p.makeWay
+// improve replaces a job's backfill reservation r, which may be nil, if preemption gets the job its nodes sooner.
+// It returns the reservation that the job has afterwards. q has no reservation of its own.
+func (p *preemptor) improve(q *query, shapes []classShape, r *backfillReservation, isHead bool) *backfillReservation {
+	due := r.awaitsOnlyVictims(p.now)
+	if !p.claimSearch(q, due) {
+		return r
 	}
-	p.makeWay = []yielder{}
-	for _, c := range p.v.claims {
-		y := c.Yields
-		if y == nil || y.For != 0 {
-			continue
-		}
-		if y.From > p.now {
-			p.v.exempt = min(cmp.Or(p.v.exempt, Never), y.From)
-		}
-		since := y.SavedAt
-		if y.Cancelled {
-			since = y.Started
-		}
-		gpus := uint64(0)
-		for _, g := range c.Groups {
-			gpus += uint64(len(g.Nodes) * g.GPUs.Count())
-		}
-		p.makeWay = append(p.makeWay, yielder{c, gpus * uint64(max(p.now-since, 0)/1000), gpus * restartS})
+	better := p.preemptNow(q, shapes)
+	if better == nil && r != nil && r.victims == nil {
+		better = p.planPreemption(q, shapes, r.start)
 	}
-	harm := func(y yielder) int {
-		switch {
-		case y.Yields.Suspended:
-			return -2
-		case y.Yields.Suspends:
-			return -1
-		case y.Yields.Cancelled:
-			return 1
-		}
-		return 0
+	switch {
+	case better == nil && due: // The planned victims cannot be preempted after all.
+		return p.backfill.reserveAnew(q, shapes, r, isHead)
+	case better == nil:
+		return r
 	}
-	slices.SortFunc(p.makeWay, func(a, b yielder) int {
-		return cmp.Or(cmp.Compare(max(a.lost, a.restart), max(b.lost, b.restart)), cmp.Compare(harm(a), harm(b)), cmp.Compare(a.lost, b.lost),
-			cmp.Compare(b.Yields.Started, a.Yields.Started), cmp.Compare(b.Job, a.Job))
-	})
-	return p.makeWay
+	q.class.victimSearchRound = 0
+	holder := *q
+	holder.firm = better.firm
+	p.timeline.remove(r)
+	p.timeline.insert(&holder, better)
+	return better
 }
 
-// yieldsTo tells whether a claim makes way at a time for a job that runs in a reservation; nil is none.
-func (y yielder) yieldsTo(j *job, in *window, at Time) bool {
-	if y.Yields.From > at || y.Yields.Within != "" && (in == nil || in.Name != y.Yields.Within) {
+// claimSearch reports whether victims are searched for the job in this pass, and counts the search. due is set if the
+// job's reservation awaits only its planned victims.
+func (p *preemptor) claimSearch(q *query, due bool) bool {
+	c := q.class
+	if !c.preempts {
 		return false
 	}
-	return in != nil && slices.Contains(y.Yields.Loans, in.Name) ||
-		slices.ContainsFunc(y.Yields.Kinds, func(kind string) bool { return slices.Contains(j.Preempts, kind) })
-}
-
-func jobsOf(claims []yielder) map[JobID]bool {
-	jobs := make(map[JobID]bool, len(claims))
-	for _, y := range claims {
-		jobs[y.Job] = true
-	}
-	return jobs
-}
-
-// mayGo returns the claims that may be told at a time to end for the present job.
-func (p *pass) mayGo(j *job, at Time) (may []yielder) {
-	for _, y := range p.yielders() {
-		if max(y.lost, y.restart) <= j.PreemptS && !p.goes[y.Job] && !y.Yields.Suspends && y.yieldsTo(j, p.ask.in, at) {
-			may = append(may, y)
-		}
-	}
-	return may
-}
-
-// graceOf returns how long it takes until the last of some claims has made way, in milliseconds.
-func graceOf(claims []yielder) (grace Time) {
-	for _, y := range claims {
-		if !y.Yields.Suspends {
-			grace = max(grace, Time(max(y.Yields.GraceS, 1))*1000)
-		}
-	}
-	return grace
-}
-
-// lossOf returns the GPU-seconds that the end of some claims costs.
-func lossOf(claims []yielder) (sum uint64) {
-	for _, y := range claims {
-		sum += max(y.lost, y.restart)
-	}
-	return sum
-}
-
-// makeRoom looks for claims whose end gives a job nodes in place of lost ones, where none is free before. free is when some are.
-func (p *pass) makeRoom(j *job, s *classShape, free Time) {
-	if j.PreemptS == 0 || p.preempts >= preemptions {
-		return
-	}
-	for _, m := range p.v.making {
-		if m.way == j.ID { // It is being done.
-			return
-		}
-	}
-	may := p.mayGo(j, p.now)
-	at := p.now + graceOf(may)
-	if len(may) == 0 || free <= at || at >= j.Keep.Until {
-		return
-	}
-	p.preempts++
-	victims, picks := p.victims(s, at, may)
-	d := Preemption{Job: j.ID, Attempt: j.Attempt}
-	for _, y := range victims {
-		d.Victims = append(d.Victims, y.Job)
-	}
-	if len(victims) == 0 || lossOf(victims) > j.PreemptS {
-		return
-	}
-	for _, id := range d.Victims {
-		p.goes[id] = true
-	}
-	for _, c := range picks {
-		d.Nodes = append(d.Nodes, p.x.nodes[c.slot].ID)
-	}
-	p.dec.Preemptions = append(p.dec.Preemptions, d)
-}
-
-// due tells whether nothing stands in the way of a promise any more but the claims on whose leaving it counted.
-func (p *pass) due(r *promise) bool { return r != nil && r.without != nil && r.start <= p.now }
-
-// looksForWay tells whether claims that make way are looked for now for a job that has a promise or none, and counts that.
-func (p *pass) looksForWay(c *class, j *job, r *promise) bool {
-	if !c.preempts || c.spared == p.v.round+1 && p.now < c.spareAt && !p.due(r) {
+	round := p.timeline.state.round + 1
+	searchedLately := c.victimSearchRound == round && p.now < c.victimSearchAt
+	if searchedLately && !due {
 		return false
 	}
-	if p.preempts >= preemptions {
-		p.stale = p.stale || c.spared == 0 // It never had its turn, and nothing need change until it has.
+	if p.searches >= maxVictimSearches {
+		p.postponed = p.postponed || c.victimSearchRound == 0
 		return false
 	}
-	ever := func(in *window) bool {
-		return slices.ContainsFunc(p.yielders(), func(y yielder) bool { return y.yieldsTo(j, in, Never) })
-	}
-	if !p.due(r) && !slices.ContainsFunc(p.v.berthsOf(c), ever) {
+	hasVictims := func(w *advanceReservation) bool { return p.victims.anyPreemptibleBy(q.in(w)) }
+	if !due && !slices.ContainsFunc(p.idx.reservationsFor(c), hasVictims) {
 		return false
 	}
-	p.preempts++
-	c.spared, c.spareAt = p.v.round+1, p.now+preemptAgainS*1000
+	p.searches++
+	c.victimSearchRound, c.victimSearchAt = round, p.now+victimSearchInterval
 	return true
 }
 
-// ways yields the shapes that a job may have, spares included, once for each reservation in which it may run; that is the present one then.
-func (p *pass) ways(j *job, shapes []classShape) func(func(*classShape) bool) {
-	return func(yield func(*classShape) bool) {
-		for i := range shapes {
-			if shapes[i].never.Code != None || shapes[i].over {
-				continue
-			}
-			for _, in := range p.v.berthsOf(j.class) {
-				if p.inWindow(in); !yield(shapes[i].inAll()) {
-					return
-				}
-			}
-		}
-	}
+// runOption is one place where a job may run: a partition's shape with spares, and an advance reservation or none.
+type runOption struct {
+	shape  *classShape
+	within *advanceReservation
 }
 
-// preempt looks for claims whose end makes room for a job that does not fit, or for several elements of an array. The nodes and its part of its quotas
-// are promised to it then, whoever comes before it.
-func (p *pass) preempt(j *job, shapes []classShape) *promise {
-	p.ask.passing, p.leaving = j, map[JobID]bool{}
-	defer func() { p.ask.passing, p.leaving = nil, nil }()
-	for s := range p.ways(j, shapes) {
-		at := p.now + graceOf(p.mayGo(j, p.now))
-		d, left := Preemption{Job: j.ID, Attempt: j.Attempt}, j.PreemptS
-		var each []*promise
-		for at > p.now && len(each) < max(1, min(int(j.Elements)-int(j.class.element), elementWork/len(p.x.nodes))) {
-			victims, picks := p.victims(s, at, append(p.mayLend(j, p.now), p.mayGo(j, p.now)...))
-			// Those who lend are suspended only when the job is placed.
-			victims = slices.DeleteFunc(victims, func(y yielder) bool { return y.Yields.Suspends })
-			if picks == nil || len(victims)+len(each) == 0 || lossOf(victims) > left {
-				break
-			}
-			r := p.promiseWith(j, s, at, picks)
-			if p.exceeds(p.v.drawsIn(j.class, r.partition), r.use).Code != None {
-				break
-			}
-			p.book(r)
-			each, left = append(each, r), left-lossOf(victims)
-			for _, y := range victims {
-				d.Victims = append(d.Victims, y.Job)
-				p.goes[y.Job], p.leaving[y.Job] = true, true
-			}
+func (p *preemptor) runOptions(c *class, shapes []classShape) (options []runOption) {
+	for i := range shapes {
+		if !shapes[i].usable() {
+			continue
 		}
-		if len(each) > 0 {
-			r := p.merge(each)
-			d.Nodes = r.all()
-			p.dec.Preemptions = append(p.dec.Preemptions, d)
+		for _, w := range p.idx.reservationsFor(c) {
+			options = append(options, runOption{shapes[i].withSpares(), w})
+		}
+	}
+	return options
+}
+
+// preemptNow decides a preemption in the first place where that works. It returns the job's firm reservation,
+// unbooked; nil if there is none.
+func (p *preemptor) preemptNow(q *query, shapes []classShape) *backfillReservation {
+	for _, option := range p.runOptions(q.class, shapes) {
+		if r := p.preemptForElements(*q.in(option.within).asPreemptor(), option.shape); r != nil {
 			return r
 		}
 	}
 	return nil
 }
 
-// merge takes the promises to elements of an array out, and returns one for them all.
-func (p *pass) merge(each []*promise) *promise {
-	all := *each[0]
-	all.nodes, all.needs, all.idx, all.more = nil, nil, nil, len(each)-1
-	for _, r := range each {
-		p.drop(r)
-		all.nodes, all.needs = append(all.nodes, r.nodes...), append(all.needs, r.needs...)
+// preemptForElements chooses victims for a job, or for as many elements of an array as its budget and quotas allow.
+func (p *preemptor) preemptForElements(q query, s *classShape) *backfillReservation {
+	grace := longestGrace(p.victims.terminable(&q, p.now))
+	if grace == 0 {
+		return nil
 	}
-	return &all
+	q.evicted = map[JobID]bool{}
+	start, budget := p.now+grace, q.job.PreemptS
+	wanted := max(1, min(int(q.job.Elements)-int(q.class.element), maxElementWork/len(p.idx.nodes)))
+	decision := Preemption{Job: q.job.ID, Attempt: q.job.Attempt}
+	var elements []*backfillReservation
+	for len(elements) < wanted {
+		victims, picks := p.victims.choose(&q, s, start, p.victims.preemptible(&q, p.now))
+		victims = slices.DeleteFunc(victims, func(v victim) bool { return v.Yields.Suspends }) // That waits for the start.
+		nobodyToEnd := len(victims) == 0 && len(elements) == 0
+		if picks == nil || nobodyToEnd || totalCost(victims) > budget {
+			break
+		}
+		r := p.backfill.newReservation(&q, s, start, picks)
+		if p.quotas.check(&q, r.partition, r.use) != nil {
+			break
+		}
+		p.timeline.book(r) // The next element must leave these nodes alone.
+		elements = append(elements, r)
+		budget -= totalCost(victims)
+		for _, id := range p.victims.take(victims) {
+			decision.Victims = append(decision.Victims, id)
+			q.evicted[id] = true
+		}
+	}
+	if len(elements) == 0 {
+		return nil
+	}
+	r := p.mergeElements(elements)
+	decision.Nodes = r.nodeIDs()
+	p.decisions.Preemptions = append(p.decisions.Preemptions, decision)
+	return r
 }
 
-// keepRest books what a promise, or none, has for further elements of its array, after one was placed.
-func (p *pass) keepRest(r *promise) {
-	if r == nil || r.more == 0 {
-		return
+// mergeElements removes the reservations of an array's elements from the timeline, and returns one for them all.
+func (p *preemptor) mergeElements(elements []*backfillReservation) *backfillReservation {
+	merged := *elements[0]
+	merged.nodes, merged.needs, merged.idx = nil, nil, nil
+	merged.extraElements = len(elements) - 1
+	for _, r := range elements {
+		p.timeline.remove(r)
+		merged.nodes = append(merged.nodes, r.nodes...)
+		merged.needs = append(merged.needs, r.needs...)
 	}
-	rest := *r
-	rest.place.element++
-	rest.nodes, rest.needs, rest.idx, rest.ids, rest.more, rest.seen = slices.Clone(r.nodes), slices.Clone(r.needs), nil, nil, r.more-1, true
-	for _, g := range p.dec.Placements[len(p.dec.Placements)-1].Groups {
-		for _, id := range g.Nodes {
-			if i := slices.Index(rest.nodes, p.v.nodes[id]); i >= 0 {
-				rest.nodes, rest.needs = slices.Delete(rest.nodes, i, i+1), slices.Delete(rest.needs, i, i+1)
-			}
-		}
-	}
-	if len(rest.nodes) > rest.more {
-		p.book(&rest)
-	}
+	return &merged
 }
 
-// foresee promises nodes to a job before a time if claims can make way for it later: when those that do not have ended, or they are no longer exempt. Without
-// that it would be promised the ends of them all, and whoever is shorter would pass it. Nobody is told anything until the promise is due.
-func (p *pass) foresee(j *job, shapes []classShape, before Time) (best *promise) {
-	for s := range p.ways(j, shapes) {
-		eligible, ok := p.eligible(s, p.lessSpares(p.x.takes))
-		if !ok {
-			continue
-		}
-		ever, times := append(p.mayLend(j, Never), p.mayGo(j, Never)...), append(p.moments(eligible), p.now)
-		for _, y := range ever {
-			times = append(times, max(y.Yields.From, p.now))
-		}
-		may := func(at Time) []yielder {
-			return slices.DeleteFunc(slices.Clone(ever), func(y yielder) bool { return y.Yields.From > at })
-		}
-		at, picks := p.firstOf(slices.DeleteFunc(times, func(at Time) bool { return at >= before && at > p.now }), func(at Time) []pick {
-			p.gone = jobsOf(may(at))
-			return p.picksAt(s, eligible, at)
-		})
-		if p.gone = nil; picks == nil || at == p.now { // It was tried just now.
-			continue
-		}
-		if victims, picks := p.victims(s, at, may(at)); len(victims) > 0 && lossOf(victims) <= j.PreemptS && at+graceOf(victims) < before {
-			best, before = p.promiseWith(j, s, at, picks), at
-			best.without, best.grace = jobsOf(victims), graceOf(victims)
+// planPreemption returns an unbooked reservation before a deadline that counts on a later preemption: when the jobs that
+// cannot be preempted have ended, or an exempt time is over. Without it the job would be reserved the end of all those
+// jobs, and every shorter job would pass it. The victims get no notice until the reservation is due.
+func (p *preemptor) planPreemption(q *query, shapes []classShape, deadline Time) (best *backfillReservation) {
+	for _, option := range p.runOptions(q.class, shapes) {
+		if r := p.planPreemptionIn(q.in(option.within), option.shape, deadline); r != nil {
+			best, deadline = r, r.start
 		}
 	}
 	return best
 }
 
-// victims returns claims without which a shape fits at a time, and its nodes then; no claims if it fits with them, no nodes if it does not even
-// without all. With none of them less it would fit, as far as that was tried.
-func (p *pass) victims(s *classShape, at Time, may []yielder) ([]yielder, []pick) {
-	eligible, ok := p.eligible(s, p.lessSpares(p.x.takes))
+func (p *preemptor) planPreemptionIn(q *query, s *classShape, deadline Time) *backfillReservation {
+	eligible, ok := p.finder.eligibleSlots(q, s, p.idx.takes)
 	if !ok {
-		return nil, nil
+		return nil
 	}
-	defer func() { p.gone = nil }()
-	fits := func(without []yielder) []pick {
-		p.gone = jobsOf(without)
-		return slices.Clone(p.picksAt(s, eligible, at))
+	candidates := p.victims.preemptible(q, Never)
+	candidatesAt := func(at Time) []victim {
+		return slices.DeleteFunc(slices.Clone(candidates), func(v victim) bool { return v.Yields.From > at })
 	}
-	if picks := fits(nil); picks != nil || fits(may) == nil {
-		return nil, picks
+	times := append(p.finder.eventTimes(q, eligible), p.now)
+	for _, v := range candidates {
+		times = append(times, max(v.Yields.From, p.now))
 	}
-	n := 1 + sort.Search(len(may)-1, func(i int) bool { return fits(may[:i+1]) != nil })
-	chosen := slices.Clone(may[:n])
-	picks := fits(chosen)
-	onPicks := func() {
-		slots := newBitset(len(p.x.nodes))
-		for _, c := range picks {
-			slots.set(c.slot)
-		}
-		chosen = slices.DeleteFunc(chosen, func(y yielder) bool {
-			return !slices.ContainsFunc(y.Groups, func(g Group) bool {
-				return slices.ContainsFunc(g.Nodes, func(id NodeID) bool { n := p.v.nodes[id]; return n != nil && slots.has(n.slot) })
-			})
-		})
+	times = slices.DeleteFunc(times, func(at Time) bool { return at >= deadline && at > p.now })
+	start, picks := firstFit(p.now, times, func(at Time) []pick {
+		return p.finder.picksAt(q.assuming(jobsOf(candidatesAt(at))), s, eligible, at)
+	})
+	if picks == nil || start == p.now { // Preempting now was just tried.
+		return nil
 	}
-	onPicks()
-	for i, tries := len(chosen)-1, 0; i >= 0 && tries < fewerTries; i, tries = i-1, tries+1 {
-		if i >= len(chosen) {
-			continue
-		}
-		fewer := slices.Delete(slices.Clone(chosen), i, i+1)
-		if other := fits(fewer); other != nil {
-			chosen, picks = fewer, other
-			onPicks()
-		}
+	victims, picks := p.victims.choose(q, s, start, candidatesAt(start))
+	if len(victims) == 0 || totalCost(victims) > q.job.PreemptS || start+longestGrace(victims) >= deadline {
+		return nil
 	}
-	return chosen, picks
+	r := p.backfill.newReservation(q, s, start, picks)
+	r.victims, r.grace = jobsOf(victims), longestGrace(victims)
+	return r
 }
 
-// making is a claim that was told to make way for a job.
-type making struct {
-	way  JobID
-	ends Time
-}
-
-// yield notes when a claim that makes way is gone at the latest, and returns the claim as it counts.
-func (v *View) yield(c Claim) Claim {
-	if c.Yields == nil || c.Yields.For == 0 {
-		delete(v.making, c.Job)
-		return c
+// preemptForRestart preempts jobs to replace the lost nodes of a restarting job, if that is faster than waiting until
+// freeAt, when replacements become free anyway.
+func (p *preemptor) preemptForRestart(q *query, s *classShape, freeAt Time) {
+	j := q.job
+	if j.PreemptS == 0 || p.searches >= maxVictimSearches || p.victims.hasNotified(j.ID) {
+		return
 	}
-	m, known := v.making[c.Job]
-	if !known || m.way != c.Yields.For {
-		m = making{c.Yields.For, v.at + Time(c.Yields.GraceS)*1000}
-		if v.at == 0 && c.End != Never { // A new view does not know the time.
-			m.ends = c.End
-		}
-		v.making[c.Job] = m
+	candidates := p.victims.terminable(q, p.now)
+	start := p.now + longestGrace(candidates)
+	if len(candidates) == 0 || freeAt <= start || start >= j.Keep.Until {
+		return
 	}
-	c.End = min(c.End, m.ends)
-	return c
-}
-
-// keepWay promises nodes that are being freed to those for whom that is done. A leader before this one may have decided it.
-func (p *pass) keepWay() {
-	var jobs []*job
-	for _, m := range p.v.making {
-		if j := p.v.jobs[m.way]; j != nil && j.Keep == nil && j.wake == 0 && !slices.Contains(jobs, j) {
-			jobs = append(jobs, j)
-		} else if j != nil && j.Keep != nil {
-			j.way = j.Attempt
-		}
+	p.searches++
+	victims, picks := p.victims.choose(q, s, start, candidates)
+	if len(victims) == 0 || totalCost(victims) > j.PreemptS {
+		return
 	}
-	slices.SortFunc(jobs, func(a, b *job) int { return a.placeOf().compare(b.placeOf()) })
-	for _, j := range jobs {
-		p.ask = asker{place: j.placeOf(), limitS: j.TimeLimitS, firm: true}
-		if r := p.promiseOf(p.ask.place); r != nil && r.firm {
-			continue
-		} else if r != nil {
-			p.drop(r)
-		}
-		var best *promise
-		shapes := p.v.shapesOf(j.class, j)
-		for i := range shapes {
-			if shapes[i].never.Code != None {
-				continue
-			}
-			for _, in := range p.v.berthsOf(j.class) {
-				p.inWindow(in)
-				p.gone = jobsOf(p.mayLend(j, p.now))
-				if r := p.reserve(j, &shapes[i]); r != nil && r.start != Never && (best == nil || r.start < best.start) {
-					best = r
-				}
-			}
-		}
-		if p.gone = nil; best != nil {
-			p.enter(best)
-		}
+	decision := Preemption{Job: j.ID, Attempt: j.Attempt, Victims: p.victims.take(victims)}
+	for _, picked := range picks {
+		decision.Nodes = append(decision.Nodes, p.idx.nodes[picked.slot].ID)
 	}
+	p.decisions.Preemptions = append(p.decisions.Preemptions, decision)
 }

@@ -7,71 +7,78 @@ import (
 	"strconv"
 )
 
-// job is a waiting job and where it waits.
+// job is a pending job and where it waits.
 type job struct {
 	Job
 	class *class
-	// wake is when it may be considered; 0 if it may now, Never if only a change of it can tell, or if it keeps nodes.
+	// wake is when the job becomes eligible: 0 if it is, Never if that takes a change of the job or if it is restarting.
 	wake Time
-	// alarm is when a job that keeps nodes is to be looked at again though nothing changes, and why is its reason; see again.
+	// alarm is when a restarting job is to be looked at again although nothing changes. why is its reason.
 	alarm Time
 	why   Reason
-	// way is the last attempt of it for which claims were seen to make way while it kept nodes.
-	way uint32
+	// preemptingAttempt is the last attempt of a restarting job for which victims were seen to have notice.
+	preemptingAttempt uint32
 	// deferred is a back-off that the caller set; see View.Defer.
 	deferred Time
-	// loose: the reason to show is to be looked at; it is in View.loose then.
+	// loose is set while the job is in View.loose.
 	loose bool
 }
 
-// class is the jobs that ask for the same thing: where one does not fit, none behind it does. What each pass reads of each class comes first, and has copies of
-// what it would read of the jobs: most of a pass is waiting for memory.
+// class is the jobs that ask for the same thing: if one does not fit, none behind it does. A pass spends most of its
+// time waiting for memory, so the fields that it reads of every class come first, with copies of what it needs of jobs.
 type class struct {
-	// queue has those that may be considered, by priority and submit order; front is the first, with its rank and id.
+	// queue has the eligible jobs, by priority and submit order. front is the first, with its rank and id.
 	queue     []*job
 	front     *job
 	frontRank uint64
 	frontID   JobID
 	tier      uint32
 	limitS    uint32
-	// headID and headRank are those of the job at the cursor.
+	// headID and headRank are those of the job whose turn is next.
 	headID   JobID
 	headRank uint64
-	// members counts all jobs of the class, also those that may not be considered.
+	// members counts all jobs of the class, eligible or not.
 	members int
-	// next is the job whose turn it is in a pass: behind the cursor if that one is blocked.
+	// cursor is the first job that did not start in this pass. next is the job whose turn it is.
 	cursor, next int
-	// element counts the elements of the next job that had their turn, placed those of them that start.
+	// element counts the array elements of the next job that had their turn, placed those of them that start.
 	element, placed uint32
-	// ranked: it is in View.ranked.
+	// ranked is set while the class is in orderState.ranked, blocked once one of its jobs did not fit in this pass.
 	ranked, blocked    bool
 	windowed, preempts bool
 	verdict            verdict
-	shapes             []classShape
-	shapeOf            int // generation of the index for which shapes were made
-	drawn              []drawn
-	quotaNames         int       // View.quotaNames for which drawn was made
-	berths             []*window // see View.berthsOf
-	berthsAt           int
-	// first is the memory of shapes while there is one.
+
+	// Caches, each with the generation for which it was made; see shapesOf, drawsOf and reservationsFor.
+	shapes         []classShape
+	shapeOf        int
+	quotas         []quotaDraw
+	quotasOf       int
+	reservations   []*advanceReservation
+	reservationsOf int
+	// first is the memory of shapes while there is only one.
 	first [1]classShape
 
 	key, kind  string
 	draws      []Draw
 	windows    []string
 	partitions []string
-	// spared is one more than the round in which no claims were found that could make way for it, spareAt when to look again in that round.
-	spared  int
-	spareAt Time
-	// unlent is one more than the round in which no claims were found whose CPUs would do.
-	unlent int
-	// outlasts: it does not fit beside the barred slots, as the index was in that generation; see pass.outlasts.
-	outlasts bool
-	barred   bitset
-	barredAt int
-	// told is the verdict on those behind the first, and head the first, when changes were asked for last.
+	// victimSearchRound is one more than the backfill round of the last fruitless search for victims; 0 if there was
+	// none. victimSearchAt is when to search again within that round. lenderSearchRound is the same for suspension.
+	victimSearchRound int
+	victimSearchAt    Time
+	lenderSearchRound int
+	gapCheck          gapCheck
+	// told is verdict.rest, and head the job at the cursor, as of the last call of Decisions.Changes.
 	told Reason
 	head *job
+}
+
+// nextJob returns the job whose turn it is.
+func (c *class) nextJob() *job {
+	if c.next == 0 {
+		return c.front
+	}
+	return c.queue[c.next]
 }
 
 // turnTo gives the turn to the first element of a job in the queue.
@@ -94,6 +101,9 @@ type verdict struct {
 	first, rest Reason
 }
 
+// verdictForAll returns the verdict that gives every job of a class the same reason.
+func verdictForAll(why Reason) verdict { return verdict{known: true, first: why, rest: why} }
+
 // tells finds out whether two verdicts on those behind the first say the same; what is in use of a quota does not matter.
 func (v *verdict) tells(o Reason) bool { return v.rest == o || v.quota && sameStem(v.rest, o) }
 
@@ -107,11 +117,6 @@ func (j *Job) rank() uint64 {
 
 func before(a, b *job) int {
 	return cmp.Or(cmp.Compare(b.rank(), a.rank()), cmp.Compare(a.ID, b.ID))
-}
-
-// headBefore orders classes by the job at their cursors.
-func headBefore(a, b *class) bool {
-	return a.position().compare(b.position()) < 0
 }
 
 func (c *class) insert(j *job) {
@@ -209,7 +214,7 @@ func (v *View) SetJob(n Job) {
 		if sameJob(&j.Job, &n) {
 			if j.Shown != shown {
 				j.Shown = shown
-				v.loosen(j)
+				v.loose.add(j)
 			}
 			return
 		}
@@ -221,24 +226,16 @@ func (v *View) SetJob(n Job) {
 	key := classKey(&n)
 	c := v.classes[key]
 	if c == nil {
-		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotaNames: -1,
+		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotasOf: -1,
 			windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind}
 		v.classes[key], c.shapes = c, c.first[:0]
-		v.rank(c)
+		v.order.add(c)
 	}
 	c.members++
 	j.class = c
 	v.enqueue(j)
 	if until := n.Request.SwitchesUntil; n.Request.Switches > 0 && until != Never {
 		heap.Push(&v.timed, timer{at: until, job: j})
-	}
-}
-
-// rank has a class take part in the order.
-func (v *View) rank(c *class) {
-	if !c.ranked {
-		c.ranked = true
-		v.ranked = append(v.ranked, c)
 	}
 }
 
@@ -269,7 +266,7 @@ func (v *View) Defer(id JobID, until Time) {
 	j.deferred = until
 	c.members++
 	v.classes[c.key] = c
-	v.rank(c)
+	v.order.add(c)
 	j.class = c
 	v.enqueue(j)
 	v.dirty = true
@@ -277,7 +274,7 @@ func (v *View) Defer(id JobID, until Time) {
 
 // enqueue puts a job where it waits.
 func (v *View) enqueue(j *job) {
-	v.loosen(j)
+	v.loose.add(j)
 	switch {
 	case j.Keep != nil:
 		j.wake, j.alarm, v.keeping[j.ID] = Never, 0, j
@@ -314,11 +311,11 @@ func (v *View) wakeUp(now Time) {
 	for _, j := range v.keeping {
 		v.dirty = v.dirty || j.alarm != 0 && j.alarm <= now
 	}
-	for _, r := range v.promises {
+	for _, r := range v.backfill.reservations {
 		v.dirty = v.dirty || r.start <= now && r.start > v.at
 	}
-	if v.exempt != 0 && v.exempt <= now {
-		v.exempt, v.dirty, v.better = 0, true, true
+	if v.preemption.nextExemptionEnd != 0 && v.preemption.nextExemptionEnd <= now {
+		v.preemption.nextExemptionEnd, v.dirty, v.backfill.improved = 0, true, true
 	}
 	v.at = now
 	for len(v.timed) > 0 && v.timed[0].at <= now {
@@ -327,7 +324,7 @@ func (v *View) wakeUp(now Time) {
 		if t.job.wake == t.at && t.job.class != nil {
 			t.job.wake = 0
 			t.job.class.insert(t.job)
-			v.loosen(t.job)
+			v.loose.add(t.job)
 			v.dirty = true
 		}
 	}
@@ -336,15 +333,15 @@ func (v *View) wakeUp(now Time) {
 // NextWake returns the earliest time at which a job that waits for its time may be considered, or one begins as promised; Never if there is none.
 func (v *View) NextWake() Time {
 	next := Never
-	if v.exempt != 0 {
-		next = v.exempt
+	if v.preemption.nextExemptionEnd != 0 {
+		next = v.preemption.nextExemptionEnd
 	}
 	for _, j := range v.keeping {
 		if j.alarm != 0 {
 			next = min(next, j.alarm)
 		}
 	}
-	for _, r := range v.promises { // Nothing need end just then.
+	for _, r := range v.backfill.reservations { // Nothing need end just then.
 		if r.start > v.at {
 			next = min(next, r.start)
 		} else {
@@ -385,19 +382,4 @@ func (q *timedQueue) Pop() any {
 	old[len(old)-1] = timer{}
 	*q = old[:len(old)-1]
 	return t
-}
-
-// classQueue is a heap of classes by the order of their next jobs.
-type classQueue []*class
-
-func (q classQueue) Len() int           { return len(q) }
-func (q classQueue) Less(i, k int) bool { return headBefore(q[i], q[k]) }
-func (q classQueue) Swap(i, k int)      { q[i], q[k] = q[k], q[i] }
-func (q *classQueue) Push(x any)        { *q = append(*q, x.(*class)) }
-func (q *classQueue) Pop() any {
-	old := *q
-	c := old[len(old)-1]
-	old[len(old)-1] = nil
-	*q = old[:len(old)-1]
-	return c
 }

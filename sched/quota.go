@@ -3,73 +3,68 @@ package sched
 import (
 	"cmp"
 	"fmt"
-	"math/bits"
 	"slices"
 	"sort"
-	"strings"
 )
 
-// quota is a bound with what this pass gave out of it.
+// quotaTable is the quotas, and what running jobs use of them until when.
+type quotaTable struct {
+	byName map[string]*quota
+	// generation rises when a quota is added or removed.
+	generation int
+	// running has the usage of running jobs by quota name, also for names without a quota.
+	running map[string]*usageList
+}
+
+// quota is a Quota with what the present pass has charged to it and holds of it.
 type quota struct {
 	Quota
-	// placed are the jobs of this pass, given is their sum.
-	placed []tenure
-	given  Use
-	// held is what is kept for jobs for which others make way.
-	held []held
-	// earmarks are those of the jobs that had their turn; peak has the most that is taken beside any, of each measure.
-	earmarks []earmark
-	peak     Use
-	// waiters are the first that wait for it.
+	// started has the jobs that start in this pass; charged is their sum.
+	started []usage
+	charged Use
+	// firmHolds are for jobs whose victims are being preempted.
+	firmHolds []firmHold
+	// holds are for the blocked jobs that had their turn. peak has the highest quotaHold.total of each measure.
+	holds []quotaHold
+	peak  Use
+	// waiters are the first jobs that wait for this quota.
 	waiters []waiter
 }
 
-// lack is a use for which a quota had no room.
-type lack struct {
-	of  *quota
-	use Use
-	// draws are all quotas of the job there.
-	draws []drawn
-}
-
-// held is what a firm promise keeps of a quota, for each of its elements.
-type held struct {
-	by  *promise
+// usage is what one job uses of a quota at a time, until its end.
+type usage struct {
+	job JobID
+	end Time
 	use Use
 }
 
-// taken returns what a job with a promise, or none, can't have of the quota.
-func (q *quota) taken(own *promise) Use {
-	sum := q.Used
-	sum.add(&q.given)
-	for i := range q.held {
-		for h, n := &q.held[i], 0; h.by != own && n <= h.by.more; n++ {
-			sum.add(&h.use)
-		}
-	}
-	return sum
+func (u *usage) lastsBeyond(at Time) bool { return u.end == Never || u.end > at }
+
+// firmHold is what a firm backfill reservation holds of a quota, for each of its array elements.
+type firmHold struct {
+	by  *backfillReservation
+	use Use
 }
 
-// hold keeps what a firm promise needs of its quotas, or lets it go.
-func (v *View) hold(r *promise, keep bool) {
-	if !r.firm {
-		return
+func (h *firmHold) addTo(sum *Use) {
+	for range h.by.elements() {
+		sum.add(&h.use)
 	}
-	for _, d := range v.drawsIn(r.class, r.partition) {
-		if d.held = slices.DeleteFunc(d.held, func(h held) bool { return h.by == r }); keep {
-			use := r.use
-			use.Units = d.units
-			d.held = append(d.held, held{r, use})
-		}
-	}
+}
+
+// quotaDraw is a Draw with its quota looked up.
+type quotaDraw struct {
+	*quota
+	units     uint64
+	partition string
 }
 
 // SetQuota adds or replaces a quota.
 func (v *View) SetQuota(q Quota) {
-	old := v.quotas[q.Name]
+	old := v.quotas.byName[q.Name]
 	if old == nil {
-		v.quotas[q.Name] = &quota{Quota: q}
-		v.quotaNames++
+		v.quotas.byName[q.Name] = &quota{Quota: q}
+		v.quotas.generation++
 		v.dirty = true
 	} else if old.Quota != q {
 		old.Quota = q
@@ -77,96 +72,140 @@ func (v *View) SetQuota(q Quota) {
 	}
 }
 
-// RemoveQuota forgets a quota: nothing bounds those that draw on it.
+// RemoveQuota forgets a quota. The jobs that draw on it are then unlimited.
 func (v *View) RemoveQuota(name string) {
-	if v.quotas[name] != nil {
-		delete(v.quotas, name)
-		v.quotaNames++
+	if v.quotas.byName[name] != nil {
+		delete(v.quotas.byName, name)
+		v.quotas.generation++
 		v.dirty = true
 	}
 }
 
-// drawn is a quota that a class draws on.
-type drawn struct {
-	*quota
-	units     uint64
-	partition string
+// beginPass forgets the charges and holds of the last pass.
+func (t *quotaTable) beginPass() {
+	for _, q := range t.byName {
+		*q = quota{Quota: q.Quota, started: q.started[:0], holds: q.holds[:0]}
+	}
 }
 
-// drawsIn returns the quotas of a class in one of its partitions.
-func (v *View) drawsIn(c *class, partition string) []drawn {
-	if c.quotaNames != v.quotaNames {
-		c.quotaNames, c.drawn = v.quotaNames, c.drawn[:0]
+// drawsOf returns the quotas that a class counts against in one of its partitions.
+func (t *quotaTable) drawsOf(c *class, partition string) []quotaDraw {
+	if c.quotasOf != t.generation {
+		c.quotasOf, c.quotas = t.generation, c.quotas[:0]
 		for _, d := range c.draws {
-			if q := v.quotas[d.Quota]; q != nil {
-				c.drawn = append(c.drawn, drawn{q, d.Units, d.Partition})
+			if q := t.byName[d.Quota]; q != nil {
+				c.quotas = append(c.quotas, quotaDraw{q, d.Units, d.Partition})
 			}
 		}
 	}
-	if elsewhere := func(d drawn) bool { return d.partition != "" && d.partition != partition }; slices.ContainsFunc(c.drawn, elsewhere) {
-		return slices.DeleteFunc(slices.Clone(c.drawn), elsewhere)
+	elsewhere := func(d quotaDraw) bool { return d.partition != "" && d.partition != partition }
+	if slices.ContainsFunc(c.quotas, elsewhere) {
+		return slices.DeleteFunc(slices.Clone(c.quotas), elsewhere)
 	}
-	return c.drawn
+	return c.quotas
 }
 
-// plus adds up; sums that are too large stay at the largest number.
-func plus(a, b uint64) uint64 {
-	if sum, carry := bits.Add64(a, b, 0); carry == 0 {
-		return sum
+// addFirmHolds holds what a backfill reservation needs of its quotas, if it is firm.
+func (t *quotaTable) addFirmHolds(r *backfillReservation) {
+	if !r.firm {
+		return
 	}
-	return NoLimit
-}
-
-func times(a, b uint64) uint64 {
-	if high, low := bits.Mul64(a, b); high == 0 {
-		return low
+	for _, d := range t.drawsOf(r.class, r.partition) {
+		d.release(r)
+		d.firmHolds = append(d.firmHolds, firmHold{r, r.use.withUnits(d.units)})
 	}
-	return NoLimit
 }
 
-func (u *Use) add(o *Use) {
-	u.Jobs, u.Nodes, u.CPUs, u.GPUs, u.MemoryMB = plus(u.Jobs, o.Jobs), plus(u.Nodes, o.Nodes), plus(u.CPUs, o.CPUs), plus(u.GPUs, o.GPUs), plus(u.MemoryMB, o.MemoryMB)
-	u.Units, u.GPUSeconds, u.CPUSeconds = plus(u.Units, o.Units), plus(u.GPUSeconds, o.GPUSeconds), plus(u.CPUSeconds, o.CPUSeconds)
+func (t *quotaTable) removeFirmHolds(r *backfillReservation) {
+	if !r.firm {
+		return
+	}
+	for _, d := range t.drawsOf(r.class, r.partition) {
+		d.release(r)
+	}
 }
 
-// raise makes each number at least that of another use.
-func (u *Use) raise(o *Use) {
-	u.Jobs, u.Nodes, u.CPUs, u.GPUs = max(u.Jobs, o.Jobs), max(u.Nodes, o.Nodes), max(u.CPUs, o.CPUs), max(u.GPUs, o.GPUs)
-	u.MemoryMB, u.Units = max(u.MemoryMB, o.MemoryMB), max(u.Units, o.Units)
+func (q *quota) release(r *backfillReservation) {
+	q.firmHolds = slices.DeleteFunc(q.firmHolds, func(h firmHold) bool { return h.by == r })
 }
 
-// numbers are in the order of measures.
-func (u *Use) numbers() [len(measures)]uint64 {
-	return [...]uint64{u.Jobs, u.Nodes, u.CPUs, u.GPUs, u.MemoryMB, u.Units, u.GPUSeconds, u.CPUSeconds}
+// addClaim records until when a running job uses its quotas.
+func (t *quotaTable) addClaim(c *Claim) {
+	for _, d := range c.Draws {
+		if t.running[d.Quota] == nil {
+			t.running[d.Quota] = &usageList{}
+		}
+		t.running[d.Quota].insert(usage{c.Job, c.End, c.Use.concurrent(d.Units)})
+	}
 }
 
-// measure is one of the things that a quota bounds.
-type measure struct {
-	at   int
-	word string
-	// each divides the number for the sentence.
-	each uint64
-}
-
-var measures = [...]measure{{0, "job", 1}, {1, "node", 1}, {2, "CPU", 1}, {3, "GPU", 1}, {4, "MiB of memory", 1}, {5, "unit", 1}, {6, "GPU-hour", 3600}, {7, "CPU-hour", 3600}}
-
-func (m *measure) of(u *Use) uint64 { return u.numbers()[m.at] }
-
-func (m *measure) say(n uint64) string {
-	word := m.word
-	if n/m.each != 1 || n%m.each != 0 {
-		if word != "MiB of memory" {
-			word += "s"
+func (t *quotaTable) removeClaim(c *Claim) {
+	for _, d := range c.Draws {
+		list := t.running[d.Quota]
+		if list == nil {
+			continue
+		}
+		list.remove(usage{job: c.Job, end: c.End})
+		if len(list.all) == 0 {
+			delete(t.running, d.Quota)
 		}
 	}
-	if tenth := n % m.each * 10 / m.each; tenth > 0 {
-		return fmt.Sprintf("%d.%d %s", n/m.each, tenth, word)
-	}
-	return fmt.Sprintf("%d %s", n/m.each, word)
 }
 
-// lacks returns of what a quota has too little for a need beside what is taken; nil if it has room.
-func (q *quota) lacks(taken, need *Use) *measure {
+// usageList is the usage of one quota by running jobs.
+type usageList struct {
+	// all is ordered by end, then job.
+	all []usage
+	// sumFrom[i] is the sum of all[i:]. It is empty after a change.
+	sumFrom []Use
+}
+
+func compareUsages(a, b usage) int {
+	return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.job, b.job))
+}
+
+func (l *usageList) insert(u usage) {
+	i, _ := slices.BinarySearchFunc(l.all, u, compareUsages)
+	l.all = slices.Insert(l.all, i, u)
+	l.sumFrom = l.sumFrom[:0]
+}
+
+func (l *usageList) remove(u usage) {
+	if i, found := slices.BinarySearchFunc(l.all, u, compareUsages); found {
+		l.all = slices.Delete(l.all, i, i+1)
+		l.sumFrom = l.sumFrom[:0]
+	}
+}
+
+// sumBeyond returns the total of the jobs that still run after a time. l may be nil.
+func (l *usageList) sumBeyond(at Time) Use {
+	if l == nil {
+		return Use{}
+	}
+	if len(l.sumFrom) == 0 {
+		l.sumFrom = append(l.sumFrom, make([]Use, len(l.all)+1)...)
+		for i := len(l.all) - 1; i >= 0; i-- {
+			l.sumFrom[i] = l.sumFrom[i+1]
+			l.sumFrom[i].add(&l.all[i].use)
+		}
+	}
+	return l.sumFrom[sort.Search(len(l.all), func(i int) bool { return l.all[i].lastsBeyond(at) })]
+}
+
+// unavailableNow returns how much of the quota a job cannot have now. own is the job's backfill reservation, or nil.
+func (q *quota) unavailableNow(own *backfillReservation) Use {
+	sum := q.Used
+	sum.add(&q.charged)
+	for i := range q.firmHolds {
+		if h := &q.firmHolds[i]; h.by != own {
+			h.addTo(&sum)
+		}
+	}
+	return sum
+}
+
+// exceeded returns the first measure in which a need does not fit beside what is taken; nil if it fits.
+func (q *quota) exceeded(taken, need *Use) *measure {
 	most, used := q.Most.numbers(), taken.numbers()
 	for i, asked := range need.numbers() {
 		if asked > 0 && plus(used[i], asked) > most[i] {
@@ -176,222 +215,23 @@ func (q *quota) lacks(taken, need *Use) *measure {
 	return nil
 }
 
-// over returns the reason of the present job if a quota has no room for it now; None if it fits. Earmarks do not stop one for whom way
-// is being made.
-func (p *pass) over(q *quota, need *Use) Reason {
-	if why := q.beyond(need); why.Code != None {
-		return why
-	}
-	taken := q.taken(p.ask.own)
-	s := shortage{of: q, in: q.lacks(&taken, need)}
-	if s.in == nil && !p.ask.firm {
-		var e *earmark
-		if e, s.in = q.delayed(&tenure{end: p.endAt(p.now), use: need.atATime(need.Units)}, p.now); e != nil {
-			s.behind = e.job
-		}
-	}
-	if s.in == nil {
-		return Reason{}
-	}
-	s.asked, s.used = s.in.of(need), s.in.of(&taken)
-	sentence, known := p.shortages[s]
-	if !known {
-		sentence = s.String()
-		p.shortages[s] = sentence
-	}
-	return Reason{q.Code, sentence}
-}
-
-// beyond says of what a job would have more than one may; None if of nothing.
-func (q *Quota) beyond(need *Use) Reason {
+// checkPerJobLimit says what a job would have more of than one job may; None if it is within the limit.
+func (q *Quota) checkPerJobLimit(need *Use) Reason {
 	if !q.BoundsEach {
 		return Reason{}
 	}
 	for i, most := range q.Each.numbers() {
 		if m := &measures[i]; m.of(need) > most {
-			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job, and this one would have %d", q.Name, m.say(most), m.of(need))}
+			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job, and this one would have %d", q.Name, m.format(most), m.of(need))}
 		}
 	}
 	return Reason{}
 }
 
-// beyondAny does so for several quotas.
-func beyondAny(quotas []Quota, need Use) (why Reason) {
+// checkPerJobLimits is checkPerJobLimit for several quotas.
+func checkPerJobLimits(quotas []Quota, need Use) (why Reason) {
 	for i := range quotas {
-		why = cmp.Or(why, quotas[i].beyond(&need))
+		why = cmp.Or(why, quotas[i].checkPerJobLimit(&need))
 	}
 	return why
-}
-
-// shortage is what many jobs are told alike.
-type shortage struct {
-	of          *quota
-	in          *measure
-	asked, used uint64
-	// behind is the job for which the rest is earmarked; 0 if there is no rest.
-	behind JobID
-}
-
-// String is the sentence. What it says before the last semicolon does not change with the use.
-func (s shortage) String() string {
-	what, most, used := s.in.say(s.asked), s.in.say(s.in.of(&s.of.Most)), s.in.say(s.used)
-	if s.asked == NoLimit {
-		what = "an unlimited time"
-	}
-	switch {
-	case s.in.each > 1:
-		return fmt.Sprintf("needs %s; %s may use %s in all; %s used or promised to its jobs", what, s.of.Name, most, used)
-	case s.behind != 0:
-		return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use, and job %d comes first", what, s.of.Name, most, used, s.behind)
-	}
-	return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use", what, s.of.Name, most, used)
-}
-
-// sameStem tells whether two sentences about a quota differ only in the use.
-func sameStem(a, b Reason) bool {
-	i := strings.LastIndexByte(b.Sentence, ';')
-	return a.Code == b.Code && i >= 0 && strings.HasPrefix(a.Sentence, b.Sentence[:i+1])
-}
-
-// leastUse is what a job has at least.
-func leastUse(s *classShape, limitS uint32) Use {
-	if s.parts != nil {
-		sum := Use{}
-		for i := range s.parts {
-			part := leastUse(&s.parts[i], 0)
-			part.Jobs, part.GPUSeconds, part.CPUSeconds = 0, 0, 0
-			sum.add(&part)
-		}
-		sum.Jobs = 1
-		return inTime(sum, limitS)
-	}
-	all := s.inAll()
-	n, use := uint64(all.fewest()), Use{}
-	if all.uneven != nil {
-		for i := range all.nodesMin {
-			use.count(all.share(i), 1)
-		}
-	} else {
-		use.count(all.fixed, n)
-		use.count(all.unit, uint64(all.units))
-	}
-	whole := Use{Jobs: 1, Nodes: n}
-	whole.count(s.unasked, n)
-	use.raise(&whole)
-	return inTime(use, limitS)
-}
-
-// count adds an amount so many times.
-func (u *Use) count(a amount, n uint64) {
-	u.add(&Use{CPUs: n * uint64(a.cpus), GPUs: n * uint64(a.gpus), MemoryMB: n * a.memory})
-}
-
-// unasked returns what the smallest nodes that a shape could have give to it as a whole.
-func (x *index) unasked(s *classShape) (least amount) {
-	first := true
-	for k, kind := range x.kinds {
-		if !s.whole && !s.memoryAll || s.part.upN[k] == 0 || x.capacity(k, s) == 0 {
-			continue
-		}
-		var a amount
-		if s.whole {
-			a.cpus, a.gpus = uint32(kind.cpus), uint32(kind.gpus[0])
-		}
-		if s.memoryAll || s.wholeMemory {
-			a.memory = kind.memory
-		}
-		if first {
-			least, first = a, false
-		}
-		least = amount{0, min(least.cpus, a.cpus), min(least.gpus, a.gpus), min(least.memory, a.memory)}
-	}
-	return least
-}
-
-// inTime adds the seconds that follow from the time limit.
-func inTime(u Use, limitS uint32) Use {
-	seconds := uint64(limitS)
-	if limitS == Unlimited || limitS == 0 {
-		seconds = NoLimit
-	}
-	u.GPUSeconds, u.CPUSeconds = times(u.GPUs, seconds), times(u.CPUs, seconds)
-	return u
-}
-
-// useOf is what a job has with these nodes.
-func (p *pass) useOf(s *classShape, own, spares []pick, limitS uint32) Use {
-	u := Use{Jobs: 1}
-	add := func(picks []pick, units []uint32) {
-		for i := range picks {
-			n, s := p.x.nodes[picks[i].slot], s.of(picks[i].component)
-			a := s.on(n, s.share(units[i]))
-			if s.whole {
-				a.cpus, a.gpus = uint32(upTo(int(n.CPUs)).without(n.UnusableCPUs).Count()), uint32(n.all.without(n.UnusableGPUs).Count())
-				a.memory = min(n.MemoryMB, s.perNode+s.perCPU*uint64(a.cpus)+s.perGPU*uint64(a.gpus))
-			}
-			if s.memoryAll || s.whole && s.wholeMemory {
-				a.memory = n.MemoryMB
-			}
-			u.add(&Use{Nodes: 1, CPUs: uint64(a.cpus), GPUs: uint64(a.gpus), MemoryMB: a.memory})
-		}
-	}
-	sorted := slices.Clone(own)
-	add(sorted, s.ranked(sorted))
-	units := make([]uint32, len(spares))
-	for i := range spares {
-		units[i] = spares[i].units
-	}
-	add(spares, units)
-	return inTime(u, limitS)
-}
-
-// within says which quota of a class has no room for the least that a shape takes; None if all have.
-func (p *pass) within(c *class, s *classShape) Reason {
-	if len(c.draws) == 0 {
-		return Reason{}
-	}
-	return p.exceeds(p.v.drawsIn(c, s.part.Name), leastUse(s, c.limitS))
-}
-
-// affordable returns a shape with as many of some nodes as the quotas of a class have room for, where they have none for all; nil if it can't do with so few.
-func (p *pass) affordable(c *class, s *classShape, own, spares []pick) *classShape {
-	if s.units > 0 || s.parts != nil {
-		return nil // It has as few as will do.
-	}
-	n := sort.Search(min(len(own), int(s.nodesMax))-int(s.nodesMin), func(i int) bool {
-		return p.exceeds(p.v.drawsIn(c, s.part.Name), p.useOf(s, own[:int(s.nodesMin)+i], spares, c.limitS)).Code != None
-	})
-	if n == 0 {
-		return nil
-	}
-	fewer := *s
-	fewer.nodesMax = s.nodesMin + uint32(n) - 1
-	return &fewer
-}
-
-// exceeds says which of some quotas has no room for a use, and notes the lack; None if all have.
-func (p *pass) exceeds(draws []drawn, use Use) Reason {
-	for _, d := range draws {
-		use.Units = d.units
-		if why := p.over(d.quota, &use); why.Code != None {
-			p.lack = lack{d.quota, use, draws}
-			return why
-		}
-	}
-	return Reason{}
-}
-
-// draw counts a placement against its quotas, or says which of them has no room for it: then nothing is counted.
-func (p *pass) draw(draws []drawn, use *Use) Reason {
-	if why := p.exceeds(draws, *use); why.Code != None {
-		return why
-	}
-	for _, d := range draws {
-		use.Units = d.units
-		d.given.add(use)
-		t := tenure{p.ask.place.id, p.endAt(p.now), use.atATime(d.units)}
-		d.placed = append(d.placed, t)
-		d.beside(&t, p.now)
-	}
-	return Reason{}
 }

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// Replacement asks for other nodes in place of some of a job's that has its nodes but has not started.
+// Replacement asks for other nodes in place of some of a job's, when the job has its nodes but has not started.
 type Replacement struct {
-	// Job with its request; Attempt is the present one.
+	// Job has the request; Attempt is the present one.
 	Job Job
-	// Partition it was placed in.
+	// Partition is where the job was placed.
 	Partition string
 	// Groups are its present nodes in rank order.
 	Groups []Group
-	// Spares are nodes that it has besides: they are taken first.
+	// Spares are its spare nodes. They are taken first.
 	Spares []Group
 	// Leave are the nodes to replace.
 	Leave []NodeID
@@ -21,258 +21,442 @@ type Replacement struct {
 	Avoid map[NodeID]bool
 }
 
-// Replace finds nodes for what the leaving ones had, and returns the whole new placement: who stays has what it had, and its ranks. The job's
-// spares are taken first, then free nodes, those of the same block first. false if there are none, or if a leaving node is one that the
-// job must have. Promises to jobs that wait do not count: this one was placed before them. The view is not changed, except by taking in what
-// is new.
+// Replace finds nodes for what the leaving nodes had, and returns the whole new placement. The other nodes keep their
+// devices and ranks. It takes the job's spares first, then free nodes, those of the same block first. It returns false
+// if there are none, or if the job requires a leaving node. Backfill reservations do not count, because the job was
+// placed before they were made. Replace allocates nothing in the view.
 func (v *View) Replace(r *Replacement) (Placement, bool) {
 	if v.stale {
 		v.rebuild()
 	}
-	own := &pass{v: v, x: v.idx, st: &v.idx.base, now: v.at}
-	own.ask.limitS = r.Job.TimeLimitS
+	q := &query{limitS: r.Job.TimeLimitS}
 	if len(r.Groups) > 0 {
-		own.ask.in = v.berthOn(&r.Job, r.Groups[0].Nodes[0])
+		q.within = v.reservationOn(&r.Job, r.Groups[0].Nodes[0])
 	}
-	f := v.refitting(own, &r.Job, r.Partition, 0)
-	if f == nil {
+	ledger := &ledger{idx: v.idx, now: v.at, free: &v.idx.base}
+	fitter := &fitter{ledger: ledger, calendar: &calendar{ledger: ledger, claims: v.claims}}
+	rep := newReplacer(&v.inventory, &r.Job, r.Partition, fitter.newUnrestrictedSearch(q), nil)
+	if rep == nil {
 		return Placement{}, false
 	}
 	for id := range r.Avoid {
-		f.avoid[id] = true
+		rep.avoid[id] = true
 	}
-	var shares []Group
+	shares := rep.adopt(r.Groups)
 	var gaps []int
-	for _, g := range r.Groups {
-		for _, id := range g.Nodes {
-			if v.nodes[id] == nil {
-				return Placement{}, false
-			}
-			own := g
-			own.Nodes = []NodeID{id}
-			f.taken[id] = true
-			if slices.Contains(r.Leave, id) {
-				gaps = append(gaps, len(shares))
-			}
-			shares = append(shares, own)
+	for i := range shares {
+		id := shares[i].Nodes[0]
+		if v.nodes[id] == nil {
+			return Placement{}, false
+		}
+		if slices.Contains(r.Leave, id) {
+			gaps = append(gaps, i)
 		}
 	}
-	for _, g := range r.Spares {
-		for _, id := range g.Nodes {
-			own := g
-			own.Nodes, own.Tasks = []NodeID{id}, 0
-			f.taken[id] = true
-			if !f.avoid[id] && f.works(&own) {
-				f.spares = append(f.spares, own)
-			}
-		}
-	}
-	f.bind(shares, gaps)
+	rep.adoptSpares(r.Spares, func(g *Group) bool { return !rep.avoid[g.Nodes[0]] && rep.isUsable(g) })
+	rep.constrainBySurvivors(shares, gaps)
 	for _, i := range gaps {
-		g, ok := f.instead(&shares[i])
+		g, ok := rep.replace(&shares[i])
 		if !ok {
 			return Placement{}, false
 		}
 		shares[i] = g
 	}
-	p := Placement{Job: r.Job.ID, Attempt: r.Job.Attempt, Partition: r.Partition}
-	p.Groups, p.Epochs = f.joined(shares)
-	p.Spares, p.SpareEpochs = f.joined(f.spares)
-	return p, true
+	return rep.placement(shares), true
 }
 
-// refit finds who takes the place of nodes that a job loses.
-type refit struct {
-	p       *pass
-	job     *Job
-	part    *partition
-	shape   *classShape
-	end     Time
-	blocked bitset
-	// taken are nodes that are the job's, or were; avoid are others that it must not get.
+// replacer finds replacements for the nodes that one job loses. It works on shares: groups of one node each.
+type replacer struct {
+	inventory *inventory
+	ledger    *ledger
+	calendar  *calendar
+	search    nodeSearch
+	// allocate is called for each free node that is chosen; nil if nothing is to be allocated.
+	allocate func(*node, *Group)
+
+	job   *Job
+	shape *classShape
+	// taken has the nodes that are or were the job's, avoid the other nodes that it must not get.
 	taken, avoid map[NodeID]bool
-	// chosen are nodes that the job lost and gets back.
-	chosen map[NodeID]bool
-	// spares are nodes that it has without running there, one in each group.
+	// recovered has the nodes that the job lost and gets back.
+	recovered map[NodeID]bool
+	// spares are the job's usable spare nodes.
 	spares []Group
-	// sets are those of the shape's asks that have all nodes that stay; alone says that there is no other node.
-	sets  []bitset
-	alone bool
+	// sets are the sets of the shape's constraints that have all surviving nodes. singleNode is set if there are no others.
+	sets       []bitset
+	singleNode bool
 }
 
-// refitting begins to do so for a job that runs until some time; nil if it can't be in that partition any more.
-func (v *View) refitting(p *pass, j *Job, partition string, end Time) *refit {
-	part := v.partitions[partition]
+// newReplacer returns nil if the job can no longer run in the partition.
+func newReplacer(inv *inventory, j *Job, partition string, search nodeSearch, allocate func(*node, *Group)) *replacer {
+	part := inv.partitions[partition]
 	if part == nil || part.Down {
 		return nil
 	}
-	if shape := v.shapeFor(&job{Job: *j}, part); len(j.Request.Components) > 0 || shape.uneven != nil {
-		if len(shape.parts) < len(j.Request.Components) {
+	shape := inv.shapeOfPlacedJob(j, part)
+	if shape == nil {
+		return nil
+	}
+	return &replacer{
+		inventory: inv, ledger: search.fitter.ledger, calendar: search.fitter.calendar, search: search, allocate: allocate,
+		job: j, shape: shape, taken: map[NodeID]bool{}, avoid: map[NodeID]bool{}, recovered: map[NodeID]bool{},
+	}
+}
+
+// shapeOfPlacedJob is shapeFor for a job that already has nodes: it does not matter whether the whole job could be
+// placed now. It returns nil if the request has become invalid.
+func (inv *inventory) shapeOfPlacedJob(j *Job, part *partition) *classShape {
+	if full := inv.shapeFor(&job{Job: *j}, part); len(j.Request.Components) > 0 || full.uneven != nil {
+		if len(full.parts) < len(j.Request.Components) {
 			return nil
 		}
-		f := &refit{p: p, job: j, part: part, shape: &shape, end: end, taken: map[NodeID]bool{}, avoid: map[NodeID]bool{}, chosen: map[NodeID]bool{}}
-		if p.booked != nil {
-			f.blocked = slices.Clone(p.blockedFor(end))
+		return &full
+	}
+	r, problem := seated(&j.Request)
+	if problem != "" {
+		return nil
+	}
+	shape, problem := shapeOf(r, &part.Partition)
+	typ, known := inv.idx.typeOf[shape.gpuType]
+	if problem != "" || !known {
+		return nil
+	}
+	extra, never := inv.idx.extras(&shape)
+	if never.Code != None {
+		return nil
+	}
+	constraints, never := inv.idx.constraintsOf(r, part, shape.nodesMax > 1)
+	if never.Code != None {
+		return nil
+	}
+	return &classShape{shape: shape, part: part, typ: typ, extra: extra, constraints: constraints}
+}
+
+// adopt marks the nodes of some groups as the job's, and returns their shares in rank order.
+func (r *replacer) adopt(groups []Group) (shares []Group) {
+	for _, g := range groups {
+		for _, id := range g.Nodes {
+			share := g
+			share.Nodes = []NodeID{id}
+			r.taken[id] = true
+			shares = append(shares, share)
 		}
-		return f
 	}
-	r, sentence := seated(&j.Request)
-	if sentence != "" {
-		return nil
-	}
-	shape, sentence := shapeOf(r, &part.Partition)
-	typ, known := v.idx.typeOf[shape.gpuType]
-	if sentence != "" || !known {
-		return nil
-	}
-	extra, never := v.idx.extras(&shape)
-	if never.Code != None {
-		return nil
-	}
-	asks, never := v.idx.asksOf(r, part, shape.nodesMax > 1)
-	if never.Code != None {
-		return nil
-	}
-	f := &refit{p: p, job: j, part: part, shape: &classShape{shape: shape, part: part, typ: typ, extra: extra, asks: asks}, end: end,
-		taken: map[NodeID]bool{}, avoid: map[NodeID]bool{}, chosen: map[NodeID]bool{}}
-	if p.booked != nil {
-		f.blocked = slices.Clone(p.blockedFor(end))
-	}
-	return f
+	return shares
 }
 
-// works tells whether a node on which the job has something can be used for new work with that.
-func (f *refit) works(g *Group) bool {
-	n := f.p.v.nodes[g.Nodes[0]]
-	return n != nil && f.p.x.takes.has(n.slot) && f.part.slots.has(n.slot) && !g.CPUs.Overlaps(n.UnusableCPUs) && !g.GPUs.Overlaps(n.UnusableGPUs)
+// adoptSpares marks spare nodes as the job's, and keeps the usable ones as replacements.
+func (r *replacer) adoptSpares(groups []Group, usable func(*Group) bool) {
+	for _, share := range r.adopt(groups) {
+		share.Tasks = 0
+		if usable(&share) {
+			r.spares = append(r.spares, share)
+		}
+	}
 }
 
-// cpusOf counts the CPUs of one node's share as the job does.
-func (f *refit) cpusOf(g *Group) int {
-	if n := f.p.v.nodes[g.Nodes[0]]; n != nil {
-		return f.shape.counted(g.CPUs.Count(), n.Cores.Threads)
+// sortOutSurvivors returns the shares of the last attempt in rank order, the indexes of those whose nodes are lost, and
+// whether a surviving node has yet to confirm cleanup.
+func (r *replacer) sortOutSurvivors(keep *Keep) (shares []Group, gaps []int, cleaning bool) {
+	kept, ending := setOf(keep.Kept), setOf(keep.Ending)
+	r.avoid[keep.Fault] = true
+	survives := func(g *Group) bool {
+		return g.Nodes[0] != keep.Fault && r.isUsable(g) && !r.isClosed(r.nodeOf(g).slot)
+	}
+	shares = r.adopt(keep.Groups)
+	for i := range shares {
+		id := shares[i].Nodes[0]
+		switch {
+		case !survives(&shares[i]), !kept[id] && !ending[id]:
+			gaps = append(gaps, i)
+		case !kept[id]:
+			cleaning = true
+		}
+	}
+	r.adoptSpares(keep.Spares, survives)
+	return shares, gaps, cleaning
+}
+
+func setOf(nodes []NodeID) map[NodeID]bool {
+	set := make(map[NodeID]bool, len(nodes))
+	for _, id := range nodes {
+		set[id] = true
+	}
+	return set
+}
+
+// nodeOf returns the node of a share; nil if the node was removed.
+func (r *replacer) nodeOf(g *Group) *node { return r.inventory.nodes[g.Nodes[0]] }
+
+// isUsable reports whether new work can run on the node and devices of a share.
+func (r *replacer) isUsable(g *Group) bool {
+	n := r.nodeOf(g)
+	if n == nil || !r.ledger.idx.takes.has(n.slot) || !r.shape.part.slots.has(n.slot) {
+		return false
+	}
+	return !g.CPUs.Overlaps(n.UnusableCPUs) && !g.GPUs.Overlaps(n.UnusableGPUs)
+}
+
+func (r *replacer) isClosed(slot int) bool { return r.calendar.closes(&r.search.q, slot, r.ledger.now) }
+
+func (r *replacer) isDegraded(n *node) bool { return r.ledger.idx.degraded.has(n.slot) }
+
+// isRequired reports whether the job names the node of a share in its node list.
+func (r *replacer) isRequired(g *Group) bool {
+	n := r.nodeOf(g)
+	return n != nil && slices.Contains(r.requestOf(g).Include, n.Name)
+}
+
+// requestOf returns the request that a share serves: the job's, or that of a component.
+func (r *replacer) requestOf(g *Group) *Request {
+	if components := r.job.Request.Components; int(g.Component) < len(components) {
+		return &components[g.Component]
+	}
+	return &r.job.Request
+}
+
+// cpusOf counts the CPUs of a share as the request does.
+func (r *replacer) cpusOf(g *Group) int {
+	if n := r.nodeOf(g); n != nil {
+		return r.shape.counted(g.CPUs.Count(), n.Cores.Threads)
 	}
 	return g.CPUs.Count()
 }
 
-// instead finds who takes the place of a node: a spare, or else an idle node. false if there is none, or if the job must have that very node.
-func (f *refit) instead(left *Group) (Group, bool) {
-	if f.named(left) {
-		return Group{}, false
-	}
-	old, best := f.p.v.nodes[left.Nodes[0]], -1
-	for i := range f.spares {
-		s := &f.spares[i]
-		if f.cpusOf(s) < f.cpusOf(left) || s.GPUs.Count() < left.GPUs.Count() || s.MemoryMB < left.MemoryMB || !f.suits(f.shape.of(left.Component), s.Nodes[0], old) {
-			continue
-		}
-		if best < 0 || cmp.Or(
-			cmp.Compare(boolInt(f.degraded(s.Nodes[0])), boolInt(f.degraded(f.spares[best].Nodes[0]))),
-			cmp.Compare(boolInt(f.near(f.spares[best].Nodes[0], old)), boolInt(f.near(s.Nodes[0], old))),
-		) < 0 {
-			best = i
-		}
-	}
-	if best < 0 {
-		return f.idle(left)
-	}
-	g := f.spares[best]
-	if f.degraded(g.Nodes[0]) {
-		if sound, ok := f.idleOf(left, true); ok {
-			return sound, true
-		}
-	}
-	g.Tasks, g.Component = left.Tasks, left.Component
-	f.spares = slices.Delete(f.spares, best, best+1)
-	f.joins(g.Nodes[0])
-	return g, true
-}
-
-// named tells whether the job must have the node of a share.
-func (f *refit) named(g *Group) bool {
-	n := f.p.v.nodes[g.Nodes[0]]
-	return n != nil && slices.Contains(f.asked(g).Include, n.Name)
-}
-
-// asked is the request for which a share is: the job's, or that of a component.
-func (f *refit) asked(g *Group) *Request {
-	if all := f.job.Request.Components; int(g.Component) < len(all) {
-		return &all[g.Component]
-	}
-	return &f.job.Request
-}
-
-func (f *refit) near(id NodeID, old *node) bool {
-	n := f.p.v.nodes[id]
-	return n != nil && old != nil && old.Block != "" && n.Block == old.Block
-}
-
-// idle finds a node that is not the job's and has free what another one gives, and takes it. Degraded ones come last; then the same block comes
-// first, and then the node that it leaves the least of: fewest free GPUs, then CPUs, then the first.
-func (f *refit) idle(left *Group) (Group, bool) { return f.idleOf(left, false) }
-
-// degraded tells whether others are preferred to a node.
-func (f *refit) degraded(id NodeID) bool {
-	n := f.p.v.nodes[id]
-	return n != nil && f.p.x.degraded.has(n.slot)
-}
-
-// idleOf is idle; with sound it takes no degraded node.
-func (f *refit) idleOf(left *Group, sound bool) (Group, bool) {
-	units, old := f.unitsOf(left), f.p.v.nodes[left.Nodes[0]]
-	x, st, shape := f.p.x, f.p.st, f.shape.of(left.Component)
-	if shape.uneven != nil {
-		like := shape.each(0, 1)
-		like.fixed = shape.holding(left.Tasks, min(uint32(left.GPUs.Count()), shape.fixed.gpus))
-		shape = like
-	}
-	typ := shape.typ
-	best := -1
-	for slot, n := range x.nodes {
-		if !f.part.slots.has(slot) || !x.takes.has(slot) || f.taken[n.ID] || f.avoid[n.ID] || slices.Contains(f.asked(left).Exclude, n.Name) ||
-			!f.suits(shape, n.ID, old) || f.p.shut(slot, f.p.now) || f.p.capacity(slot, shape, f.blocked) < max(units, 1) {
-			continue
-		}
-		if best < 0 || cmp.Or(
-			cmp.Compare(boolInt(x.degraded.has(slot)), boolInt(x.degraded.has(best))),
-			cmp.Compare(boolInt(f.near(x.nodes[best].ID, old)), boolInt(f.near(n.ID, old))),
-			cmp.Compare(st.gpus[typ][slot], st.gpus[typ][best]),
-			cmp.Compare(st.cpus[slot], st.cpus[best]),
-		) < 0 {
-			best = slot
-		}
-	}
-	if best < 0 || sound && x.degraded.has(best) {
-		return Group{}, false
-	}
-	n := x.nodes[best]
-	g := give(x, n, shape, units, st)
-	g.Component = left.Component
-	f.taken[n.ID] = true
-	f.joins(n.ID)
-	if f.p.later != nil { // Not in Replace, which must leave the view as it is.
-		f.p.take(n, &g, f.job.ID, f.end)
-		f.p.dec.Promised = append(f.p.dec.Promised, n.ID)
-	}
-	return g, true
-}
-
-// joined brings shares of a node each into the form of a placement.
-func (f *refit) joined(shares []Group) (groups []Group, epochs []uint32) {
-	for _, g := range shares {
-		groups, epochs = join(groups, g), append(epochs, f.p.v.nodes[g.Nodes[0]].Epoch)
-	}
-	return groups, epochs
-}
-
-// unitsOf returns how many of the job's units a share has; 0 where every node has the same.
-func (f *refit) unitsOf(g *Group) uint32 {
-	switch s := f.shape.of(g.Component); {
+// unitsOf returns the number of units in a share; 0 if every node has the same.
+func (r *replacer) unitsOf(g *Group) uint32 {
+	s := r.shape.of(g.Component)
+	switch {
 	case s.units == 0:
 		return 0
 	case s.unit.tasks > 0:
 		return g.Tasks / s.unit.tasks
-	default:
-		return uint32(g.GPUs.Count()) / s.unit.gpus
 	}
+	return uint32(g.GPUs.Count()) / s.unit.gpus
+}
+
+// constrainBySurvivors notes what the surviving nodes leave open for the replacements.
+func (r *replacer) constrainBySurvivors(shares []Group, gaps []int) {
+	if r.shape.constraints == nil {
+		return
+	}
+	r.sets, r.singleNode = r.shape.constraints.sets, len(shares) == 1
+	for i := range shares {
+		if !slices.Contains(gaps, i) {
+			r.constrainBy(r.nodeOf(&shares[i]))
+		}
+	}
+}
+
+// constrainBy counts a node, which may be nil, among those that replacements must suit.
+func (r *replacer) constrainBy(n *node) {
+	if n != nil {
+		r.sets = setsWith(r.sets, n)
+	}
+}
+
+// setsWith returns the sets that have a node, which may be nil.
+func setsWith(sets []bitset, n *node) (found []bitset) {
+	for _, set := range sets {
+		if n != nil && set.has(n.slot) {
+			found = append(found, set)
+		}
+	}
+	return found
+}
+
+// meetsConstraints reports whether the job's constraints still hold if n replaces old, which may be nil.
+func (r *replacer) meetsConstraints(s *classShape, n, old *node) bool {
+	c, x, now := s.constraints, r.ledger.idx, r.ledger.now
+	if c == nil {
+		return true
+	}
+	sets := r.sets
+	if r.shape.parts != nil { // The sets that have the old node have the rest of its component too.
+		sets = setsWith(c.sets, old)
+	}
+	switch {
+	case !slices.ContainsFunc(sets, func(set bitset) bool { return set.has(n.slot) }):
+		return false
+	case c.contiguous && !r.singleNode:
+		return false
+	case !c.arranges(now):
+		return true
+	case old == nil:
+		return false
+	}
+	sameFeatures := c.signs == nil || c.signs[n.slot]&c.signs[old.slot] == c.signs[old.slot]
+	sameBlock := c.segment == 0 || x.blocks[n.slot] == x.blocks[old.slot]
+	sameSwitch := c.switches == 0 || now >= c.until || x.leaves[n.slot] == x.leaves[old.slot]
+	return sameFeatures && sameBlock && sameSwitch
+}
+
+// compareReplacements puts healthy nodes before degraded ones, and then those in the old node's block first.
+func (r *replacer) compareReplacements(a, b, old *node) int {
+	inOldBlock := func(n *node) bool { return old != nil && old.Block != "" && n.Block == old.Block }
+	return cmp.Or(
+		cmp.Compare(boolInt(r.isDegraded(a)), boolInt(r.isDegraded(b))),
+		cmp.Compare(boolInt(inOldBlock(b)), boolInt(inOldBlock(a))),
+	)
+}
+
+// replace takes a spare for a lost share, or else a free node. It returns false if there is none, or if the job
+// requires the lost node.
+func (r *replacer) replace(lost *Group) (Group, bool) {
+	if r.isRequired(lost) {
+		return Group{}, false
+	}
+	i := r.bestSpare(lost)
+	if i < 0 {
+		return r.takeFreeNode(lost, true)
+	}
+	spare := r.spares[i]
+	if r.isDegraded(r.nodeOf(&spare)) {
+		if healthy, ok := r.takeFreeNode(lost, false); ok {
+			return healthy, true
+		}
+	}
+	spare.Tasks, spare.Component = lost.Tasks, lost.Component
+	r.spares = slices.Delete(r.spares, i, i+1)
+	r.constrainBy(r.nodeOf(&spare))
+	return spare, true
+}
+
+// bestSpare returns the index of the best spare for a lost share; -1 if none suits.
+func (r *replacer) bestSpare(lost *Group) int {
+	old, best := r.nodeOf(lost), -1
+	for i := range r.spares {
+		spare := &r.spares[i]
+		largeEnough := r.cpusOf(spare) >= r.cpusOf(lost) && spare.GPUs.Count() >= lost.GPUs.Count() && spare.MemoryMB >= lost.MemoryMB
+		if !largeEnough || !r.meetsConstraints(r.shape.of(lost.Component), r.nodeOf(spare), old) {
+			continue
+		}
+		if best < 0 || r.compareReplacements(r.nodeOf(spare), r.nodeOf(&r.spares[best]), old) < 0 {
+			best = i
+		}
+	}
+	return best
+}
+
+// takeFreeNode takes a node that is not the job's and has free what a lost share had.
+func (r *replacer) takeFreeNode(lost *Group, allowDegraded bool) (Group, bool) {
+	s := r.shape.of(lost.Component)
+	if s.uneven != nil {
+		like := s.uniformShare(0, 1)
+		like.fixed = s.holding(lost.Tasks, min(uint32(lost.GPUs.Count()), s.fixed.gpus))
+		s = like
+	}
+	n := r.bestFreeNode(s, lost)
+	if n == nil || (r.isDegraded(n) && !allowDegraded) {
+		return Group{}, false
+	}
+	g := r.ledger.chooseDevices(n, s, r.unitsOf(lost))
+	g.Component = lost.Component
+	r.taken[n.ID] = true
+	r.constrainBy(n)
+	if r.allocate != nil {
+		r.allocate(n, &g)
+	}
+	return g, true
+}
+
+// bestFreeNode goes by compareReplacements, and then takes the tightest fit: fewest free GPUs, then CPUs, then the first.
+func (r *replacer) bestFreeNode(s *classShape, lost *Group) (best *node) {
+	x, free := r.ledger.idx, r.ledger.free
+	old, units, excluded := r.nodeOf(lost), max(r.unitsOf(lost), 1), r.requestOf(lost).Exclude
+	for slot, n := range x.nodes {
+		if !r.shape.part.slots.has(slot) || !x.takes.has(slot) || r.isRuledOut(n, excluded) {
+			continue
+		}
+		if !r.meetsConstraints(s, n, old) || r.isClosed(slot) || r.search.capacity(slot, s) < units {
+			continue
+		}
+		if best == nil || cmp.Or(
+			r.compareReplacements(n, best, old),
+			cmp.Compare(free.gpus[s.typ][slot], free.gpus[s.typ][best.slot]),
+			cmp.Compare(free.cpus[slot], free.cpus[best.slot]),
+		) < 0 {
+			best = n
+		}
+	}
+	return best
+}
+
+func (r *replacer) isRuledOut(n *node, excluded []string) bool {
+	return r.taken[n.ID] || r.avoid[n.ID] || slices.Contains(excluded, n.Name)
+}
+
+// takeRecoveredNode is the last resort: a node that the job lost and that has since rebooted or passed its checks.
+func (r *replacer) takeRecoveredNode(lost *Group, keep *Keep) (Group, bool) {
+	if r.isRequired(lost) {
+		return Group{}, false
+	}
+	var released []NodeID
+	for _, g := range keep.Groups {
+		for _, id := range g.Nodes {
+			if !slices.Contains(keep.Kept, id) && !slices.Contains(keep.Ending, id) && !r.recovered[id] {
+				released = append(released, id)
+			}
+		}
+	}
+	for _, id := range released {
+		r.taken[id], r.avoid[id] = false, false
+	}
+	g, ok := r.takeFreeNode(lost, true)
+	for _, id := range released {
+		r.taken[id], r.avoid[id] = true, true
+	}
+	if ok {
+		r.recovered[g.Nodes[0]] = true
+	}
+	return g, ok
+}
+
+// refillSpares takes free nodes for spares that were used or lost, as far as there are any, and drops surplus spares.
+func (r *replacer) refillSpares(shares []Group) {
+	wanted := r.shape.sparesFor(len(shares))
+	if len(r.spares) >= wanted {
+		r.spares = r.spares[:wanted]
+		return
+	}
+	largest := slices.MaxFunc(shares, func(a, b Group) int { return cmp.Compare(r.unitsOf(&a), r.unitsOf(&b)) })
+	for len(r.spares) < wanted {
+		g, ok := r.takeFreeNode(&largest, true)
+		if !ok {
+			return
+		}
+		g.Tasks = 0
+		r.spares = append(r.spares, g)
+	}
+}
+
+// shapeOfReplacements returns the shape of the nodes that could replace the lost shares.
+func (r *replacer) shapeOfReplacements(lost []Group) *classShape {
+	largest := uint32(0)
+	for i := range lost {
+		largest = max(largest, r.unitsOf(&lost[i]))
+	}
+	s := r.shape.uniformShare(largest, len(lost))
+	s.constraints = s.constraints.loose()
+	if s.constraints != nil {
+		s.constraints.sets = r.sets
+	}
+	for slot, n := range r.ledger.idx.nodes {
+		if r.isRuledOut(n, r.job.Request.Exclude) {
+			s.exclude = append(s.exclude, slot)
+		}
+	}
+	return s
+}
+
+// placement returns the job's placement on the shares and its spares.
+func (r *replacer) placement(shares []Group) Placement {
+	p := Placement{Job: r.job.ID, Attempt: r.job.Attempt, Partition: r.shape.part.Name}
+	for _, g := range shares {
+		p.Groups, p.Epochs = appendGroup(p.Groups, g), append(p.Epochs, r.nodeOf(&g).Epoch)
+	}
+	for _, g := range r.spares {
+		p.Spares, p.SpareEpochs = appendGroup(p.Spares, g), append(p.SpareEpochs, r.nodeOf(&g).Epoch)
+	}
+	return p
 }

@@ -35,7 +35,7 @@ type shape struct {
 	// gpuTypes are GPUs of several types on each node, of which fixed has the sum. gres are other devices on each node: for each name first
 	// the total, without a type, and then those of a type.
 	gpuTypes, gres []Gres
-	// spares and sparePercent are the nodes that the job has besides; see inAll. spared is how many of nodesMin are spares.
+	// spares and sparePercent are the nodes that the job has besides; see withSpares. spared is how many of nodesMin are spares.
 	spares, sparePercent, spared uint32
 	// uneven, if not nil, has some nodes get less than the fixed amount. Their places in the order of ranks stand for numbers of units then.
 	uneven *uneven
@@ -314,8 +314,8 @@ func gcd(a, b uint32) uint32 {
 	return a
 }
 
-// room is what a node has free, or would have at another time.
-type room struct {
+// freeCapacity is what a node has free, or would have at another time.
+type freeCapacity struct {
 	cpus, gpus int
 	// threads of each core
 	threads int
@@ -327,7 +327,7 @@ type room struct {
 
 // capacity returns how many units a node with this room can take (1 where every node is the same), 0 if it can't be part at all.
 // gpus of room counts only those of the asked type.
-func (s *shape) capacity(f room) uint32 {
+func (s *shape) capacity(f freeCapacity) uint32 {
 	if s.whole && !f.idle || s.memoryAll && !f.memoryWhole {
 		return 0
 	}

@@ -5,40 +5,39 @@ import (
 	"sort"
 )
 
-// sparesFor is the number of spares of a job that runs on so many nodes.
+// sparesFor returns the number of spare nodes of a job that runs on this many nodes.
 func (s *shape) sparesFor(nodes int) int {
 	return int(s.spares) + (nodes*int(s.sparePercent)+99)/100
 }
 
-// fewest is the least number of nodes that could do.
-func (s *classShape) fewest() uint32 {
+// fewestNodes returns the smallest number of nodes that could hold the shape.
+func (s *classShape) fewestNodes() uint32 {
 	if s.units == 0 || s.largest == 0 {
 		return s.nodesMin
 	}
 	return min(max(s.nodesMin, (s.units+s.largest-1)/s.largest), s.nodesMax)
 }
 
-// inAll returns the shape with its spares as nodes like the others, to see whether and when there is room for all.
-func (s *classShape) inAll() *classShape {
-	nodes := s.fewest()
-	n := uint32(s.sparesFor(int(nodes)))
-	if n == 0 {
+// withSpares returns the shape with its spares counted as ordinary nodes, to find out whether and when all fit.
+func (s *classShape) withSpares() *classShape {
+	nodes := s.fewestNodes()
+	spares := uint32(s.sparesFor(int(nodes)))
+	if spares == 0 {
 		return s
 	}
 	all := *s
 	all.demand = nil
-	all.spares, all.sparePercent, all.spared = 0, 0, n
-	all.asks = s.asks.loose() // Spares need not be in segments or side by side.
+	all.spares, all.sparePercent, all.spared = 0, 0, spares
+	all.constraints = s.constraints.loose() // Spares need not be in segments or contiguous.
 	if s.units > 0 {
-		all.units += n * dealt(s.units, nodes, 0)
+		all.units += spares * dealt(s.units, nodes, 0)
 	}
-	all.nodesMin, all.nodesMax = nodes+n, s.nodesMax+n
+	all.nodesMin, all.nodesMax = nodes+spares, s.nodesMax+spares
 	return &all
 }
 
-// each returns the shape of so many further nodes, of which each can have this number of units. Nodes that the job must have are among
-// those that it has.
-func (s *classShape) each(units uint32, nodes int) *classShape {
+// uniformShare returns the shape of this many nodes that each take this many units. It has no required nodes.
+func (s *classShape) uniformShare(units uint32, nodes int) *classShape {
 	one := *s
 	one.demand, one.uneven = nil, nil
 	one.fixed, one.units, one.unit, one.maxUnits = s.share(units), 0, amount{}, 0
@@ -47,53 +46,53 @@ func (s *classShape) each(units uint32, nodes int) *classShape {
 	return &one
 }
 
-// withSpares finds the spares of a job besides the nodes that were picked for it. Each can take the place of any of them. It returns both, and
-// false if there are not enough.
-func (p *pass) withSpares(s *classShape, picks []pick, end Time) (own, spares []pick, ok bool) {
-	n := s.sparesFor(len(picks))
-	if n == 0 {
+// addSpares finds a job's spare nodes beside its picked nodes. Each spare can replace any picked node. It returns
+// both lists, or false if there are too few spares.
+func (f *fitter) addSpares(q *query, s *classShape, picks []pick) (own, spares []pick, ok bool) {
+	count := s.sparesFor(len(picks))
+	if count == 0 {
 		return picks, nil, true
 	}
-	own = slices.Clone(picks) // The next search uses their memory.
-	most := uint32(0)
+	own = slices.Clone(picks) // The next search reuses their memory.
+	largestShare := uint32(0)
 	if s.units > 0 {
-		most = slices.Max(spreadOver(&s.shape, own))
+		largestShare = slices.Max(spreadOver(&s.shape, own))
 	}
-	further := s.each(most, n)
-	further.exclude = slices.Clone(s.exclude)
-	further.asks = s.asks.forSpares(own)
-	for _, c := range own {
-		further.exclude = append(further.exclude, c.slot)
+	spareShape := s.uniformShare(largestShare, count)
+	spareShape.constraints = s.constraints.forSpares(own)
+	spareShape.exclude = slices.Clone(s.exclude)
+	for _, p := range own {
+		spareShape.exclude = append(spareShape.exclude, p.slot)
 	}
-	spares = p.search(further, end)
+	spares = f.search(q, spareShape)
 	if spares == nil {
 		return nil, nil, false
 	}
 	for i := range spares {
-		spares[i].units = most
+		spares[i].units = largestShare
 	}
 	slices.SortFunc(spares, func(a, b pick) int { return a.slot - b.slot })
 	return own, spares, true
 }
 
-// lessForSpares returns a range of nodes cut to the most, below a number, beside which there are spares; nil if there is no such number.
-func (p *pass) lessForSpares(s *classShape, below int, end Time) *classShape {
+// shrinkForSpares cuts a node range to the largest count below a bound that leaves enough spares; nil if there is none.
+func (f *fitter) shrinkForSpares(q *query, s *classShape, below int) *classShape {
 	if s.units > 0 {
-		return nil // It has as few as will do.
+		return nil // Such a shape already takes as few nodes as possible.
 	}
 	fewer := *s
-	n := sort.Search(below-int(s.nodesMin), func(i int) bool {
+	fitting := sort.Search(below-int(s.nodesMin), func(i int) bool {
 		fewer.nodesMax = s.nodesMin + uint32(i)
-		picks := p.search(&fewer, end)
+		picks := f.search(q, &fewer)
 		if picks == nil {
-			return false // too few for a segment
+			return false // Too few for a segment.
 		}
-		_, _, ok := p.withSpares(&fewer, picks, end)
+		_, _, ok := f.addSpares(q, &fewer, picks)
 		return !ok
 	})
-	if n == 0 {
+	if fitting == 0 {
 		return nil
 	}
-	fewer.nodesMax = s.nodesMin + uint32(n) - 1
+	fewer.nodesMax = s.nodesMin + uint32(fitting) - 1
 	return &fewer
 }

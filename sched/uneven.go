@@ -24,11 +24,11 @@ func (s *shape) holding(tasks, gpus uint32) amount {
 }
 
 // shapeFor brings a job's request into normal form for a partition and finds out whether it can ever start there.
-func (v *View) shapeFor(j *job, part *partition) classShape {
+func (inv *inventory) shapeFor(j *job, part *partition) classShape {
 	if len(j.Request.Components) > 0 {
-		return v.componentsOf(j, part)
+		return inv.componentsOf(j, part)
 	}
-	even, r := v.evenShape(j, part), &j.Request
+	even, r := inv.evenShape(j, part), &j.Request
 	if even.never.Code != BadConstraints || r.Tasks == 0 || r.GPUsTotal == 0 || r.GPUsPerTask+r.GPUsPerNode+r.TasksPerGPU > 0 || tooLarge(r) != "" {
 		return even
 	}
@@ -48,7 +48,7 @@ func (v *View) shapeFor(j *job, part *partition) classShape {
 			continue
 		}
 		e.NodesMin, e.NodesMax, e.TasksPerNode, e.GPUsPerNode = n, n, tasks, gpus
-		s := v.evenShape(&each, part)
+		s := inv.evenShape(&each, part)
 		if s.never.Code == BadConstraints && !told {
 			// The first that some node could be part of says best what is missing.
 			told, even.never.Sentence = s.largest > 0, fmt.Sprintf("with its %s and %s on %s it %s",

@@ -10,59 +10,43 @@ import (
 	"github.com/muster-hpc/muster/proto/wiring"
 )
 
-// View is what the planner knows: nodes, partitions, waiting jobs, and what runs. It is fed by changes and belongs to one goroutine.
+// View is what the planner knows: nodes, partitions, pending jobs and running jobs. It is fed by changes and belongs to
+// one goroutine.
 type View struct {
+	inventory
+	windows []Window
+	claims  map[JobID]*Claim
+
+	jobs    map[JobID]*job
+	classes map[string]*class
+	// keeping has the restarting jobs: those that keep nodes of their last attempt.
+	keeping map[JobID]*job
+	timed   timedQueue
+	loose   looseJobs
+
+	// What the parts of the planner remember between passes.
+	order      orderState
+	backfill   backfillState
+	quotas     quotaTable
+	preemption preemptionState
+	demands    demandCache
+	scratch    scratch
+
+	// at is the time of the last pass.
+	at Time
+	// touched has the nodes that changed since the last pass.
+	touched []*node
+	// stale is set if the index must be rebuilt, because nodes or partitions were added, removed or reconfigured.
+	stale bool
+	dirty bool
+}
+
+// inventory is the nodes and partitions. It answers what a request could get of them if nothing ran; see feasible.go.
+type inventory struct {
 	nodes      map[NodeID]*node
 	names      map[string]*node
 	partitions map[string]*partition
-	jobs       map[JobID]*job
-	classes    map[string]*class
-	// ranked has the classes in the order of the last pass.
-	ranked []*class
-	claims map[JobID]*Claim
-	// keeping has the jobs that keep nodes of their last attempt.
-	keeping map[JobID]*job
-	timed   timedQueue
-	// quotas by name; quotaNames rises when one comes or goes.
-	quotas     map[string]*quota
-	quotaNames int
-	// tenures has what claims have of each.
-	tenures map[string]*tenures
-	// promises to jobs that wait, in their order. better tells that they may move forward because of what changed; then all are looked for again in a
-	// round, some in each pass, until they are settled.
-	promises []*promise
-	// at is the time of the last pass.
-	at      Time
-	round   int
-	better  bool
-	settled bool
-	windows []Window
-	// passes counts them. demands are what was found out about requests for the index demandsFor, profiles how many of them know when slots have room, and
-	// changed the slots on which that may have changed.
-	passes     int
-	demands    map[needKey]*demand
-	demandsFor *index
-	profiles   int
-	changed    []int32
-	era        int
-	// touched are the nodes that changed since the last pass.
-	touched []*node
-	// making has the claims that make way for a job.
-	making map[JobID]making
-	// exempt is when the next claim that does not make way yet will, if a job waits for which any do; else 0.
-	exempt Time
-	loose  []*job
-	// stale: the index must be built again, because nodes or partitions came, went, or changed what they have.
-	stale bool
-	dirty bool
-	idx   *index
-	work  scratch
-	// resume is where the last pass stopped at a limit; the front if it did not. laps is how many times the end must still be reached until
-	// every job has had its turn since the last change.
-	resume position
-	laps   int
-	// reuse: what the last pass found out about classes holds still.
-	reuse bool
+	idx        *index
 }
 
 // node is a machine with what the index keeps of it.
@@ -71,8 +55,8 @@ type node struct {
 	slot    int
 	kind    int
 	suspect bool
-	// holds has what claims own here, by (end, job).
-	holds []hold
+	// allocations has what claims own here, by (end, job).
+	allocations []allocation
 	// byType has the GPUs of each type.
 	byType map[string]Mask
 	all    Mask
@@ -84,24 +68,30 @@ type node struct {
 	touched bool
 }
 
-// hold is what one claim owns on one node.
-type hold struct {
+// allocation is what one claim owns on one node.
+type allocation struct {
 	job   JobID
 	end   Time
 	cpus  Mask
 	gpus  Mask
 	gres  []GresShare
 	owned amount
-	// lends: the claim makes way by being suspended.
-	lends bool
+	// suspendable is set if the job is preempted by suspension.
+	suspendable bool
 }
 
 // NewView returns an empty view.
 func NewView() *View {
 	return &View{
-		nodes: map[NodeID]*node{}, names: map[string]*node{}, partitions: map[string]*partition{},
-		jobs: map[JobID]*job{}, classes: map[string]*class{}, claims: map[JobID]*Claim{}, keeping: map[JobID]*job{}, stale: true,
-		quotas: map[string]*quota{}, tenures: map[string]*tenures{}, demands: map[needKey]*demand{}, making: map[JobID]making{},
+		inventory:  inventory{nodes: map[NodeID]*node{}, names: map[string]*node{}, partitions: map[string]*partition{}},
+		claims:     map[JobID]*Claim{},
+		jobs:       map[JobID]*job{},
+		classes:    map[string]*class{},
+		keeping:    map[JobID]*job{},
+		quotas:     quotaTable{byName: map[string]*quota{}, running: map[string]*usageList{}},
+		preemption: preemptionState{notices: map[JobID]preemptionNotice{}},
+		demands:    demandCache{byKey: map[demandKey]*demand{}},
+		stale:      true,
 	}
 }
 
@@ -117,8 +107,8 @@ func (v *View) SetNode(n Node) {
 		v.stale = true
 		// Claims may have come before the node.
 		for _, c := range v.claims {
-			counts := v.yield(*c)
-			old.hold(n.ID, &counts)
+			counts := v.preemption.noteClaim(*c, v.at)
+			old.addClaim(n.ID, &counts)
 		}
 	} else if sameNode(&old.Node, &n) {
 		return
@@ -132,9 +122,9 @@ func (v *View) SetNode(n Node) {
 		old.byType, old.all = gpuTypes(n.GPUs)
 	}
 	moved := old.State != n.State
-	v.better = v.better || moved || n.Owners < old.Owners || old.Suspect != n.Suspect
+	v.backfill.improved = v.backfill.improved || moved || n.Owners < old.Owners || old.Suspect != n.Suspect
 	old.Node = n
-	v.change(old)
+	v.touch(old)
 	v.dirty = true
 	if v.stale {
 		return
@@ -148,6 +138,24 @@ func (v *View) SetNode(n Node) {
 			}
 		}
 	}
+}
+
+// touch notes that the free capacity of a node changed.
+func (v *View) touch(n *node) {
+	if !n.touched {
+		n.touched = true
+		v.touched = append(v.touched, n)
+	}
+	if !v.stale {
+		v.demands.noteChange(v.idx, n.slot)
+	}
+}
+
+func (v *View) clearTouched() {
+	for _, n := range v.touched {
+		n.touched = false
+	}
+	v.touched = v.touched[:0]
 }
 
 func sameNode(a, b *Node) bool {
@@ -201,7 +209,7 @@ func (v *View) RemoveNode(id NodeID) {
 // SetSuspect marks a node as silent: nothing new is placed there, but it still counts as part of the cluster.
 func (v *View) SetSuspect(id NodeID, suspect bool) {
 	if n := v.nodes[id]; n != nil && n.suspect != suspect {
-		n.suspect, v.better = suspect, true
+		n.suspect, v.backfill.improved = suspect, true
 		v.dirty = true
 		if !v.stale {
 			v.idx.refresh(n)
@@ -259,16 +267,16 @@ func (v *View) SetClaim(c Claim) {
 			return
 		}
 		v.release(old)
-		v.better = true
+		v.backfill.improved = true
 	}
 	v.claims[c.Job] = &c
-	v.count(&c, true)
-	counts := v.yield(c)
+	v.quotas.addClaim(&c)
+	counts := v.preemption.noteClaim(c, v.at)
 	for _, g := range c.Groups {
 		for _, id := range g.Nodes {
 			if n := v.nodes[id]; n != nil {
-				n.insert(holdOf(&counts, &g))
-				v.change(n)
+				n.insert(allocationOf(&counts, &g))
+				v.touch(n)
 			}
 		}
 	}
@@ -292,42 +300,42 @@ func sameGroup(a, b Group) bool {
 func (v *View) RemoveClaim(id JobID) {
 	if c := v.claims[id]; c != nil {
 		v.release(c)
-		v.better = true
+		v.backfill.improved = true
 		delete(v.claims, id)
-		delete(v.making, id)
+		delete(v.preemption.notices, id)
 		v.dirty = true
 	}
 }
 
 func (v *View) release(c *Claim) {
-	v.count(c, false)
+	v.quotas.removeClaim(c)
 	for _, g := range c.Groups {
 		for _, id := range g.Nodes {
 			if n := v.nodes[id]; n != nil {
-				v.change(n)
-				n.holds = slices.DeleteFunc(n.holds, func(h hold) bool { return h.job == c.Job })
+				v.touch(n)
+				n.allocations = slices.DeleteFunc(n.allocations, func(h allocation) bool { return h.job == c.Job })
 			}
 		}
 	}
 }
 
-func holdOf(c *Claim, g *Group) hold {
-	return hold{job: c.Job, end: c.End, cpus: g.CPUs, gpus: g.GPUs, gres: g.Gres, lends: c.Yields != nil && c.Yields.Suspends,
+func allocationOf(c *Claim, g *Group) allocation {
+	return allocation{job: c.Job, end: c.End, cpus: g.CPUs, gpus: g.GPUs, gres: g.Gres, suspendable: c.Yields != nil && c.Yields.Suspends,
 		owned: amount{cpus: uint32(g.CPUs.Count()), gpus: uint32(g.GPUs.Count()), memory: g.MemoryMB}}
 }
 
-// hold takes in a claim that was known before the node.
-func (n *node) hold(id NodeID, c *Claim) {
+// addClaim takes in a claim that was known before the node.
+func (n *node) addClaim(id NodeID, c *Claim) {
 	for _, g := range c.Groups {
 		if slices.Contains(g.Nodes, id) {
-			n.insert(holdOf(c, &g))
+			n.insert(allocationOf(c, &g))
 		}
 	}
 }
 
-func (n *node) insert(h hold) {
-	i, _ := slices.BinarySearchFunc(n.holds, h, func(a, b hold) int { return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.job, b.job)) })
-	n.holds = slices.Insert(n.holds, i, h)
+func (n *node) insert(h allocation) {
+	i, _ := slices.BinarySearchFunc(n.allocations, h, func(a, b allocation) int { return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.job, b.job)) })
+	n.allocations = slices.Insert(n.allocations, i, h)
 }
 
 // Dump renders the view in a canonical form: two views that would decide alike give the same text.
@@ -335,7 +343,7 @@ func (v *View) Dump() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(v.nodes)) {
 		n := v.nodes[id]
-		fmt.Fprintf(&b, "node %+v suspect=%v holds=%+v\n", canonical(n.Node), n.suspect, n.holds)
+		fmt.Fprintf(&b, "node %+v suspect=%v holds=%+v\n", canonical(n.Node), n.suspect, n.allocations)
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.partitions)) {
 		fmt.Fprintf(&b, "partition %+v\n", v.partitions[name].Partition)
@@ -356,8 +364,8 @@ func (v *View) Dump() string {
 		}
 		fmt.Fprintf(&b, "claim %+v\n", c)
 	}
-	for _, name := range slices.Sorted(maps.Keys(v.quotas)) {
-		fmt.Fprintf(&b, "quota %+v\n", v.quotas[name].Quota)
+	for _, name := range slices.Sorted(maps.Keys(v.quotas.byName)) {
+		fmt.Fprintf(&b, "quota %+v\n", v.quotas.byName[name].Quota)
 	}
 	for _, w := range v.windows {
 		fmt.Fprintf(&b, "window %+v\n", w)

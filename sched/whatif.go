@@ -25,42 +25,42 @@ type Forecast struct {
 
 // Memory is what a view knows of the passes before: what was promised in them.
 type Memory struct {
-	promises        []promise
-	nodes           [][]NodeID
-	round           int
-	better, settled bool
+	reservations      []backfillReservation
+	nodes             [][]NodeID
+	round             int
+	improved, settled bool
 }
 
 // Memory returns a copy, for a view that is to decide as this one would.
 func (v *View) Memory() *Memory {
-	m := &Memory{round: v.round, better: v.better, settled: v.settled}
-	for _, r := range v.promises {
+	m := &Memory{round: v.backfill.round, improved: v.backfill.improved, settled: v.backfill.settled}
+	for _, r := range v.backfill.reservations {
 		if slices.ContainsFunc(r.nodes, func(n *node) bool { return v.nodes[n.ID] != n }) { // The next pass drops it, even if the node is back.
-			m.better = true
+			m.improved = true
 			continue
 		}
 		c := *r
 		c.class, c.nodes, c.idx, c.slots, c.noGPU, c.noCPU = &class{key: r.class.key}, nil, nil, nil, nil, nil
-		m.promises, m.nodes = append(m.promises, c), append(m.nodes, r.all())
+		m.reservations, m.nodes = append(m.reservations, c), append(m.nodes, r.nodeIDs())
 	}
 	return m
 }
 
 // Recall takes a memory over in place of the view's own. Promises of nodes that it does not have are forgotten.
 func (v *View) Recall(m *Memory) {
-	v.promises = nil
-	for i := range m.promises {
-		c := m.promises[i]
+	v.backfill.reservations = nil
+	for i := range m.reservations {
+		c := m.reservations[i]
 		for _, id := range m.nodes[i] {
 			if n := v.nodes[id]; n != nil {
 				c.nodes = append(c.nodes, n)
 			}
 		}
 		if len(c.nodes) == len(m.nodes[i]) {
-			v.promises = append(v.promises, &c)
+			v.backfill.reservations = append(v.backfill.reservations, &c)
 		}
 	}
-	v.round, v.better, v.settled = m.round, m.better, m.settled
+	v.backfill.round, v.backfill.improved, v.backfill.settled = m.round, m.improved, m.settled
 }
 
 // Forecast plans as the leader does and says when a job begins. The view remembers what was promised in that.
@@ -88,9 +88,9 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 			f.CPUs = v.cpusOn(id, r.Partition, r.Nodes)
 		}
 	}
-	for _, q := range v.quotas {
-		if i := slices.IndexFunc(q.waiters, func(w waiter) bool { return w.job == id && !w.further }); i >= 0 {
-			f.Room = q.waiters[i].room
+	for _, q := range v.quotas.byName {
+		if i := slices.IndexFunc(q.waiters, func(w waiter) bool { return w.job == id && !w.laterElement }); i >= 0 {
+			f.Room = q.waiters[i].start
 		}
 	}
 	for _, p := range d.Preemptions {
@@ -98,13 +98,13 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 			f.Victims = append(f.Victims, p.Victims...)
 		}
 	}
-	for _, r := range v.promises {
+	for _, r := range v.backfill.reservations {
 		if r.job == id {
-			f.Victims = slices.AppendSeq(f.Victims, maps.Keys(r.without))
+			f.Victims = slices.AppendSeq(f.Victims, maps.Keys(r.victims))
 		}
 	}
-	for victim, m := range v.making {
-		if m.way == id {
+	for victim, m := range v.preemption.notices {
+		if m.forJob == id {
 			f.Victims = append(f.Victims, victim)
 		}
 	}
@@ -231,9 +231,9 @@ func (t *trial) time() {
 			before(r.Start)
 		}
 	}
-	for _, q := range t.v.quotas {
-		for i := range q.earmarks {
-			before(q.earmarks[i].start)
+	for _, q := range t.v.quotas.byName {
+		for i := range q.holds {
+			before(q.holds[i].start)
 		}
 	}
 	for _, w := range t.v.windows {
@@ -381,18 +381,18 @@ func (v *View) Impossible(j Job, quotas map[string][]Quota) (why Reason) {
 		v.rebuild()
 	}
 	j.Request = patient(j.Request)
-	berths := noBerth
+	allowed := noReservation
 	if j.Windowed {
-		berths = v.berthsOf(&class{windows: j.Windows, windowed: true})
+		allowed = v.idx.reservationsFor(&class{windows: j.Windows, windowed: true})
 	}
 	for _, name := range j.Partitions {
-		for _, in := range berths {
+		for _, in := range allowed {
 			if v.partitions[name] == nil {
 				continue
 			}
 			s := v.shapeFor(&job{Job: j}, v.narrowed(v.partitions[name], in))
 			if s.never.Code == None {
-				s.never = beyondAny(quotas[name], leastUse(&s, 0))
+				s.never = checkPerJobLimits(quotas[name], leastUse(&s, 0))
 			} else if s.never.Code != BadConstraints {
 				return Reason{}
 			}
@@ -415,7 +415,7 @@ func patient(r Request) Request {
 }
 
 // narrowed returns what jobs of a reservation, or of none, can have of a partition.
-func (v *View) narrowed(part *partition, in *window) *partition {
+func (v *View) narrowed(part *partition, in *advanceReservation) *partition {
 	if in == nil || in.Flex {
 		return part
 	}

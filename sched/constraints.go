@@ -9,8 +9,8 @@ import (
 	"github.com/muster-hpc/muster/proto/constraint"
 )
 
-// asks is what a job asks of its nodes besides their size, as the nodes are now. nil asks for nothing.
-type asks struct {
+// constraints is what a job asks of its nodes besides their size, as the nodes are now. nil asks for nothing.
+type constraints struct {
 	// key tells it from others in the same partition.
 	key string
 	// sets are sets of slots: all nodes must be in the same one. There is at least one.
@@ -34,35 +34,35 @@ type asks struct {
 
 // resolved is what became of a request: the same for all that ask for it.
 type resolved struct {
-	asks  *asks
-	never Reason
+	constraints *constraints
+	never       Reason
 }
 
 // arranges tells whether nodes have to be chosen with regard to each other at that time, beyond being in one set.
-func (a *asks) arranges(at Time) bool {
+func (a *constraints) arranges(at Time) bool {
 	return a.joint || a.seats != nil || a.segment > 0 || a.contiguous || a.switches > 0 && at < a.until
 }
 
-// asksOf resolves what a request asks for in a partition. gang tells that it may get several nodes.
-func (x *index) asksOf(r *Request, part *partition, gang bool) (*asks, Reason) {
+// constraintsOf resolves what a request asks for in a partition. gang tells that it may get several nodes.
+func (x *index) constraintsOf(r *Request, part *partition, gang bool) (*constraints, Reason) {
 	mixed := r.MixedProfiles || !gang || len(x.profiles) == 0
 	if r.Constraint == "" && mixed && r.Segment == 0 && r.Switches == 0 && !r.Contiguous {
 		return nil, Reason{}
 	}
 	key := fmt.Sprintf("%s|%q|%t|%d|%d|%d|%t", part.Name, r.Constraint, mixed, r.Segment, r.Switches, r.SwitchesUntil, r.Contiguous)
-	got, known := x.asks[key]
+	got, known := x.constraints[key]
 	if !known {
-		got.asks, got.never = x.resolve(r, part, mixed)
-		if got.asks != nil {
-			got.asks.key = key
+		got.constraints, got.never = x.resolve(r, part, mixed)
+		if got.constraints != nil {
+			got.constraints.key = key
 		}
-		x.asks[key] = got
+		x.constraints[key] = got
 	}
-	return got.asks, got.never
+	return got.constraints, got.never
 }
 
-func (x *index) resolve(r *Request, part *partition, mixed bool) (*asks, Reason) {
-	a := &asks{segment: int(r.Segment), switches: int(r.Switches), until: r.SwitchesUntil, contiguous: r.Contiguous}
+func (x *index) resolve(r *Request, part *partition, mixed bool) (*constraints, Reason) {
+	a := &constraints{segment: int(r.Segment), switches: int(r.Switches), until: r.SwitchesUntil, contiguous: r.Contiguous}
 	a.words = wordsOf(r)
 	a.sets = []bitset{part.slots}
 	if r.Constraint != "" {
@@ -120,7 +120,7 @@ func (x *index) unknown(c *constraint.Constraint) string {
 }
 
 // count notes what each slot can be counted for.
-func (a *asks) count(x *index, c *constraint.Constraint) {
+func (a *constraints) count(x *index, c *constraint.Constraint) {
 	if len(c.Counts) == 0 {
 		return
 	}
@@ -138,7 +138,7 @@ func (a *asks) count(x *index, c *constraint.Constraint) {
 }
 
 // among narrows the sets to nodes that have what is asked of each, and makes one of each alternative.
-func (a *asks) among(x *index, c *constraint.Constraint) {
+func (a *constraints) among(x *index, c *constraint.Constraint) {
 	alternatives := c.Same
 	if len(alternatives) == 0 {
 		alternatives = []*constraint.Expr{nil}
@@ -160,14 +160,6 @@ func (a *asks) among(x *index, c *constraint.Constraint) {
 	a.sets = sets
 }
 
-func both(a, b bitset) bitset {
-	c := make(bitset, len(a))
-	for w := range c {
-		c[w] = a[w] & b[w]
-	}
-	return c
-}
-
 // distinctSets leaves out sets that are within others, and puts the smallest first: the others stay whole. One is left at least.
 func distinctSets(sets []bitset) []bitset {
 	slices.SortStableFunc(sets, func(a, b bitset) int { return a.count() - b.count() })
@@ -181,7 +173,7 @@ func distinctSets(sets []bitset) []bitset {
 }
 
 // union of the sets: all slots that may take part.
-func (a *asks) union() bitset {
+func (a *constraints) union() bitset {
 	all := slices.Clone(a.sets[0])
 	for _, set := range a.sets[1:] {
 		for w, word := range set {
@@ -197,27 +189,27 @@ func (s *classShape) among(set bitset) *classShape {
 	if s.only != nil {
 		set = both(set, s.only)
 	}
-	one.only, one.asks, one.demand = set, nil, nil
+	one.only, one.constraints, one.demand = set, nil, nil
 	return &one
 }
 
 // loose returns what is asked of each node by itself.
-func (a *asks) loose() *asks {
+func (a *constraints) loose() *constraints {
 	if a == nil {
 		return nil
 	}
 	if a.joint {
 		return a // No such job has spares.
 	}
-	return &asks{key: a.key + "|loose", sets: a.sets, words: a.words, unknown: a.unknown}
+	return &constraints{key: a.key + "|loose", sets: a.sets, words: a.words, unknown: a.unknown}
 }
 
 // forSpares is what is asked of nodes that only might take part: they must be of a set that has all the others.
-func (a *asks) forSpares(own []pick) *asks {
+func (a *constraints) forSpares(own []pick) *constraints {
 	if a == nil {
 		return nil
 	}
-	loose := &asks{key: a.key + "|spares", words: a.words, unknown: a.unknown}
+	loose := &constraints{key: a.key + "|spares", words: a.words, unknown: a.unknown}
 	for _, set := range a.sets {
 		if !slices.ContainsFunc(own, func(c pick) bool { return !set.has(c.slot) }) {
 			loose.sets = append(loose.sets, set)
@@ -244,7 +236,7 @@ func (x *index) byKind(set bitset, usable bool) []int {
 }
 
 // admits tells whether a slot may take part with others.
-func (a *asks) admits(slot int) bool {
+func (a *constraints) admits(slot int) bool {
 	return a == nil || slices.ContainsFunc(a.sets, func(set bitset) bool { return set.has(slot) })
 }
 
@@ -272,25 +264,25 @@ func seated(r *Request) (*Request, string) {
 }
 
 // possibleAsked finds out whether a shape would fit with all that it asks for if nothing ran.
-func (v *View) possibleAsked(s *classShape) Reason {
-	if v.enoughAsked(s, true) {
+func (inv *inventory) possibleAsked(s *classShape) Reason {
+	if inv.enoughAsked(s, true) {
 		return Reason{}
 	}
-	if v.enoughAsked(s, false) {
+	if inv.enoughAsked(s, false) {
 		up := 0
-		s.asks.union().each(func(slot int) bool {
-			n := v.idx.nodes[slot]
-			up += boolInt(v.idx.up.has(slot) && !slices.Contains(s.exclude, slot) && v.idx.capacity(n.usable, s) > 0)
+		s.constraints.union().each(func(slot int) bool {
+			n := inv.idx.nodes[slot]
+			up += boolInt(inv.idx.up.has(slot) && !slices.Contains(s.exclude, slot) && inv.idx.capacity(n.usable, s) > 0)
 			return true
 		})
-		return Reason{NodeNotAvail, fmt.Sprintf("needs %s in partition %s; %s up%s", need(s), s.part.Name, isAre(up), v.absent(s, true))}
+		return Reason{NodeNotAvail, fmt.Sprintf("needs %s in partition %s; %s up%s", need(s), s.part.Name, isAre(up), inv.absent(s, true))}
 	}
-	return Reason{BadConstraints, v.impossibleAsked(s)}
+	return Reason{BadConstraints, inv.impossibleAsked(s)}
 }
 
 // enoughAsked looks at empty nodes: those that are up with what can be used there, or all.
-func (v *View) enoughAsked(s *classShape, usable bool) bool {
-	x, from := v.idx, slices.Clone(s.part.slots)
+func (inv *inventory) enoughAsked(s *classShape, usable bool) bool {
+	x, from := inv.idx, slices.Clone(s.part.slots)
 	for _, slot := range s.exclude {
 		from.clear(slot)
 	}
@@ -298,7 +290,7 @@ func (v *View) enoughAsked(s *classShape, usable bool) bool {
 		from = both(from, x.up)
 	}
 	const last = Never - 1 // Who waits for few switches only for a time needs no few.
-	if s.asks.arranges(last) {
+	if s.constraints.arranges(last) {
 		return x.arrange(s, from, func(s *classShape, slot int) uint32 {
 			if usable {
 				return x.capacity(x.nodes[slot].usable, s)
@@ -306,15 +298,15 @@ func (v *View) enoughAsked(s *classShape, usable bool) bool {
 			return x.capacity(x.nodes[slot].kind, s)
 		}, nil, last) != nil
 	}
-	return slices.ContainsFunc(s.asks.sets, func(set bitset) bool {
+	return slices.ContainsFunc(s.constraints.sets, func(set bitset) bool {
 		set = both(set, from)
-		return !slices.ContainsFunc(s.include, func(slot int) bool { return !set.has(slot) }) && v.enough(s, x.byKind(set, usable), usable)
+		return !slices.ContainsFunc(s.include, func(slot int) bool { return !set.has(slot) }) && inv.enough(s, x.byKind(set, usable), usable)
 	})
 }
 
 // impossibleAsked says with numbers what the present nodes can't give.
-func (v *View) impossibleAsked(s *classShape) string {
-	x, a := v.idx, s.asks
+func (inv *inventory) impossibleAsked(s *classShape) string {
+	x, a := inv.idx, s.constraints
 	if a.unknown != "" {
 		return fmt.Sprintf("needs %s; no node has the feature %s", need(s), a.unknown)
 	}
@@ -346,55 +338,4 @@ func (v *View) impossibleAsked(s *classShape) string {
 		what += fmt.Sprintf(", and at most %d in a block", largest)
 	}
 	return what
-}
-
-// bind notes what the nodes that stay leave open for those that take the place of others.
-func (f *refit) bind(shares []Group, gaps []int) {
-	if f.shape.asks == nil {
-		return
-	}
-	f.sets, f.alone = f.shape.asks.sets, len(shares) == 1
-	for i := range shares {
-		if !slices.Contains(gaps, i) {
-			f.joins(shares[i].Nodes[0])
-		}
-	}
-}
-
-// joins counts a node among those that others must fit.
-func (f *refit) joins(id NodeID) {
-	if n := f.p.v.nodes[id]; n != nil && f.sets != nil {
-		var sets []bitset
-		for _, set := range f.sets {
-			if set.has(n.slot) {
-				sets = append(sets, set)
-			}
-		}
-		f.sets = sets
-	}
-}
-
-// suits tells whether a node can take the place of another one beside those that stay: then all is as it was asked for.
-func (f *refit) suits(shape *classShape, id NodeID, old *node) bool {
-	a, x, n, sets := shape.asks, f.p.x, f.p.v.nodes[id], f.sets
-	if f.shape.parts != nil { // Those that have the old node have the others of its component.
-		if sets = nil; old != nil {
-			sets = slices.DeleteFunc(slices.Clone(a.sets), func(set bitset) bool { return !set.has(old.slot) })
-		}
-	}
-	switch {
-	case a == nil:
-		return true
-	case n == nil || !slices.ContainsFunc(sets, func(set bitset) bool { return set.has(n.slot) }):
-		return false
-	case a.contiguous && !f.alone:
-		return false
-	case !a.arranges(f.p.now):
-		return true
-	case old == nil:
-		return false
-	}
-	return (a.signs == nil || a.signs[n.slot]&a.signs[old.slot] == a.signs[old.slot]) &&
-		(a.segment == 0 || x.blocks[n.slot] == x.blocks[old.slot]) &&
-		(a.switches == 0 || f.p.now >= a.until || x.leaves[n.slot] == x.leaves[old.slot])
 }

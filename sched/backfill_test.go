@@ -137,7 +137,7 @@ func finishOne(w *world, id JobID) {
 }
 
 // during is the world as a job finds it that begins at a time: on each node the most that is in use at any moment until it ends.
-func (w *world) during(promised []*promise, from, until Time) *world {
+func (w *world) during(promised []*backfillReservation, from, until Time) *world {
 	busy := *w
 	busy.nodes = map[NodeID]Node{}
 	for id, n := range w.nodes {
@@ -199,8 +199,8 @@ func TestPromisesAgreeWithASlowSearch(t *testing.T) {
 		if len(v.Plan(now, DefaultLimits()).Placements) > 0 {
 			continue
 		}
-		for i, promised := range v.promises {
-			j, before := w.jobs[promised.job], v.promises[:i]
+		for i, promised := range v.backfill.reservations {
+			j, before := w.jobs[promised.job], v.backfill.reservations[:i]
 			fits := func(at Time) bool {
 				tried++
 				return w.during(before, at, endOf(at, j.TimeLimitS)).possible(j, &w.partitions[0])
@@ -307,7 +307,7 @@ func TestArraysTakeNoPromisesFromJobsBehindThem(t *testing.T) {
 		array.Elements = 1000
 		v.SetJob(array)
 	}
-	if all := v.Plan(0, DefaultLimits()).Reservations; len(all) != 190 || all[elementsPromised].Job != 2 || all[189].Job != 90 {
+	if all := v.Plan(0, DefaultLimits()).Reservations; len(all) != 190 || all[maxReservedElements].Job != 2 || all[189].Job != 90 {
 		t.Errorf("%d promises: %+v", len(all), all)
 	}
 }

@@ -1,0 +1,344 @@
+package sched
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	// maxWaiters is for how many jobs that wait for one quota a hold is made.
+	maxWaiters = 8
+	// maxHolds bounds the other holds on one quota: those of jobs with backfill reservations.
+	maxHolds = 128
+)
+
+// quotaHolds is backfill on quotas. It checks and charges quotas during one pass, and holds for a blocked job what
+// it will need, from the time when its quotas have capacity. Later jobs start only if they end before that time or fit
+// beside the hold. Without holds, small jobs could keep an account or a licence full for ever.
+//
+// Holds are made for jobs with backfill reservations, and for the first few jobs that wait for each quota. Those get
+// no nodes reserved, so that no job suffers from a limit that is not its own. Holds last for one pass.
+type quotaHolds struct {
+	table *quotaTable
+	now   Time
+	// messages caches reasons: many jobs get the same.
+	messages map[shortage]string
+}
+
+// quotaHold is usage that has not begun. Its start is Never if jobs without a time limit are in the way: it then
+// stops only other such jobs.
+type quotaHold struct {
+	usage
+	start Time
+	// total is all that is used of the quota at start, this hold included.
+	total Use
+}
+
+// waiter is a job that waits for a quota, and when the quota has capacity for it.
+type waiter struct {
+	job   JobID
+	start Time
+	// laterElement is set if another element of its array waits ahead of it.
+	laterElement bool
+}
+
+// shortfall is a need for which a quota has no capacity now.
+type shortfall struct {
+	reason Reason
+	quota  *quota
+	need   Use
+	// draws are all quotas of the job in that partition.
+	draws []quotaDraw
+}
+
+// waitFor makes the job wait for the need of another shortfall, which may be nil. The reason shown stays.
+func (s *shortfall) waitFor(other *shortfall) {
+	if other != nil {
+		s.quota, s.need, s.draws = other.quota, other.need, other.draws
+	}
+}
+
+func (q *quota) hasMaxWaiters() bool { return len(q.waiters) >= maxWaiters }
+
+// applyTo reports whether any quota limits a class in a partition.
+func (h *quotaHolds) applyTo(c *class, partition string) bool {
+	return len(c.draws) > 0 && len(h.table.drawsOf(c, partition)) > 0
+}
+
+// checkLeast is check for the least that a shape can use.
+func (h *quotaHolds) checkLeast(q *query, s *classShape) *shortfall {
+	if !h.applyTo(q.class, s.part.Name) {
+		return nil
+	}
+	return h.check(q, s.part.Name, leastUse(s, q.limitS))
+}
+
+// check returns the first of a job's quotas that has no capacity for a use that starts now; nil if all have.
+func (h *quotaHolds) check(q *query, partition string, use Use) *shortfall {
+	draws := h.table.drawsOf(q.class, partition)
+	for _, d := range draws {
+		use.Units = d.units
+		if why := h.checkOne(q, d.quota, &use); why.Code != None {
+			return &shortfall{reason: why, quota: d.quota, need: use, draws: draws}
+		}
+	}
+	return nil
+}
+
+// checkOne checks one quota. Holds do not stop a job whose victims are being preempted.
+func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) Reason {
+	if why := of.checkPerJobLimit(need); why.Code != None {
+		return why
+	}
+	taken := of.unavailableNow(q.own)
+	s := shortage{quota: of, measure: of.exceeded(&taken, need)}
+	if s.measure == nil && !q.firm {
+		u := usage{end: q.endAt(h.now), use: need.concurrent(need.Units)}
+		s.heldFor, s.measure = of.firstDelayedHold(&u, h.now)
+	}
+	if s.measure == nil {
+		return Reason{}
+	}
+	s.asked, s.used = s.measure.of(need), s.measure.of(&taken)
+	return Reason{of.Code, h.message(s)}
+}
+
+// charge counts a job that starts now against its quotas. The caller has checked them.
+func (h *quotaHolds) charge(q *query, partition string, use Use) {
+	for _, d := range h.table.drawsOf(q.class, partition) {
+		use.Units = d.units
+		d.charged.add(&use)
+		u := usage{q.place.id, q.endAt(h.now), use.concurrent(d.units)}
+		d.started = append(d.started, u)
+		d.addToHolds(&u, h.now)
+	}
+}
+
+// throttleReached reports whether this many further elements would reach the throttle of a class's array.
+func (h *quotaHolds) throttleReached(c *class, partition string, elements uint32) bool {
+	for _, d := range h.table.drawsOf(c, partition) {
+		if d.Code == ArrayLimit && d.Used.Jobs+d.charged.Jobs+uint64(elements) >= d.Most.Jobs {
+			return true
+		}
+	}
+	return false
+}
+
+// holdForReservation holds what a job will need when its backfill reservation starts. r may be nil.
+func (h *quotaHolds) holdForReservation(q *query, r *backfillReservation) {
+	if r == nil || r.firm || len(r.nodes) == 0 || len(q.class.draws) == 0 {
+		return
+	}
+	draws := h.table.drawsOf(q.class, r.partition)
+	start, ever := h.earliestStartOn(q, draws, &r.use, r.start)
+	if !ever {
+		return
+	}
+	for _, d := range draws {
+		h.hold(q, d, &r.use, start)
+	}
+}
+
+// holdForWaiter holds what a job was short of, unless many jobs ahead of it wait for the same quota.
+func (h *quotaHolds) holdForWaiter(q *query, short *shortfall) {
+	c := q.class
+	mayGetNodes := slices.ContainsFunc(c.shapes, func(s classShape) bool { return s.never.Code == None && !s.neverHasNodes })
+	if short.quota.hasMaxWaiters() || !mayGetNodes {
+		return
+	}
+	start, ever := h.earliestStartOn(q, short.draws, &short.need, h.now)
+	if !ever {
+		return
+	}
+	short.quota.waiters = append(short.quota.waiters, waiter{job: q.place.id, start: start, laterElement: c.element > c.placed})
+	for _, d := range short.draws {
+		// Without a start time nothing is held of the job's other quotas: the hold might last for ever.
+		if start != Never || !h.hasCapacityAt(q, d, &short.need, start) {
+			h.hold(q, d, &short.need, start)
+		}
+	}
+}
+
+func (h *quotaHolds) hold(q *query, d quotaDraw, use *Use, start Time) {
+	if d.Code == ArrayLimit || len(d.holds) >= maxHolds+len(d.waiters) {
+		return
+	}
+	u := usage{q.place.id, q.endAt(start), use.concurrent(d.units)}
+	d.holds = append(d.holds, quotaHold{usage: u, start: start, total: h.unavailableAt(d.quota, start)})
+	d.addToHolds(&u, start)
+}
+
+// haveCapacityBy reports whether a job's quotas have capacity for it at a time, or in a moment if that time has come.
+func (h *quotaHolds) haveCapacityBy(q *query, partition string, use *Use, at Time) bool {
+	draws := h.table.drawsOf(q.class, partition)
+	start, ever := h.earliestStartOn(q, draws, use, at)
+	if !ever || start > max(at, h.now+soon) {
+		return false
+	}
+	return !slices.ContainsFunc(draws, func(d quotaDraw) bool { return !h.hasCapacityAt(q, d, use, start) })
+}
+
+// earliestStart returns when all of a job's quotas have capacity for it, not before from. The time is Never if jobs
+// without a time limit must end first. It returns false if no job's end would help.
+func (h *quotaHolds) earliestStart(q *query, partition string, use *Use, from Time) (Time, bool) {
+	return h.earliestStartOn(q, h.table.drawsOf(q.class, partition), use, from)
+}
+
+func (h *quotaHolds) earliestStartOn(q *query, draws []quotaDraw, use *Use, from Time) (Time, bool) {
+	for _, d := range draws {
+		if !d.waitingHelps(q.own, use.withUnits(d.units)) {
+			return Never, false
+		}
+	}
+	start := max(from, h.now+soon)
+	for start != Never {
+		full := slices.IndexFunc(draws, func(d quotaDraw) bool { return !h.hasCapacityAt(q, d, use, start) })
+		if full < 0 {
+			break
+		}
+		d := draws[full]
+		start = firstTime(h.releaseTimes(d.quota, start), func(at Time) bool { return at == Never || h.hasCapacityAt(q, d, use, at) })
+	}
+	return start, true
+}
+
+// waitingHelps reports whether a hold can get a job its need. Ending jobs return no GPU or CPU time, and the elements of
+// a throttled array compete only with each other.
+func (q *quota) waitingHelps(own *backfillReservation, need Use) bool {
+	taken := q.unavailableNow(own)
+	spent := Use{GPUSeconds: taken.GPUSeconds, CPUSeconds: taken.CPUSeconds}
+	if q.checkPerJobLimit(&need).Code != None || q.exceeded(&spent, &need) != nil {
+		return false
+	}
+	return q.Code != ArrayLimit || q.exceeded(&taken, &need) == nil
+}
+
+// hasCapacityAt reports whether a quota has capacity for a job that starts at a future time.
+func (h *quotaHolds) hasCapacityAt(q *query, d quotaDraw, use *Use, start Time) bool {
+	u := usage{end: q.endAt(start), use: use.concurrent(d.units)}
+	taken := h.unavailableAt(d.quota, start)
+	if d.exceeded(&taken, &u.use) != nil {
+		return false
+	}
+	_, lacking := d.firstDelayedHold(&u, start)
+	return lacking == nil
+}
+
+// unavailableAt returns how much of a quota is used or held at a future time.
+func (h *quotaHolds) unavailableAt(of *quota, at Time) Use {
+	sum := h.table.running[of.Name].sumBeyond(at)
+	for i := range of.started {
+		if u := &of.started[i]; u.lastsBeyond(at) {
+			sum.add(&u.use)
+		}
+	}
+	for i := range of.firmHolds {
+		if hold := &of.firmHolds[i]; hold.by.end > at {
+			hold.addTo(&sum)
+		}
+	}
+	for i := range of.holds {
+		if hold := &of.holds[i]; hold.start <= at && hold.lastsBeyond(at) {
+			sum.add(&hold.use)
+		}
+	}
+	return sum
+}
+
+// releaseTimes returns the times after a given one at which a quota gains capacity, and Never.
+func (h *quotaHolds) releaseTimes(of *quota, after Time) []Time {
+	var times []Time
+	if running := h.table.running[of.Name]; running != nil {
+		for i := range running.all {
+			times = append(times, running.all[i].end)
+		}
+	}
+	for i := range of.started {
+		times = append(times, of.started[i].end)
+	}
+	for i := range of.firmHolds {
+		times = append(times, of.firmHolds[i].by.end)
+	}
+	for i := range of.holds {
+		times = append(times, of.holds[i].end)
+	}
+	times = slices.DeleteFunc(times, func(at Time) bool { return at <= after })
+	return append(times, Never)
+}
+
+// beginsDuring reports whether the hold begins while a usage with the given start lasts.
+func (hold *quotaHold) beginsDuring(u *usage, start Time) bool {
+	return hold.start >= start && u.lastsBeyond(hold.start)
+}
+
+// firstDelayedHold returns the job of the first hold that would not fit beside a usage, and the measure that it would
+// lack. The measure is nil if all holds fit.
+func (q *quota) firstDelayedHold(u *usage, start Time) (JobID, *measure) {
+	if len(q.holds) == 0 || q.exceeded(&q.peak, &u.use) == nil {
+		return 0, nil
+	}
+	for i := range q.holds {
+		hold := &q.holds[i]
+		if !hold.beginsDuring(u, start) {
+			continue
+		}
+		if m := q.exceeded(&hold.total, &u.use); m != nil {
+			return hold.job, m
+		}
+	}
+	return 0, nil
+}
+
+// addToHolds counts a usage in the totals of the holds that begin while it lasts.
+func (q *quota) addToHolds(u *usage, start Time) {
+	for i := range q.holds {
+		if hold := &q.holds[i]; hold.beginsDuring(u, start) {
+			hold.total.add(&u.use)
+			q.peak.raise(&hold.total)
+		}
+	}
+}
+
+// shortage is what a message about a quota says.
+type shortage struct {
+	quota       *quota
+	measure     *measure
+	asked, used uint64
+	// heldFor is the job for which the rest of the quota is held; 0 if nothing is left.
+	heldFor JobID
+}
+
+func (h *quotaHolds) message(s shortage) string {
+	if h.messages == nil {
+		h.messages = map[shortage]string{}
+	}
+	message, known := h.messages[s]
+	if !known {
+		message = s.String()
+		h.messages[s] = message
+	}
+	return message
+}
+
+// String returns the message. The part before its last semicolon does not change with the usage; see sameStem.
+func (s shortage) String() string {
+	m, name := s.measure, s.quota.Name
+	asked, most, used := m.format(s.asked), m.format(m.of(&s.quota.Most)), m.format(s.used)
+	if s.asked == NoLimit {
+		asked = "an unlimited time"
+	}
+	switch {
+	case m.isTime():
+		return fmt.Sprintf("needs %s; %s may use %s in all; %s used or promised to its jobs", asked, name, most, used)
+	case s.heldFor != 0:
+		return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use, and job %d comes first", asked, name, most, used, s.heldFor)
+	}
+	return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use", asked, name, most, used)
+}
+
+// sameStem reports whether two messages about a quota differ only in the usage.
+func sameStem(a, b Reason) bool {
+	i := strings.LastIndexByte(b.Sentence, ';')
+	return a.Code == b.Code && i >= 0 && strings.HasPrefix(a.Sentence, b.Sentence[:i+1])
+}

@@ -1,0 +1,197 @@
+package sched
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// explainer words the reasons of jobs that did not start in a pass.
+type explainer struct {
+	inventory *inventory
+	ledger    *ledger
+	calendar  *calendar
+	timeline  *timeline
+	fitter    *fitter
+	finder    *startFinder
+}
+
+// missingNodes says what a blocked job lacks in its first usable partition, in the last advance reservation tried.
+func (e *explainer) missingNodes(q *query, shapes []classShape) string {
+	i := slices.IndexFunc(shapes, func(s classShape) bool { return s.usable() })
+	tried := q.allowedReservations(e.ledger.idx)
+	return e.missingFor(q.in(tried[len(tried)-1]), &shapes[i])
+}
+
+// missingFor says what a shape needs and how much of that is free now.
+func (e *explainer) missingFor(q *query, s *classShape) string {
+	s = s.withSpares()
+	return fmt.Sprintf("needs %s in partition %s; %s%s%s",
+		need(s), s.part.Name, e.describeFreeNodes(q, s), e.inventory.absent(s, false), e.describeReservedNodes(q, s))
+}
+
+func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
+	x := e.ledger.idx
+	search := e.fitter.newUnrestrictedSearch(q)
+	slots := s.part.slots
+	if levels, gpus := e.ledger.free.levels[s.typ], int(s.least().gpus); gpus < len(levels) {
+		slots = both(slots, levels[gpus])
+	}
+	nodes, units := 0, uint64(0)
+	slots.each(func(slot int) bool {
+		allowed := x.takes.has(slot) && !slices.Contains(s.exclude, slot) && s.constraints.admits(slot)
+		if !allowed || e.calendar.closes(q, slot, e.ledger.now) {
+			return true
+		}
+		if capacity := search.capacity(slot, s); capacity > 0 {
+			nodes++
+			units += uint64(capacity)
+		}
+		return true
+	})
+	var busy *node
+	for _, slot := range s.include {
+		if search.capacity(slot, s) == 0 {
+			busy = x.nodes[slot]
+		}
+	}
+	switch {
+	case busy != nil:
+		return fmt.Sprintf("node %s, which it asks for, is not free", busy.Name)
+	case s.units > 1 && nodes > 0:
+		return fmt.Sprintf("there is room for %d on %d now", units*uint64(max(s.unit.tasks, 1)), nodes)
+	}
+	return isAre(nodes) + " free now"
+}
+
+// describeReservedNodes counts the free nodes that advance reservations close to the job:
+// ", 2 are reserved (maint, from 2026-01-01 00:00:00 UTC)".
+func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
+	x, now := e.ledger.idx, e.ledger.now
+	if w := q.within; w != nil && w.Spares > 0 {
+		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose one", isAre(int(w.Spares)), w.Name)
+	}
+	if x.windows == nil || q.within != nil {
+		return ""
+	}
+	count := 0
+	var first *advanceReservation
+	both(s.part.slots, e.calendar.closedNow(q)).each(func(slot int) bool {
+		if !x.takes.has(slot) || s.capacity(e.timeline.freeAt(q, slot, s.typ, now)) == 0 {
+			return true
+		}
+		count++
+		for _, w := range x.reserved[slot] {
+			if first == nil && w.excludes(slot, nil) && w.overlaps(now, q.endAt(now)) {
+				first = w
+			}
+		}
+		return true
+	})
+	if first == nil {
+		return ""
+	}
+	next := max(slices.IndexFunc(first.Spans, func(s Span) bool { return s.End > now }), 0)
+	return fmt.Sprintf(", %s reserved (%s, from %s)", isAre(count), first.Name, first.Spans[next].Start.Stamp())
+}
+
+// waitsInReservation returns the reasons for a class that runs only in advance reservations: that of its first blocked
+// job, and that of the jobs behind.
+func (e *explainer) waitsInReservation(q *query, shapes []classShape) (first, rest Reason) {
+	allowed := e.ledger.idx.reservationsFor(q.class)
+	if len(allowed) == 0 {
+		name := "it named"
+		if len(q.class.windows) > 0 {
+			name = q.class.windows[0]
+		}
+		why := Reason{ReservationDeleted, fmt.Sprintf("there is no reservation %s any more, or it may not use it", name)}
+		return why, why
+	}
+	w := allowed[0]
+	if !w.admits(e.ledger.now, q.endAt(e.ledger.now)) {
+		why := e.notAdmitted(q, w)
+		return why, why
+	}
+	return Reason{InReservation, e.missingNodes(q, shapes)}, Reason{InReservation, "waits behind others in reservation " + w.Name}
+}
+
+// notAdmitted says why a job's run does not lie within a span of its advance reservation.
+func (e *explainer) notAdmitted(q *query, w *advanceReservation) Reason {
+	for _, s := range w.Spans {
+		switch {
+		case s.End <= e.ledger.now:
+		case s.Start > e.ledger.now:
+			return Reason{InReservation, fmt.Sprintf("reservation %s begins at %s", w.Name, s.Start.Stamp())}
+		default:
+			return Reason{InReservation, fmt.Sprintf("asks for %s; reservation %s ends at %s", duration(q.limitS), w.Name, s.End.Stamp())}
+		}
+	}
+	return Reason{ReservationDeleted, fmt.Sprintf("reservation %s is over", w.Name)}
+}
+
+// gapCheck caches tooLongForGaps for a class.
+type gapCheck struct {
+	// generation of the index and the closed slots for which tooLong was found out.
+	generation int
+	closed     bitset
+	tooLong    bool
+}
+
+// tooLongForGaps returns a reason if the job can never start, because it is longer than the gaps between recurring
+// advance reservations on nodes that it needs. Otherwise the code is None.
+func (e *explainer) tooLongForGaps(q *query, shapes []classShape) Reason {
+	x, now := e.ledger.idx, e.ledger.now
+	if len(x.windows) == 0 || len(q.class.windows) > 0 {
+		return Reason{}
+	}
+	var first *advanceReservation
+	var closed bitset
+	for _, w := range x.windows {
+		if w.recursDuring(now, q.endAt(now)) && w.excludes(0, nil) {
+			first = cmp.Or(first, w)
+			closed = bitset(Mask(closed).with(Mask(w.slots)))
+		}
+	}
+	if first == nil {
+		return Reason{}
+	}
+	check := &q.class.gapCheck
+	if check.generation != x.generation || !slices.Equal(check.closed, closed) {
+		*check = gapCheck{generation: x.generation, closed: closed, tooLong: !e.everFitsOutside(q, shapes, closed)}
+	}
+	if !check.tooLong {
+		return Reason{}
+	}
+	return Reason{NodeNotAvail, fmt.Sprintf("asks for %s; reservation %s comes again after at most %s on nodes that it needs: give it a shorter time limit",
+		duration(q.limitS), first.Name, duration(uint32(first.gap/1000)))}
+}
+
+func (e *explainer) everFitsOutside(q *query, shapes []classShape, closed bitset) bool {
+	open := slices.Clone(e.ledger.idx.up)
+	open.subtract(closed)
+	for i := range shapes {
+		if shapes[i].never.Code != None {
+			continue
+		}
+		s := shapes[i].withSpares()
+		if eligible, ok := e.finder.eligibleSlots(q, s, open); ok && e.finder.picksAt(q, s, eligible, Never) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// behindHead names the job that heads the partition in which a job waits.
+func behindHead(shapes []classShape) string {
+	for i := range shapes {
+		part := shapes[i].part
+		if shapes[i].never.Code != None || part.head == 0 {
+			continue
+		}
+		if part.behind == "" {
+			part.behind = fmt.Sprintf("waits behind job %d in partition %s", part.head, part.Name)
+		}
+		return part.behind
+	}
+	return ""
+}

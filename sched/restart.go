@@ -1,0 +1,179 @@
+package sched
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Keep is what a job still has of an attempt that ended, when the next attempt is to run on the same nodes.
+// Other nodes replace the lost ones, and the surviving nodes keep their ranks.
+type Keep struct {
+	// Partition is where the job was placed.
+	Partition string
+	// Groups are the nodes of that attempt in rank order, with what it had on each.
+	Groups []Group
+	// Spares are the job's spare nodes, with what it has there.
+	Spares []Group
+	// Kept are the nodes of Groups that have confirmed cleanup of that attempt and are still the job's.
+	Kept []NodeID
+	// Ending are the nodes that have not confirmed cleanup. Those that take no new work are lost; the job waits for
+	// the others.
+	Ending []NodeID
+	// Proven requires lost nodes to confirm cleanup too before the next attempt is placed, because the attempt does
+	// not self-fence there. That may take any time.
+	Proven bool
+	// Fault is the node at fault; 0 if there is none. The job gets it again only if there is no other node and its
+	// health checks have passed.
+	Fault NodeID
+	// Until is when the nodes are released.
+	Until Time
+}
+
+func sameKeep(a, b *Keep) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Partition == b.Partition && a.Proven == b.Proven && a.Fault == b.Fault && a.Until == b.Until &&
+		slices.Equal(a.Kept, b.Kept) && slices.Equal(a.Ending, b.Ending) &&
+		slices.EqualFunc(a.Groups, b.Groups, sameGroup) && slices.EqualFunc(a.Spares, b.Spares, sameGroup)
+}
+
+// restarter gives restarting jobs, those with a Keep, replacements for their lost nodes. A replacement goes to no other
+// job even if the restart must still wait: every pass chooses it again, and so does another leader.
+type restarter struct {
+	now Time
+	// waiting has the restarting jobs that have not had their turn, in queue order.
+	waiting   []*job
+	inventory *inventory
+	loose     *looseJobs
+	fitter    *fitter
+	starter   *starter
+	backfill  *backfiller
+	preemptor *preemptor
+	explainer *explainer
+	decisions *Decisions
+}
+
+// restartPreemptors runs before the queue is walked, up to the last restarting job that has preempted others. Its turn
+// comes before that of its victims, whatever their priority.
+func (r *restarter) restartPreemptors() {
+	for _, j := range slices.Backward(r.waiting) {
+		if j.isPreempting() {
+			r.restartUpTo(j.position())
+			return
+		}
+	}
+}
+
+func (j *job) isPreempting() bool { return j.preemptingAttempt == j.Attempt }
+
+// restartUpTo gives the restarting jobs up to a position their turns.
+func (r *restarter) restartUpTo(last position) {
+	for len(r.waiting) > 0 && r.waiting[0].position().compare(last) <= 0 {
+		j := r.waiting[0]
+		r.waiting = r.waiting[1:]
+		why := r.restart(r.queryFor(j))
+		if why != j.why || why != j.Shown {
+			r.loose.add(j)
+		}
+		j.why = why
+		j.alarm = Never
+		for _, at := range []Time{j.Keep.Until, j.deferred, j.RetryAt, j.BeginAt} {
+			if at > r.now {
+				j.alarm = min(j.alarm, at)
+			}
+		}
+	}
+}
+
+func (r *restarter) queryFor(j *job) *query {
+	q := queryFor(j)
+	q.restarting, q.firm = true, j.isPreempting()
+	if len(j.Keep.Groups) > 0 {
+		w := r.inventory.reservationOn(&j.Job, j.Keep.Groups[0].Nodes[0])
+		if w != nil && (j.Windowed || w.admits(r.now, q.endAt(r.now))) {
+			q.within = w
+		}
+	}
+	return q
+}
+
+// restart places a restarting job, or returns why it still waits.
+func (r *restarter) restart(q *query) Reason {
+	j, keep := q.job, q.job.Keep
+	rep := r.newReplacer(q)
+	reservationGone := j.Windowed && q.within == nil
+	if rep == nil || j.Held != 0 || keep.Until <= r.now || reservationGone {
+		return r.release(j)
+	}
+	shares, gaps, cleaning := rep.sortOutSurvivors(keep)
+	rep.constrainBySurvivors(shares, gaps)
+	kept := len(shares) - len(gaps) + len(rep.spares)
+	var lost []Group
+	for _, i := range gaps {
+		g, ok := rep.replace(&shares[i])
+		if !ok {
+			g, ok = rep.takeRecoveredNode(&shares[i], keep)
+		}
+		switch {
+		case ok:
+			shares[i] = g
+		case kept == 0 || rep.isRequired(&shares[i]):
+			return r.release(j) // Keeping nodes does not help: the job queues like others, ahead of them.
+		default:
+			lost = append(lost, shares[i])
+		}
+	}
+	if len(lost) > 0 {
+		return r.awaitReplacements(q, rep, lost, kept)
+	}
+	unconfirmed := cleaning || (keep.Proven && len(keep.Ending) > 0)
+	if unconfirmed || max(j.deferred, j.RetryAt, j.BeginAt) > r.now {
+		return j.shownOr(Cleaning)
+	}
+	rep.refillSpares(shares)
+	placement := rep.placement(shares)
+	if q.within != nil {
+		placement.Window = q.within.Name
+	}
+	r.decisions.addPlacement(placement)
+	return Reason{}
+}
+
+// newReplacer returns a replacer that respects backfill reservations and allocates the nodes that it chooses; nil if
+// the job can no longer run in its partition.
+func (r *restarter) newReplacer(q *query) *replacer {
+	search := r.fitter.newSearch(q)
+	search.contested.slots = slices.Clone(search.contested.slots) // Allocating may change the timeline.
+	allocate := func(n *node, g *Group) {
+		r.starter.allocate(q, n, g)
+		r.decisions.Promised = append(r.decisions.Promised, n.ID)
+	}
+	return newReplacer(r.inventory, &q.job.Job, q.job.Keep.Partition, search, allocate)
+}
+
+// release has a job's nodes released.
+func (r *restarter) release(j *job) Reason {
+	if j.deferred <= r.now {
+		r.decisions.Releases = append(r.decisions.Releases, j.ID)
+	}
+	return j.shownOr(Cleaning)
+}
+
+// awaitReplacements reserves the first nodes that can replace the lost ones, preempts for them if that is faster, and
+// returns the job's reason. kept is the number of nodes that the job keeps meanwhile.
+func (r *restarter) awaitReplacements(q *query, rep *replacer, lost []Group, kept int) Reason {
+	s := rep.shapeOfReplacements(lost)
+	freeAt := r.backfill.reserveForRestart(q, s)
+	r.preemptor.preemptForRestart(q, s, freeAt)
+
+	names := "a node"
+	if n := r.inventory.nodes[lost[0].Nodes[0]]; n != nil {
+		names = n.Name
+	}
+	if len(lost) > 1 {
+		names += fmt.Sprintf(" and %d more", len(lost)-1)
+	}
+	return Reason{Resources, fmt.Sprintf("begins again when it has a node in place of %s: %s. It keeps %s until %s",
+		names, r.explainer.missingFor(q, s), plural(kept, "node"), q.job.Keep.Until.Stamp())}
+}
