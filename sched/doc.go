@@ -1,27 +1,21 @@
-// Package sched is the planner: it decides which waiting jobs start now, where, on which devices, and says for every other job
-// why it waits.
+// Package sched is the planner. It decides which pending jobs start now, on which nodes and devices, which running jobs
+// are preempted, and why every other job waits. README.md walks through one scheduling pass.
 //
-// It is pure: no clock, no randomness, no goroutine, no I/O; the same View and the same time give the same Decisions, bit for bit.
-// It speaks its own small types, so that it neither knows what is replicated nor how: sched/control translates.
+// A caller feeds a [View] with changes to nodes, partitions, jobs, allocations, quotas and advance reservations, and
+// calls [View.Plan]. The resulting [Decisions] are proposals: the replicated state machine checks and applies them.
+// sched/control does this on the leader, and sched/simulate does it in virtual time.
 //
-// How it decides. Waiting jobs are considered by partition tier, priority and submit order. A job is placed whole or not at all,
-// on the nodes that fit it most tightly, so that free nodes stay whole. A job that does not fit is promised nodes: the earliest time at which
-// running jobs' time limits, and the promises made before, leave room for it. Jobs behind it start only where no promise moves back: they end
-// before, or leave there what it needs. So short jobs fill the nodes that a large one waits for, and the large one never starves.
+// The package is pure. It has no clock, randomness, goroutines or I/O, and it knows nothing of the replicated state's
+// types. The same View and the same time give the same Decisions.
 //
-// A View remembers the promises. A job that has one may start earlier if it delays nobody, and so may its promise: after something got better all are
-// looked at again, some in each pass. A job without one heeds only those of jobs before it: who comes with a higher priority takes what others were
-// promised. That is one of the few things that move a promise back; the others are nodes that fail, and claims that last longer than they may.
-// Promises are bounded in number. Where jobs have no time limits nobody knows when nodes come back: then only the first job of a partition has
-// nodes kept for it, and only from jobs without a time limit.
+// Invariants:
+//   - A job is placed whole or not at all, and its placement satisfies every constraint of its request.
+//   - No device is allocated twice, except CPUs that a suspended job lends.
+//   - A job never delays the backfill reservation or quota hold of a job ahead of it, unless it has the right to
+//     preempt that job or victims are being preempted for it.
+//   - A View that was fed by changes equals one built from scratch; [View.Dump] compares them.
 //
-// How it stays fast. Jobs that ask for the same thing form a class: one member that does not fit speaks for all behind it. Nodes by
-// number of free GPUs, CPUs and idleness are bit sets, so that "are there 4 nodes with 8 free GPUs in this partition" is a few
-// hundred machine words. A pass has bounds (Limits) and says when it stopped at one.
-//
-// Invariants: free devices are never given twice, nor more than a node has; a placement satisfies every constraint of its request; a
-// View fed by changes equals one built from scratch (View.Dump compares them).
-//
-// Called by sched/control on the leader, and by sched/simulate. It never changes anything but its own View: whether a decision
-// holds is for the replicated state machine to check.
+// Some exported names predate the standard terms: [Reservation] is a backfill reservation, [Window] an advance
+// reservation, [Claim] a running job's allocation, [Yield] its preemption settings, and the policy [Promises] is
+// conservative backfill.
 package sched
