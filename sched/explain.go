@@ -13,21 +13,21 @@ type Obstacle struct {
 	Nodes []NodeID
 	// Sentence says what is missing; empty if nothing is.
 	Sentence string
-	// Jobs would have to end; or, with Kept, are before it in the order and are promised the nodes.
+	// Jobs would have to end; or, with Kept, are ahead in the queue and have backfill reservations on the nodes.
 	Jobs []JobID
 	Kept bool
-	// Free is when these nodes can be had if every job runs to its limit: the time of the question for those that can be had now, Never if nobody
-	// can say.
+	// Free is when these nodes can be had if every job runs to its limit: the time of the question for those that can be had now, Never if
+	// that is unknown.
 	Free Time
 }
 
 // MaxObstacles bounds the groups of one explanation; the last one then has all nodes that are left.
 const MaxObstacles = 24
 
-// Obstacles says of the nodes that a waiting job could use what is missing there, in the first of its partitions in which it can ever start. Promises
-// are those of the last pass. Nodes that can be had now come first, then those that are free soonest. Of a heterogeneous job each component is looked at by itself. The view must have been planned with since it
+// Obstacles says of the nodes that a waiting job could use what is missing there, in the first of its partitions in which it can ever start. The
+// reservations are those of the last pass. Nodes that can be had now come first, then those that are free soonest. Of a heterogeneous job each component is looked at by itself. The view must have been planned with since it
 // changed.
-func (v *View) Obstacles(now Time, id JobID, promises []Reservation) []Obstacle {
+func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obstacle {
 	j := v.jobs[id]
 	if j == nil || v.idx == nil || v.stale {
 		return nil
@@ -38,7 +38,7 @@ func (v *View) Obstacles(now Time, id JobID, promises []Reservation) []Obstacle 
 			continue
 		}
 		if s := v.shapeFor(j, part); s.never.Code == None || s.never.Code == NodeNotAvail {
-			o := obstacles{v: v, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, promises), groups: map[string]*Obstacle{}}
+			o := obstacles{v: v, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, reservations), groups: map[string]*Obstacle{}}
 			if in := v.idx.reservationsFor(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
 				o.in = in[0]
 			}
@@ -62,11 +62,11 @@ func (v *View) Obstacles(now Time, id JobID, promises []Reservation) []Obstacle 
 	return nil
 }
 
-// keptBefore returns the nodes that are promised to jobs before one in the order.
-func (v *View) keptBefore(j *job, promises []Reservation) map[NodeID]*Reservation {
+// keptBefore returns the nodes that are reserved for jobs ahead of one.
+func (v *View) keptBefore(j *job, reservations []Reservation) map[NodeID]*Reservation {
 	kept := map[NodeID]*Reservation{}
-	for i := range promises {
-		r := &promises[i]
+	for i := range reservations {
+		r := &reservations[i]
 		if other := v.jobs[r.Job]; other == nil || v.placeIn(other).compare(v.placeIn(j)) >= 0 {
 			continue
 		}
@@ -111,7 +111,7 @@ func (o *obstacles) look(n *node) {
 	case n.State != NodeUp:
 		o.add(n, Obstacle{Sentence: strings.TrimPrefix(nodeState(n), n.Name+", which "), Free: Never})
 	case !x.up.has(n.slot) || n.suspect || n.Suspect:
-		o.add(n, Obstacle{Sentence: "nothing is heard of it", Free: Never})
+		o.add(n, Obstacle{Sentence: "not responding", Free: Never})
 	case x.capacity(n.usable, o.s) == 0:
 		o.add(n, Obstacle{Sentence: "devices there can't be used" + ifAny(": ", n.Faults), Free: Never})
 	default:
@@ -162,7 +162,7 @@ func (o *obstacles) busy(n *node) {
 	f.threads = n.Cores.Threads
 	if o.takes(n, f, nil) {
 		if r := o.kept[n.ID]; r != nil {
-			o.add(n, Obstacle{Sentence: "it is free, and promised to a job before this one", Jobs: []JobID{r.Job}, Kept: true, Free: Never})
+			o.add(n, Obstacle{Sentence: "free, but reserved for a job ahead in the queue", Jobs: []JobID{r.Job}, Kept: true, Free: Never})
 			return
 		}
 		o.add(n, Obstacle{Free: o.now})
@@ -182,7 +182,7 @@ func (o *obstacles) busy(n *node) {
 			return
 		}
 	}
-	// Attempts that have ended and are not accounted for own something still.
+	// Attempts that have ended but whose cleanup is not confirmed still own something.
 	o.add(n, Obstacle{Sentence: missing, Jobs: jobs, Free: Never})
 }
 
@@ -263,7 +263,8 @@ func (o *obstacles) list() []Obstacle {
 		all = append(all, *g)
 	}
 	slices.SortFunc(all, func(a, b Obstacle) int {
-		return cmp.Or(cmp.Compare(a.Free, b.Free), cmp.Compare(len(b.Nodes), len(a.Nodes)), cmp.Compare(a.Nodes[0], b.Nodes[0]))
+		return cmp.Or(cmp.Compare(a.Free, b.Free), cmp.Compare(len(b.Nodes), len(a.Nodes)), cmp.Compare(a.Nodes[0], b.Nodes[0]),
+			cmp.Compare(a.Sentence, b.Sentence))
 	})
 	if len(all) <= MaxObstacles {
 		return all

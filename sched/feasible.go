@@ -161,7 +161,7 @@ func (inv *inventory) unavailableRequiredNode(s *classShape) Reason {
 	return Reason{}
 }
 
-// whole is the room of a node of a kind when nothing runs there.
+// whole is the free capacity of a node of a kind when nothing runs there.
 func (x *index) whole(k, typ int) freeCapacity {
 	return freeCapacity{cpus: x.kinds[k].cpus, threads: x.kinds[k].threads, gpus: x.kinds[k].gpus[typ], memory: x.kinds[k].memory, idle: true, memoryWhole: true}
 }
@@ -237,7 +237,7 @@ func (inv *inventory) unavailable(s *classShape, up []int) string {
 	return fmt.Sprintf("needs %s in partition %s; %s up%s", need(s), s.part.Name, isAre(n), inv.absent(s, true))
 }
 
-// absent lists drained, down and silent nodes that could take part: ", 1 is drained".
+// absent lists drained, down and unresponsive nodes that could take part: ", 1 is drained".
 func (inv *inventory) absent(s *classShape, names bool) string {
 	var b strings.Builder
 	worse := newBitset(len(inv.idx.nodes)) // Most nodes are well.
@@ -250,7 +250,7 @@ func (inv *inventory) absent(s *classShape, names bool) string {
 	}{
 		{func(n *node) bool { return n.State == NodeDrained }, "drained"},
 		{func(n *node) bool { return n.State == NodeDown }, "down"},
-		{func(n *node) bool { return n.State == NodeUp && (n.suspect || n.Suspect) }, "silent"},
+		{func(n *node) bool { return n.State == NodeUp && (n.suspect || n.Suspect) }, "not responding"},
 		{func(n *node) bool { return n.State == NodeUp && inv.idx.capacity(n.usable, s) == 0 }, "short of devices that can be used"},
 	} {
 		count, first := 0, (*node)(nil)

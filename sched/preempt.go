@@ -120,8 +120,8 @@ func (p *preemptor) preemptForElements(q query, s *classShape) *backfillReservat
 	for len(elements) < wanted {
 		victims, picks := p.victims.choose(&q, s, start, p.victims.preemptible(&q, p.now))
 		victims = slices.DeleteFunc(victims, func(v victim) bool { return v.Yields.Suspends }) // That waits for the start.
-		nobodyToEnd := len(victims) == 0 && len(elements) == 0
-		if picks == nil || nobodyToEnd || totalCost(victims) > budget {
+		noVictims := len(victims) == 0 && len(elements) == 0
+		if picks == nil || noVictims || totalCost(victims) > budget {
 			break
 		}
 		r := p.backfill.newReservation(&q, s, start, picks)

@@ -143,7 +143,8 @@ func (c *class) remove(j *job) {
 	c.queue = slices.Delete(c.queue, i, i+1)
 }
 
-// classKey writes everything that a placement of the job depends on besides its place in the order.
+// classKey encodes everything that a placement of the job depends on besides its place in the order.
+// classkey_test.go fails if a field of Job or Request is missing here.
 func classKey(j *Job) string {
 	b := strconv.AppendUint(make([]byte, 0, 128), uint64(j.TimeLimitS), 36)
 	b = append(b, '|')
@@ -330,7 +331,7 @@ func (v *View) wakeUp(now Time) {
 	}
 }
 
-// NextWake returns the earliest time at which a job that waits for its time may be considered, or one begins as promised; Never if there is none.
+// NextWake returns the earliest time at which a job becomes eligible or a backfill reservation is due; Never if there is none.
 func (v *View) NextWake() Time {
 	next := Never
 	if v.preemption.nextExemptionEnd != 0 {

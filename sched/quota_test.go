@@ -52,7 +52,7 @@ func TestTheUseOfAQuotaInASentenceDoesNotMakeItNew(t *testing.T) {
 	j.Draws = []Draw{{Quota: "user ann"}}
 	v.SetJob(j)
 	changes, _ := v.Plan(0, DefaultLimits()).Changes(10)
-	if got := changes[1].Sentence; got != "needs 0.5 GPU-hours; user ann may use 1 GPU-hour in all; 0.8 GPU-hours used or promised to its jobs" {
+	if got := changes[1].Sentence; got != "needs 0.5 GPU-hours; user ann may use 1 GPU-hour in total; 0.8 GPU-hours used or committed to running jobs" {
 		t.Errorf("%q", got)
 	}
 	j.Shown = changes[1]

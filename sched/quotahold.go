@@ -330,7 +330,7 @@ func (s shortage) String() string {
 	}
 	switch {
 	case m.isTime():
-		return fmt.Sprintf("needs %s; %s may use %s in all; %s used or promised to its jobs", asked, name, most, used)
+		return fmt.Sprintf("needs %s; %s may use %s in total; %s used or committed to running jobs", asked, name, most, used)
 	case s.heldFor != 0:
 		return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use, and job %d comes first", asked, name, most, used, s.heldFor)
 	}

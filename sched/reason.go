@@ -22,7 +22,7 @@ func size(s *classShape) string {
 	if s.units > 1 {
 		what := fmt.Sprintf("%s for %d tasks", nodeCount(&s.shape), s.units*s.unit.tasks)
 		if s.unit.tasks == 0 {
-			what = fmt.Sprintf("%s with %s in all", nodeCount(&s.shape), gpus(s, s.units, ""))
+			what = fmt.Sprintf("%s with %s in total", nodeCount(&s.shape), gpus(s, s.units, ""))
 		} else if each := amounts(s, s.unit); each != "" {
 			what += " with " + each + " each"
 			if s.unit.tasks > 1 {

@@ -59,7 +59,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 	case busy != nil:
 		return fmt.Sprintf("node %s, which it asks for, is not free", busy.Name)
 	case s.units > 1 && nodes > 0:
-		return fmt.Sprintf("there is room for %d on %d now", units*uint64(max(s.unit.tasks, 1)), nodes)
+		return fmt.Sprintf("capacity for %d is free now on %s", units*uint64(max(s.unit.tasks, 1)), plural(nodes, "node"))
 	}
 	return isAre(nodes) + " free now"
 }
@@ -69,7 +69,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 	x, now := e.ledger.idx, e.ledger.now
 	if w := q.within; w != nil && w.Spares > 0 {
-		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose one", isAre(int(w.Spares)), w.Name)
+		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose a node", isAre(int(w.Spares)), w.Name)
 	}
 	if x.windows == nil || q.within != nil {
 		return ""
@@ -162,7 +162,7 @@ func (e *explainer) tooLongForGaps(q *query, shapes []classShape) Reason {
 	if !check.tooLong {
 		return Reason{}
 	}
-	return Reason{NodeNotAvail, fmt.Sprintf("asks for %s; reservation %s comes again after at most %s on nodes that it needs: give it a shorter time limit",
+	return Reason{NodeNotAvail, fmt.Sprintf("asks for %s; reservation %s recurs after at most %s on nodes that it needs: give it a shorter time limit",
 		duration(q.limitS), first.Name, duration(uint32(first.gap/1000)))}
 }
 

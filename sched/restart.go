@@ -174,6 +174,6 @@ func (r *restarter) awaitReplacements(q *query, rep *replacer, lost []Group, kep
 	if len(lost) > 1 {
 		names += fmt.Sprintf(" and %d more", len(lost)-1)
 	}
-	return Reason{Resources, fmt.Sprintf("begins again when it has a node in place of %s: %s. It keeps %s until %s",
+	return Reason{Resources, fmt.Sprintf("restarts when it has a node in place of %s: %s. It keeps %s until %s",
 		names, r.explainer.missingFor(q, s), plural(kept, "node"), q.job.Keep.Until.Stamp())}
 }

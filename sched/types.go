@@ -44,7 +44,7 @@ type Node struct {
 	MemoryMB uint64
 	// GPUs has the type of each GPU by its index; an empty string stands for an index that is missing.
 	GPUs []string
-	// UsedCPUs, UsedGPUs and UsedMemoryMB are owned by attempts, also by ended ones that are not accounted for.
+	// UsedCPUs, UsedGPUs and UsedMemoryMB are owned by attempts, also by ended ones whose cleanup is not confirmed.
 	UsedCPUs     Mask
 	UsedGPUs     Mask
 	UsedMemoryMB uint64
@@ -120,7 +120,7 @@ type Request struct {
 	Overcommit bool
 	// OneThreadPerCore: each CPU that is asked for is a core, with all its threads.
 	OneThreadPerCore bool
-	// Whole nodes, shared with nobody.
+	// Whole nodes, shared with no other job.
 	Whole bool
 	// Include names nodes that must be part of it, Exclude nodes that must not.
 	Include, Exclude []string
@@ -154,9 +154,9 @@ type Job struct {
 	// TimeLimitS in seconds, or Unlimited.
 	TimeLimitS uint32
 	Request    Request
-	// Held by: 0 nobody, 1 its user, 2 an operator or the cluster itself.
+	// Held by: 0 not held, 1 its user, 2 an operator or the cluster itself.
 	Held uint8
-	// Cleaning: its last attempt is not accounted for everywhere.
+	// Cleaning: not all nodes have confirmed cleanup of its last attempt.
 	Cleaning bool
 	// BeginAt is asked by the user; 0 if not.
 	BeginAt Time
@@ -171,25 +171,25 @@ type Job struct {
 	// Windows names reservations in which it may run. With Windowed it runs in one of them, tried in this order, and nowhere else.
 	Windows  []string
 	Windowed bool
-	// Preempts names the kinds of claims that make way for it, and PreemptS is how many GPU-seconds of claims may still be ended for it; with 0
-	// none makes way.
+	// Preempts names the kinds of claims that it may preempt. PreemptS is how many GPU-seconds of work may still be
+	// lost for it; with 0 it preempts none.
 	Preempts []string
 	PreemptS uint64
 	// Kind is one that its own claim will be of; empty if none is known. Who preempts that need not wait for this job to begin.
 	Kind string
-	// Keep is what it still has of its last attempt; nil if nothing. It begins again there, and is not placed in any other way.
+	// Keep is what it still has of its last attempt; nil if nothing. It restarts there, and is not placed in any other way.
 	Keep *Keep
 	// Shown is the reason that the cluster shows now: Decisions.Changes leaves it out where it still holds.
 	Shown Reason
 }
 
-// Claim is what an attempt owns until its end.
+// Claim is the allocation of a running job: what its attempt owns until it ends.
 type Claim struct {
 	Job JobID
 	// End is the latest time at which its limit ends it; Never if it has no limit.
 	End    Time
 	Groups []Group
-	// Yields is how it makes way; nil if it does not.
+	// Yields is how it is preempted; nil if it cannot be.
 	Yields *Yield
 	// Window is the reservation in which it runs; empty if none.
 	Window string
@@ -198,7 +198,7 @@ type Claim struct {
 	Use   Use
 }
 
-// Yield says when a claim makes way for whom.
+// Yield says which jobs may preempt a claim, when and how.
 type Yield struct {
 	// Kinds are what it is of: a job that names one of these in Preempts may have its nodes.
 	Kinds []string
@@ -214,7 +214,7 @@ type Yield struct {
 	// Cancelled claims are not queued again: all their work is lost, from Started on.
 	Cancelled bool
 	Started   Time
-	// For is the job that it makes way for already; 0 if none.
+	// For is the job for which it is already being preempted; 0 if none.
 	For JobID
 	// Suspends: it is not ended, but lends its CPUs and keeps all else. Suspended: it stands still already.
 	Suspends, Suspended bool
@@ -258,7 +258,7 @@ type Draw struct {
 // Span is a time from Start up to End.
 type Span struct{ Start, End Time }
 
-// Window is a reservation made by an operator: nodes that are kept for some jobs for a time.
+// Window is an advance reservation: nodes that are kept for some jobs for a time.
 type Window struct {
 	Name string
 	// Spans are its times, ascending: the present or next one, and those that follow within the time that is planned.
@@ -270,13 +270,13 @@ type Window struct {
 	Maintenance bool
 	// Flex lets its jobs begin before and end after it, and use other nodes too.
 	Flex bool
-	// Lend lets others use what is free there; they make way at once.
+	// Lend lets others use what is free there; they can be preempted at once.
 	Lend bool
 	// Spares is how many of its nodes stay free for its jobs that lose one.
 	Spares uint32
 }
 
-// Preemption is the decision that claims make way for a job.
+// Preemption is the decision to preempt claims for a job.
 type Preemption struct {
 	Job     JobID
 	Attempt uint32
@@ -358,7 +358,7 @@ const (
 	PartitionTimeLimit
 	// Backoff: launches failed, or it queued itself again soon after its start; it waits before the next try.
 	Backoff
-	// Cleaning: an earlier attempt is not accounted for.
+	// Cleaning: cleanup of an earlier attempt is not confirmed.
 	Cleaning
 	// BadConstraints: the cluster as configured can never run it.
 	BadConstraints
@@ -393,11 +393,11 @@ type Policy uint8
 
 // Policies.
 const (
-	// Promises: a job starts where no job in front of it starts later than was promised to it.
+	// Promises is conservative backfill: a job starts early only if it delays no backfill reservation.
 	Promises Policy = iota
-	// EASY: only the first job of each partition has a promise.
+	// EASY: only the first job of each partition has a backfill reservation.
 	EASY
-	// FIFO: nobody passes anybody of the same partition.
+	// FIFO: no job passes another of the same partition.
 	FIFO
 )
 
@@ -414,9 +414,9 @@ type Limits struct {
 	Tests int
 	// Work is the most node visits.
 	Work int
-	// Reservations is the most blocked jobs that are promised nodes, besides the first of each partition, which are as many at most.
+	// Reservations is the most blocked jobs that get a backfill reservation, besides the first of each partition, which are as many at most.
 	Reservations int
-	// Refreshes is the most promises without a time that are looked for again in a pass.
+	// Refreshes is the most reservations without a start time that are searched for again in a pass.
 	Refreshes int
 }
 

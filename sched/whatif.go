@@ -9,7 +9,7 @@ import (
 
 // Forecast is when and where a job is expected to begin.
 type Forecast struct {
-	// Start is the time of the question for a job that begins at once, and Never if nobody can say.
+	// Start is the time of the question for a job that begins at once, and Never if that is unknown.
 	Start     Time
 	Partition string
 	Nodes     []NodeID
@@ -17,13 +17,13 @@ type Forecast struct {
 	CPUs uint32
 	// Reason is why it does not begin at once.
 	Reason Reason
-	// Victims are the jobs that make way for it, ascending.
+	// Victims are the jobs that are preempted for it, ascending.
 	Victims []JobID
-	// Room is when its quotas have room at the latest, if it is among the first that wait for one; else 0.
+	// Room is when its quotas have capacity at the latest, if it is among the first that wait for one; else 0.
 	Room Time
 }
 
-// Memory is what a view knows of the passes before: what was promised in them.
+// Memory is what a view knows of the passes before: their backfill reservations.
 type Memory struct {
 	reservations      []backfillReservation
 	nodes             [][]NodeID
@@ -46,7 +46,7 @@ func (v *View) Memory() *Memory {
 	return m
 }
 
-// Recall takes a memory over in place of the view's own. Promises of nodes that it does not have are forgotten.
+// Recall takes a memory over in place of the view's own. Reservations of nodes that it does not have are forgotten.
 func (v *View) Recall(m *Memory) {
 	v.backfill.reservations = nil
 	for i := range m.reservations {
@@ -63,7 +63,7 @@ func (v *View) Recall(m *Memory) {
 	v.backfill.round, v.backfill.improved, v.backfill.settled = m.round, m.improved, m.settled
 }
 
-// Forecast plans as the leader does and says when a job begins. The view remembers what was promised in that.
+// Forecast plans as the leader does and says when a job begins. The view keeps the backfill reservations of that pass.
 func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions) {
 	// Every job must have its turn.
 	limits.Placements, limits.Tests, limits.Work = 1<<30, 1<<30, 1<<50
@@ -112,7 +112,7 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 	return f, d
 }
 
-// cpusOn is how many CPUs a job will have on nodes that it is promised.
+// cpusOn is how many CPUs a job will have on its reserved nodes.
 func (v *View) cpusOn(id JobID, partition string, nodes []NodeID) uint32 {
 	s := v.shapeFor(v.jobs[id], v.partitions[partition])
 	all := uint32(0)
@@ -217,7 +217,7 @@ func (t *trial) each(changes []Change) {
 	}
 }
 
-// time looks for the longest time limit with which the job fits before those that are promised its nodes, or have them reserved.
+// time looks for the longest time limit with which the job fits before a backfill reservation, quota hold or advance reservation begins.
 func (t *trial) time() {
 	limits := map[uint32]bool{}
 	_, d := t.v.Forecast(t.now, t.limits, t.job.ID)
