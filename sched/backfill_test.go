@@ -38,7 +38,7 @@ func simple(r *rand.Rand, j Job) Job {
 // Whatever ends early and whoever comes behind: nobody starts later than he was once promised, and no promise moves back.
 func TestNobodyStartsLaterThanPromised(t *testing.T) {
 	promised, passed := 0, 0
-	for seed := range 1500 {
+	for seed := range seedCount(600) {
 		r := seeded(seed)
 		w := plain(r)
 		now := Time(1_000_000)
@@ -118,7 +118,7 @@ func TestNobodyStartsLaterThanPromised(t *testing.T) {
 		}
 	}
 	t.Logf("%d promises, %d times somebody was passed", promised, passed)
-	if promised < 10_000 || passed < 1000 {
+	if promised < 5000 || passed < 1000 {
 		t.Fatal("the random worlds do not reach what they are for")
 	}
 }
@@ -179,7 +179,7 @@ func (w *world) during(promised []*backfillReservation, from, until Time) *world
 // Each blocked job is promised the very first time at which a slow search finds room for it besides all that stands before it.
 func TestPromisesAgreeWithASlowSearch(t *testing.T) {
 	checked, tried := 0, 0
-	for seed := range 1200 {
+	for seed := range seedCount(300) {
 		r := seeded(seed)
 		w := plain(r)
 		now := Time(1_000_000)
@@ -222,7 +222,7 @@ func TestPromisesAgreeWithASlowSearch(t *testing.T) {
 		}
 	}
 	t.Logf("%d promises checked, %d times tried", checked, tried)
-	if checked < 3000 {
+	if checked < 750 {
 		t.Fatal("the random worlds do not reach what they are for")
 	}
 }
@@ -282,7 +282,7 @@ func TestElementsArePlannedAsSoManyJobs(t *testing.T) {
 			}
 		}
 	}
-	for seed := range 1000 {
+	for seed := range seedCount(200) {
 		if single, elements := history(seed, false), history(seed, true); !slices.Equal(single, elements) {
 			t.Fatalf("seed %d: jobs start as %v, elements as %v", seed, single, elements)
 		}

@@ -58,7 +58,7 @@ func crowd(v *View, r *rand.Rand, now Time) {
 
 func TestChangesAreThoseThatALookAtEveryJobFinds(t *testing.T) {
 	told := 0
-	for i := range 500 {
+	for i := range seedCount(500) {
 		r := seeded(i)
 		v := cluster(3, 8)
 		now := Time(1000)

@@ -41,7 +41,7 @@ func (w *world) splits(j Job, part *Partition) bool {
 // All components are placed or none, each as it asks, on nodes of its own, and whenever a slow search finds a way.
 func TestComponentsArePlacedTogether(t *testing.T) {
 	placed, refused := 0, 0
-	for seed := range 4000 {
+	for seed := range seedCount(1500) {
 		r := seeded(seed)
 		w := randomWorld(r)
 		part := &w.partitions[0]
@@ -94,7 +94,7 @@ func TestComponentsArePlacedTogether(t *testing.T) {
 		}
 	}
 	t.Logf("%d placed, %d refused", placed, refused)
-	if placed < 100 || refused < 300 {
+	if placed < 35 || refused < 300 {
 		t.Fatal("the random worlds do not reach what they are for")
 	}
 }

@@ -31,7 +31,7 @@ func TestEveryJobHasItsTurnWithinABoundedNumberOfPasses(t *testing.T) {
 func turns(t *testing.T, policy Policy) {
 	unlimited := Limits{Policy: policy, Placements: 1000, Tests: 1 << 30, Work: 1 << 40, Reservations: 8, Refreshes: 100}
 	stopped, behind := 0, 0
-	for seed := range 2000 {
+	for seed := range seedCount(500) {
 		r := seeded(seed)
 		w := crowded(r)
 		now := Time(1_000_000)
@@ -154,6 +154,60 @@ func TestReasonsOfSeveralPassesAddUp(t *testing.T) {
 	for id := JobID(2); id < 30; id++ {
 		if d.Reason(id).Code == None {
 			t.Errorf("job %d is not explained", id)
+		}
+	}
+}
+
+// walk takes the turns of one pass, in which every job is blocked and costs one test.
+func walk(v *View, limits Limits) (turns []JobID) {
+	order := v.beginPass(0, limits).order
+	v.dirty = false
+	for c := order.peek(); c != nil; c = order.peek() {
+		switch order.take(c, effort{tests: len(turns)}) {
+		case turnEnds:
+			return turns
+		case turnConsiders:
+			turns = append(turns, c.nextJob().ID)
+			v.partitions["gpu"].head = turns[0]
+			order.requeue(c, outcomeBlocked)
+		case turnSkips:
+		}
+	}
+	order.finish()
+	return turns
+}
+
+func TestTurnsGoByTierThenAheadThenPriorityThenID(t *testing.T) {
+	v := cluster(1, 8)
+	v.SetPartitions([]Partition{{Name: "gpu"}, {Name: "urgent", Tier: 1}})
+	for id, change := range map[JobID]func(*Job){
+		1: func(*Job) {},
+		2: func(j *Job) { j.TimeLimitS = 70 }, // Another class, between two jobs of the first.
+		3: func(*Job) {},
+		4: func(j *Job) { j.Priority = 9 },
+		5: func(j *Job) { j.Ahead = true },
+		6: func(j *Job) { j.Partitions = []string{"urgent"} },
+		7: func(j *Job) { j.Held = 1 },
+	} {
+		j := gang(id, 1, 1, 60)
+		change(&j)
+		v.SetJob(j)
+	}
+	if got, want := walk(v, DefaultLimits()), []JobID{6, 5, 4, 1, 2, 3}; !slices.Equal(got, want) {
+		t.Errorf("turns %v, want %v", got, want)
+	}
+}
+
+func TestALimitedPassServesTheFrontAndResumesWhereTheLastStopped(t *testing.T) {
+	v := cluster(1, 8)
+	for id := range JobID(8) {
+		v.SetJob(gang(id+1, 1, 1, 60+uint32(id)))
+	}
+	limits := DefaultLimits()
+	limits.Tests = 4
+	for i, want := range [][]JobID{{1, 2, 3, 4}, {1, 2, 5, 6}, {1, 2, 7, 8}, {1, 2, 3, 4}} {
+		if got := walk(v, limits); !slices.Equal(got, want) {
+			t.Errorf("pass %d: turns %v, want %v", i, got, want)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func without(m, o Mask) Mask {
 }
 
 func TestSameViewSameDecisions(t *testing.T) {
-	for i := range 500 {
+	for i := range seedCount(500) {
 		r := seeded(i)
 		w := randomWorld(r)
 		a, b := w.view(r), w.view(r)
@@ -85,7 +85,7 @@ func TestSameViewSameDecisions(t *testing.T) {
 
 // A view that went through any changes decides like one built from the result.
 func TestChangedViewDecidesLikeANewOne(t *testing.T) {
-	for i := range 1000 {
+	for i := range seedCount(300) {
 		r := seeded(i)
 		w := randomWorld(r)
 		v := w.view(r)
@@ -340,7 +340,7 @@ func TestNothingIsPlacedOnASilentNode(t *testing.T) {
 	if len(d.Placements) != 0 && d.Placements[0].Groups[0].Nodes[0] == 1 {
 		t.Fatalf("%+v", d.Placements)
 	}
-	if r := d.Reason(1); r.Code != Resources || !strings.HasSuffix(r.Sentence, "1 is free now, 1 is silent") {
+	if r := d.Reason(1); r.Code != Resources || !strings.HasSuffix(r.Sentence, "1 is free now, 1 is not responding") {
 		t.Errorf("%+v", r)
 	}
 	v.SetSuspect(1, false)

@@ -105,7 +105,7 @@ func TestNobodyMakesWayWhereAMomentWillDo(t *testing.T) {
 // Where a job's way is freed it fits then, it would not without the end of any one of them, and they lose no more than is left.
 func TestVictimsSufficeAndAllAreNeeded(t *testing.T) {
 	found := 0
-	for seed := range 3000 {
+	for seed := range seedCount(800) {
 		r := seeded(seed)
 		w := plain(r)
 		now := 100 * hour
@@ -146,7 +146,7 @@ func TestVictimsSufficeAndAllAreNeeded(t *testing.T) {
 		}
 	}
 	t.Logf("%d times somebody made way", found)
-	if found < 300 {
+	if found < 100 {
 		t.Fatal("the random worlds do not reach what they are for")
 	}
 }

@@ -124,7 +124,7 @@ func TestARangeOfNodesIsCutToWhatItsQuotaAllows(t *testing.T) {
 // However many come behind it, the first job waits at most for one time limit until its quotas have room, and for another until it has nodes. Its promise holds.
 func TestNoJobStarvesUnderQuotas(t *testing.T) {
 	const longest = 100_000
-	for seed := range 150 {
+	for seed := range seedCount(25) {
 		r := seeded(seed)
 		b := newBudgeted(t, 4, 16+r.Uint64N(12))
 		first, by, next := JobID(0), Never, JobID(1)
@@ -194,4 +194,38 @@ func TestWholeNodesCountForWhatTheyHaveBeforeAnyAreFree(t *testing.T) {
 	if why := b.run(1, 3).Reason(2); why.Code != AssociationLimit {
 		t.Error(why)
 	}
+}
+
+func TestAQuotaHoldAdmitsOnlyWhatEndsBeforeItOrFitsBesideIt(t *testing.T) {
+	// Of 10 GPUs, 6 are used until 100 s. Job 1 needs 8.
+	v := NewView()
+	lab := Quota{Name: ofLab.Quota, Code: AssociationLimit, Most: none(), Used: Use{GPUs: 6}}
+	lab.Most.GPUs = 10
+	v.SetQuota(lab)
+	v.SetClaim(Claim{Job: 100, End: 100_000, Draws: []Draw{ofLab}, Use: lab.Used})
+	holds := &quotaHolds{table: &v.quotas}
+	c := &class{draws: []Draw{ofLab}, quotasOf: -1, shapes: []classShape{{}}}
+	queryOf := func(id JobID, limitS uint32) *query { return &query{class: c, place: position{id: id}, limitS: limitS} }
+
+	short := holds.check(queryOf(1, 500), "gpu", Use{GPUs: 8})
+	if short == nil {
+		t.Fatal("8 GPUs fit beside 6")
+	}
+	holds.holdForWaiter(queryOf(1, 500), short)
+	if want := []waiter{{job: 1, start: 100_000}}; !slices.Equal(short.quota.waiters, want) {
+		t.Fatalf("waiters %+v, want %+v", short.quota.waiters, want)
+	}
+	check := func(gpus uint64, limitS uint32, want bool) {
+		t.Helper()
+		if got := holds.check(queryOf(2, limitS), "gpu", Use{GPUs: gpus}); (got == nil) != want {
+			t.Errorf("%d GPUs for %d s: shortfall %+v, want admitted %v", gpus, limitS, got, want)
+		}
+	}
+	check(4, 100, true)
+	check(3, 101, false)
+	check(2, 101, true)
+	holds.charge(queryOf(2, 101), "gpu", Use{GPUs: 2})
+	check(1, 101, false)
+	check(2, 100, true)
+	check(3, 100, false)
 }

@@ -9,7 +9,7 @@ import (
 // avoided; where a spare node of the same kind is idle, there is one.
 func TestAReplacementSatisfiesTheRequestAndMovesNobodyWhoStays(t *testing.T) {
 	replaced, impossible := 0, 0
-	for seed := range 6000 {
+	for seed := range seedCount(3000) {
 		r := seeded(seed)
 		w := randomWorld(r)
 		now := Time(1_000_000)

@@ -226,3 +226,17 @@ func TestAnotherMakesWayForAJobThatLostANode(t *testing.T) {
 		t.Fatalf("%+v, reason %v", d.Placements, d.Reason(1))
 	}
 }
+
+// The job's shape as a whole is NodeNotAvail here, which once made the planner panic while it worded the reason.
+func TestAHeterogeneousJobWaitsForAReplacementThatTheClusterLacks(t *testing.T) {
+	one := Request{NodesMin: 1, GPUsPerNode: 8}
+	v, j := begun(t, 2, 2, Request{}, 2)
+	j.Request = Request{Components: []Request{one, one}}
+	j.Keep.Groups = slices.Repeat(j.Keep.Groups, 2)
+	j.Keep.Groups[0].Nodes = []NodeID{1}
+	j.Keep.Groups[1].Nodes, j.Keep.Groups[1].Component = []NodeID{2}, 1
+	v.SetJob(j)
+	if got := v.Plan(1000, DefaultLimits()).Reason(1); got.Code != Resources || !strings.Contains(got.Sentence, "n2") {
+		t.Errorf("reason %+v", got)
+	}
+}

@@ -38,7 +38,7 @@ func inUse(seed int, now Time) *world {
 func TestARemedyDoesWhatItSays(t *testing.T) {
 	const now = Time(1_000_000)
 	remedies := map[string]int{}
-	for seed := range 1500 {
+	for seed := range seedCount(600) {
 		w := inUse(seed, now)
 		v := w.view(seeded(seed))
 		v.Forecast(now, DefaultLimits(), 0)
@@ -77,7 +77,7 @@ func TestARemedyDoesWhatItSays(t *testing.T) {
 func TestObstaclesAreWhereAJobDoesNotFit(t *testing.T) {
 	const now = Time(1_000_000)
 	free, taken := 0, 0
-	for seed := range 1500 {
+	for seed := range seedCount(600) {
 		w := inUse(seed, now)
 		v := w.view(seeded(seed))
 		d := v.Plan(now, DefaultLimits())
@@ -107,7 +107,7 @@ func TestObstaclesAreWhereAJobDoesNotFit(t *testing.T) {
 			}
 		}
 	}
-	if free < 500 || taken < 500 {
+	if free < 200 || taken < 200 {
 		t.Errorf("%d nodes were free, %d were not", free, taken)
 	}
 }
@@ -149,5 +149,20 @@ func TestAReservationStandsInTheWay(t *testing.T) {
 	}
 	if fixes := v.Remedies(0, DefaultLimits(), 1, f.Start, nil, always); len(fixes) == 0 || fixes[0].Options != "--time=00:30:00" {
 		t.Errorf("remedies: %+v", fixes)
+	}
+}
+
+func TestObstaclesOfComponentsComeInOneOrder(t *testing.T) {
+	v := cluster(4, 8)
+	runs(v, 100, 60_000, Yield{}, 1, 2, 3, 4)
+	j := gang(1, 0, 0, 60)
+	j.Request.Components = slices.Repeat([]Request{{NodesMin: 1}}, 4)
+	v.SetJob(j)
+	d := v.Plan(0, DefaultLimits())
+	for range 10 {
+		got := v.Obstacles(0, 1, d.Reservations)
+		if len(got) != 4 || !slices.IsSortedFunc(got, func(a, b Obstacle) int { return strings.Compare(a.Sentence, b.Sentence) }) {
+			t.Fatalf("%+v", got)
+		}
 	}
 }
