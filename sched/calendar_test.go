@@ -45,7 +45,7 @@ func TestJobsOfAReservationRunInItOnly(t *testing.T) {
 	if len(d.Placements) > 0 {
 		t.Fatalf("before it begins: %+v", d.Placements)
 	}
-	if r := d.Reason(1); r != (Reason{InReservation, "reservation course begins at 1970-01-01 01:00:00 UTC"}) {
+	if r := d.Reason(1); r != (Reason{InReservation, "reservation course starts at 1970-01-01 01:00:00 UTC"}) {
 		t.Errorf("%+v", r)
 	}
 	if r := d.Reason(3); r.Code != ReservationDeleted {

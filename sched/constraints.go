@@ -330,7 +330,7 @@ func (inv *inventory) impossibleAsked(s *classShape) string {
 		})
 		all, together = all+n, max(together, n)
 	}
-	what := fmt.Sprintf("needs %s; partition %s has %s that could take part", need(s), s.part.Name, plural(all, "node"))
+	what := fmt.Sprintf("needs %s; partition %s has %s that qualify", need(s), s.part.Name, plural(all, "node"))
 	if together < all {
 		what += fmt.Sprintf(", at most %d of them together", together)
 	}

@@ -113,10 +113,10 @@ func (o *obstacles) look(n *node) {
 	case !x.up.has(n.slot) || n.suspect || n.Suspect:
 		o.add(n, Obstacle{Sentence: "not responding", Free: Never})
 	case x.capacity(n.usable, o.s) == 0:
-		o.add(n, Obstacle{Sentence: "devices there can't be used" + ifAny(": ", n.Faults), Free: Never})
+		o.add(n, Obstacle{Sentence: "its devices are unusable" + ifAny(": ", n.Faults), Free: Never})
 	default:
 		if w, until := o.shut(n); w != nil {
-			o.add(n, Obstacle{Sentence: "reservation " + w.Name + " keeps it from this job", Free: until})
+			o.add(n, Obstacle{Sentence: "reservation " + w.Name + " excludes this job", Free: until})
 			return
 		}
 		o.busy(n)

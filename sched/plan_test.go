@@ -293,7 +293,7 @@ func TestReasonsSayWhatIsMissing(t *testing.T) {
 		8:  {NodeNotAvail, "needs node n4, which is drained (bad fan)"},
 		9:  {BadConstraints, "asks for GPUs of type b200; no node has them"},
 		10: {Code: HeldUser},
-		11: {BeginTime, "begins no earlier than 1970-01-02 00:00:00 UTC"},
+		11: {BeginTime, "starts no earlier than 1970-01-02 00:00:00 UTC"},
 		12: {Code: Cleaning},
 		13: {Code: Backoff},
 		14: {BadConstraints, "needs 5 nodes with 1 free CPU; partition gpu has 4"},

@@ -147,7 +147,7 @@ func (d *Decisions) reason(j *job) Reason {
 	case j.wake != 0 && j.wake == j.RetryAt:
 		return j.shownOr(Backoff)
 	case j.wake != 0:
-		return Reason{BeginTime, fmt.Sprintf("begins no earlier than %s", j.BeginAt.Stamp())}
+		return Reason{BeginTime, fmt.Sprintf("starts no earlier than %s", j.BeginAt.Stamp())}
 	}
 	c := j.class
 	if !c.verdict.known {

@@ -121,12 +121,12 @@ func (e *explainer) notAdmitted(q *query, w *advanceReservation) Reason {
 		switch {
 		case s.End <= e.ledger.now:
 		case s.Start > e.ledger.now:
-			return Reason{InReservation, fmt.Sprintf("reservation %s begins at %s", w.Name, s.Start.Stamp())}
+			return Reason{InReservation, fmt.Sprintf("reservation %s starts at %s", w.Name, s.Start.Stamp())}
 		default:
 			return Reason{InReservation, fmt.Sprintf("asks for %s; reservation %s ends at %s", duration(q.limitS), w.Name, s.End.Stamp())}
 		}
 	}
-	return Reason{ReservationDeleted, fmt.Sprintf("reservation %s is over", w.Name)}
+	return Reason{ReservationDeleted, fmt.Sprintf("reservation %s has ended", w.Name)}
 }
 
 // gapCheck caches tooLongForGaps for a class.

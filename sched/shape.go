@@ -83,7 +83,7 @@ func shapeOf(asked *Request, p *Partition) (shape, string) {
 	if r.GPUsPerNode > 0 && total > 0 && r.GPUsPerTask == 0 {
 		nodes := total / r.GPUsPerNode
 		if nodes*r.GPUsPerNode != total || (r.NodesMin > 0 && (nodes < s.nodesMin || nodes > s.nodesMax)) {
-			return s, fmt.Sprintf("asks for %d GPUs in all and %d on each node, which no allowed number of nodes gives", total, r.GPUsPerNode)
+			return s, fmt.Sprintf("asks for %d GPUs in total and %d per node, which matches no allowed node count", total, r.GPUsPerNode)
 		}
 		s.nodesMin, s.nodesMax, total, open = nodes, nodes, 0, false
 	}
@@ -216,11 +216,11 @@ func totals(r *Request) (tasks, gpus uint32, sentence string) {
 	case r.GPUsPerTask == 0:
 	case tasks == 0 && gpus > 0:
 		if gpus%r.GPUsPerTask != 0 {
-			return 0, 0, fmt.Sprintf("asks for %d GPUs in all and %d for each task, which no number of tasks gives", gpus, r.GPUsPerTask)
+			return 0, 0, fmt.Sprintf("asks for %d GPUs in total and %d per task, which matches no task count", gpus, r.GPUsPerTask)
 		}
 		tasks = gpus / r.GPUsPerTask
 	case tasks > 0 && gpus > 0 && tasks*r.GPUsPerTask != gpus:
-		return 0, 0, fmt.Sprintf("asks for %d GPUs in all, but its %d tasks with %d each need %d", gpus, tasks, r.GPUsPerTask, tasks*r.GPUsPerTask)
+		return 0, 0, fmt.Sprintf("asks for %d GPUs in total, but its %d tasks with %d each need %d", gpus, tasks, r.GPUsPerTask, tasks*r.GPUsPerTask)
 	case tasks > 0:
 		gpus = tasks * r.GPUsPerTask
 	}
@@ -292,10 +292,10 @@ const (
 
 func tooLarge(r *Request) string {
 	if n := max(r.NodesMin, r.NodesMax, r.Tasks, r.GPUsTotal); n > maxInAll {
-		return fmt.Sprintf("asks for %d nodes, tasks or GPUs in all; the planner knows at most %d", n, maxInAll)
+		return fmt.Sprintf("asks for %d nodes, tasks or GPUs in total; the scheduler supports at most %d", n, maxInAll)
 	}
 	if n := max(r.TasksPerNode, r.CPUsPerTask, r.GPUsPerNode, r.GPUsPerTask, r.CPUsPerGPU, r.TasksPerGPU); n > maxPerNode {
-		return fmt.Sprintf("asks for %d CPUs, tasks or GPUs on a node or for a task; the planner knows at most %d", n, maxPerNode)
+		return fmt.Sprintf("asks for %d CPUs, tasks or GPUs on a node or for a task; the scheduler supports at most %d", n, maxPerNode)
 	}
 	return ""
 }

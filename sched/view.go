@@ -362,7 +362,7 @@ func (v *View) Dump() string {
 			fmt.Fprintf(&b, "yields %+v ", *c.Yields)
 			c.Yields = nil
 		}
-		fmt.Fprintf(&b, "claim %+v\n", c)
+		fmt.Fprintf(&b, "allocation %+v\n", c)
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.quotas.byName)) {
 		fmt.Fprintf(&b, "quota %+v\n", v.quotas.byName[name].Quota)

@@ -144,7 +144,7 @@ func TestAReservationStandsInTheWay(t *testing.T) {
 		t.Errorf("it is expected at %d", f.Start)
 	}
 	got := v.Obstacles(0, 1, d.Reservations)
-	if len(got) != 2 || got[0].Sentence != "" || got[1].Sentence != "reservation course keeps it from this job" || got[1].Free != 9_000_000 {
+	if len(got) != 2 || got[0].Sentence != "" || got[1].Sentence != "reservation course excludes this job" || got[1].Free != 9_000_000 {
 		t.Errorf("obstacles: %+v", got)
 	}
 	if fixes := v.Remedies(0, DefaultLimits(), 1, f.Start, nil, always); len(fixes) == 0 || fixes[0].Options != "--time=00:30:00" {

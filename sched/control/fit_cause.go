@@ -46,7 +46,7 @@ func (c *idleCluster) explain(q *fitQuery, why sched.Reason) *apiv1.ErrorDetail 
 }
 
 // idleWording adapts the planner's reasons, which are written for jobs that wait for free resources.
-var idleWording = strings.NewReplacer(" free ", " ", " in all ", " in total ", " in all;", " in total;")
+var idleWording = strings.NewReplacer(" free ", " ")
 
 func (c *idleCluster) explainComponents(q *fitQuery) *apiv1.ErrorDetail {
 	for i, request := range q.request.Components {

@@ -350,7 +350,7 @@ func (w *world) ended(s *apiv1.Job) {
 	o := &w.out.Outcomes[j.index]
 	o.End, o.State, o.Restarts = s.Status.EndTime.AsTime().Sub(epoch), s.Status.State, s.Status.Restarts
 	if !j.started {
-		o.Refused = "it ended before it began: " + s.Status.Sentence
+		o.Refused = "it ended before it started: " + s.Status.Sentence
 	}
 	checkpoint.Add(&w.out.Goodput, checkpoint.Goodput(s, slices.Collect(w.view.Attempts(s.Id)), w.view.Ledger(s.Id), w.at(w.now), w.cfg.Failures.MTTF))
 }

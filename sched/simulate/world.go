@@ -128,7 +128,7 @@ func (w *world) settle() {
 			return
 		}
 	}
-	w.fail(fmt.Errorf("the leader does not come to an end"))
+	w.fail(fmt.Errorf("the scheduler does not converge"))
 }
 
 // lead asks the leader for its decisions; false if there are none.
