@@ -86,7 +86,7 @@ func TestNoJobIsTakenThatCanNeverStart(t *testing.T) {
 	try(map[string]string{
 		"-N2-4 --spares=1": "", "--spares=1 -N1 : -N1": "no spare nodes",
 		"-G24 --spares=1": "", "-n130 --spares=10%": "", "-n2 -G9 --spares=2": "", "-G16 -C [b1|b2]": "",
-		"-G32 --spares=1": "spare", "-G12 --gpus-per-node=8": "no allowed number of nodes", "-G24 -C [b1|b2]": "at most 2 of them together",
+		"-G32 --spares=1": "spare", "-G12 --gpus-per-node=8": "matches no allowed node count", "-G24 -C [b1|b2]": "at most 2 of them together",
 		"-n2 -G9 --spares=3": "with its 2 tasks and 9 GPUs on 2 nodes", "-G17 : -G9": "partition main", "-n3 -G17 --contiguous -x n3": "on 3 nodes",
 	})
 	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=m", "StartTime=now", "Duration=60", "Flags=MAINT,IGNORE_JOBS", "Nodes=n[3-4]",
