@@ -26,9 +26,9 @@ func TestHowAJobSurvivesFailuresIsInItsSpecification(t *testing.T) {
 		t.Errorf("checkpoints %v", o)
 	}
 	for words, want := range map[string]string{
-		"--spares=none":               "--spares=none: write a number of nodes",
+		"--spares=none":               "--spares=none: use a positive number of nodes",
 		"--no-requeue --spares=1":     "--no-requeue forbids it",
-		"--on-failure=hardware:again": "there are in-place, requeue",
+		"--on-failure=hardware:again": "use one of in-place, requeue",
 	} {
 		if got := try(t, c, "#!/bin/sh\n", nil, strings.Fields(words)...); got.Code == 0 || !strings.Contains(got.Stderr, want) || len(c.Submitted) != 1 {
 			t.Errorf("%s: %+v", words, got)
