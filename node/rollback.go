@@ -27,7 +27,7 @@ const (
 	// codeRolledBack reports the event. codeUnknownWork lasts while lost work is being ended; the leader waits for it to clear.
 	codeRolledBack  = "STATE_ROLLED_BACK"
 	codeUnknownWork = "UNKNOWN_WORK"
-	// rollbackShownFor is how long the node reports a rollback, enough for a weekend; a row of docs/limits.md.
+	// rollbackShownFor is how long the node reports a rollback, enough for a weekend.
 	rollbackShownFor = 72 * time.Hour
 	// maxNamedJobs bounds the job ids in a condition, which is one line.
 	maxNamedJobs = 20

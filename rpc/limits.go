@@ -1,6 +1,6 @@
 package rpc
 
-// Bounds of calls; rows of docs/limits.md.
+// Bounds of calls; see docs/dev/constants.md.
 const (
 	// MaxRequestBytes bounds one request message.
 	MaxRequestBytes = 16 << 20

@@ -21,7 +21,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds of tokens; rows of docs/limits.md.
+// Bounds of tokens; see docs/dev/constants.md.
 const (
 	// TokenLifetime is how long an agent vouches for a user at a time.
 	TokenLifetime = time.Hour

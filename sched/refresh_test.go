@@ -36,7 +36,7 @@ func TestAPromiseLeavesWhatIsFreeNowToOthersIfItCan(t *testing.T) {
 }
 
 // A job ends long before its limit. The first that waits gains by that. The promise of the second stays where it was, so a short job may fill the hole: if all
-// followed every early end all would wait longer: see docs/simulator.md.
+// followed every early end all would wait longer: see docs/operator/simulator.md.
 func TestOnlyTheFirstPromiseFollowsEarlyEnds(t *testing.T) {
 	v := cluster(2, 8)
 	for id, limitS := range []uint32{1000, 100} {

@@ -420,7 +420,7 @@ type Limits struct {
 	Refreshes int
 }
 
-// DefaultLimits are those of the leader; docs/limits.md has the reasons.
+// DefaultLimits are those of the leader; see docs/dev/constants.md.
 func DefaultLimits() Limits {
 	return Limits{Placements: 512, Tests: 20_000, Work: 4_000_000, Reservations: 100, Refreshes: 2}
 }

@@ -14,7 +14,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds of one look; see docs/limits.md.
+// Bounds of one look; see docs/dev/constants.md.
 const (
 	maxFiles  = 500_000          // files and directories listed
 	maxOpened = 100_000          // files opened

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint/content"
 )
 
-// Bounds of the search for an optimizer's state; see docs/limits.md.
+// Bounds of the search for an optimizer's state; see docs/dev/constants.md.
 const (
 	maxSearchedFiles = 16       // of each kind in a checkpoint
 	searchPiece      = 1 << 20  // bytes read at a time

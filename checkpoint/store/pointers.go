@@ -21,7 +21,7 @@ import (
 
 const verbPointers = "pointers"
 
-// Bounds of the search for pointers; see docs/limits.md.
+// Bounds of the search for pointers; see docs/dev/constants.md.
 const (
 	maxWalked      = 2_000_000 // directory entries
 	maxPointerFile = 64 << 10  // bytes of a file such as "latest" or "best.json"

@@ -13,7 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Time limits; see docs/limits.md.
+// Time limits; see docs/dev/constants.md.
 const (
 	lookLimit   = 5 * time.Minute
 	verifyLimit = 45 * time.Second

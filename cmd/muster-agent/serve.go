@@ -25,7 +25,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// Bounds of the agent's listeners; rows of docs/limits.md.
+// Bounds of the agent's listeners; see docs/dev/constants.md.
 const (
 	headerTimeout = 10 * time.Second
 	idleTimeout   = 2 * time.Minute

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-hpc/muster/node"
 )
 
-// Bounds of the search for a way through other nodes; rows of docs/limits.md.
+// Bounds of the search for a way through other nodes; see docs/dev/constants.md.
 const (
 	// wayStagger is the pause before the next address is tried beside those that have not answered yet.
 	wayStagger = 100 * time.Millisecond

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of founding a cluster; rows of docs/limits.md.
+// Bounds of founding a cluster; see docs/dev/constants.md.
 const (
 	// askTimeout bounds the question whether a controller has a cluster; askPause is the time until it is asked again.
 	askTimeout = 2 * time.Second

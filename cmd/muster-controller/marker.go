@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
-// markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write. Rows of docs/limits.md.
+// markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write. See docs/dev/constants.md.
 const (
 	markerSpacing = 50 * time.Millisecond
 	markerRetry   = time.Minute

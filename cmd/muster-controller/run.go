@@ -25,7 +25,7 @@ import (
 	"github.com/muster-hpc/muster/sched/control"
 )
 
-// Bounds of leaving; rows of docs/limits.md.
+// Bounds of leaving; see docs/dev/constants.md.
 const (
 	transferTimeout = 2 * time.Second
 	shutdownTimeout = 5 * time.Second

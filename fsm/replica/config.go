@@ -110,7 +110,7 @@ func Production() Timing {
 	return t
 }
 
-// Bounds and defaults; docs/limits.md has the reasons.
+// Bounds and defaults; see docs/dev/constants.md.
 const (
 	maxEntryBytes     = 256 << 10
 	maxEntryCommands  = 1024

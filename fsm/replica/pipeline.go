@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new; a row of docs/limits.md.
+// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new; see docs/dev/constants.md.
 const repeatEvery = 250 * time.Millisecond
 
 // gatedPipeline is the way of entries to one peer. hashicorp/raft tells of commits on it once in each commit interval: also when there is nothing to say, which

@@ -1,5 +1,5 @@
 // Package health runs a site's programs on a node and knows what they found: checks at intervals, around jobs and on idle nodes
-// (Settings.health_checks), and prolog and epilog. What they may print is described in docs/design/health.md; Parse reads it, and is pure.
+// (Settings.health_checks), and prolog and epilog. What they may print is described in docs/operator/health.md; Parse reads it, and is pure.
 //
 // Invariants:
 //   - A program that takes too long, can't be started or was ended from outside means unknown. Unknown never fails a node and never

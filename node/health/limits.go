@@ -2,7 +2,7 @@ package health
 
 import "time"
 
-// Bounds; each is a row of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// defaultInterval and defaultTimeout are those of a check that names none.
 	defaultInterval = 300 * time.Second

@@ -32,7 +32,7 @@ type Defaults struct {
 	GPU func(uuid string) (uint32, bool)
 }
 
-// line is a line of JSON that a program prints; docs/design/health.md describes it.
+// line is a line of JSON that a program prints; docs/operator/health.md describes it.
 type line struct {
 	Severity string          `json:"severity"`
 	Code     string          `json:"code"`

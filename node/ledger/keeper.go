@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/node/rights"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// defaultInterval is the pause between looks where neither job nor cluster say one.
 	defaultInterval = 30 * time.Second

@@ -9,7 +9,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// tellEvery is the least time between two reports of progress.
 	tellEvery = time.Minute

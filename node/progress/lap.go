@@ -2,7 +2,7 @@ package progress
 
 import "time"
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// lastLaps is how many training steps in a row a rank must be the last to finish until that is said.
 	lastLaps = 20

@@ -104,7 +104,7 @@ func ReserveResult(dir string, plan *supervisorv1.StepPlan) (err error) {
 	return nil
 }
 
-// Space that ReserveResult sets aside; rows of docs/limits.md.
+// Space that ReserveResult sets aside; see docs/dev/constants.md.
 const (
 	// resultBytes is for everything but the tasks: two sentences and the file system's rounding.
 	resultBytes = 4096

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bounds of paths; rows of docs/limits.md.
+// Bounds of paths; see docs/dev/constants.md.
 const (
 	maxPath  = 4096
 	maxLinks = 40

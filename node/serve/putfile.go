@@ -21,7 +21,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of transfers; rows of docs/limits.md.
+// Bounds of transfers; see docs/dev/constants.md.
 const (
 	// maxFilePiece bounds a piece of a file.
 	maxFilePiece = 256 << 10

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of the relay; rows of docs/limits.md.
+// Bounds of the relay; see docs/dev/constants.md.
 const (
 	// maxRelays bounds the connections that are let through at a time.
 	maxRelays = 256

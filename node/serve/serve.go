@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// maxPiece bounds a piece of output or input.
 	maxPiece = 64 << 10

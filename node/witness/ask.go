@@ -8,7 +8,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds of the questions; rows of docs/limits.md.
+// Bounds of the questions; see docs/dev/constants.md.
 const (
 	// askLeast and askMost bound how long peers may take to answer, which is a third of the fence window.
 	askLeast = 200 * time.Millisecond

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// answerTTL is how long an answer is used without asking again.
 	answerTTL = time.Minute

@@ -16,7 +16,7 @@ import (
 	"unicode"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds.
 const (
 	// queryTimeout bounds one call of getent.
 	queryTimeout = 5 * time.Second

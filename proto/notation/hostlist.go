@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// MaxNames bounds what one host list may name; see docs/limits.md.
+// MaxNames bounds what one host list may name.
 const MaxNames = 1 << 20
 
 // SyntaxError says what is wrong with a host list.

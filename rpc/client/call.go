@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of retries; rows of docs/limits.md.
+// Bounds of retries; see docs/dev/constants.md.
 const (
 	firstBackoff = 50 * time.Millisecond
 	maxBackoff   = time.Second

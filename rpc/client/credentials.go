@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of vouching; rows of docs/limits.md.
+// Bounds of vouching; see docs/dev/constants.md.
 const (
 	// vouchTimeout is how long the local agent may take.
 	vouchTimeout = 5 * time.Second

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of telling progress; rows of docs/limits.md.
+// Bounds of telling progress.
 const (
 	// heartbeatTimeout is how long an agent that is being restarted is waited for: training waits, too.
 	heartbeatTimeout = 2 * time.Second

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// streamAgain is for how long Syncs are calls after a controller had no stream for them; a row of docs/limits.md.
+// streamAgain is for how long Syncs are calls after a controller had no stream for them; see docs/dev/constants.md.
 const streamAgain = 10 * time.Minute
 
 // syncLine is the stream on which an agent's Syncs follow one another. It carries one at a time, whose sender holds mu.

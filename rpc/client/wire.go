@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of connections; rows of docs/limits.md.
+// Bounds of connections; see docs/dev/constants.md.
 const (
 	dialTimeout    = 3 * time.Second
 	idleTimeout    = 90 * time.Second

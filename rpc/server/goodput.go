@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of goodput; rows of docs/limits.md.
+// Bounds of goodput.
 const (
 	// maxGoodputs is how many questions about goodput are worked on at once: one about the whole cluster looks at every attempt.
 	maxGoodputs = 2

@@ -2,7 +2,7 @@ package server
 
 import "time"
 
-// Bounds of the server; rows of docs/limits.md.
+// Bounds of the server; see docs/dev/constants.md.
 const (
 	compressMinBytes     = 4 << 10
 	readHeaderTimeout    = 10 * time.Second

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// warnedJobs is how many jobs a warning names; a row of docs/limits.md.
+// warnedJobs is how many jobs a warning names.
 const warnedJobs = 10
 
 // reservationService is apiv1connect.ReservationServiceHandler.

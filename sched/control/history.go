@@ -15,7 +15,7 @@ import (
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
 
-// Bounds around a state that went back in time; rows of docs/limits.md.
+// Bounds around a state that went back in time; see docs/dev/constants.md.
 const (
 	// coldAfter is the time without a leader after which disks may have been replaced. A failover takes about a second.
 	coldAfter = 5 * time.Second

@@ -111,7 +111,7 @@ func (m *mirror) rebuild(v *fsm.View) {
 	m.readOn(v)
 }
 
-// sliceOfJobs is how many jobs are translated between two passes; a row of docs/limits.md.
+// sliceOfJobs is how many jobs are translated between two passes; see docs/dev/constants.md.
 const sliceOfJobs = 20_000
 
 // everyJob has all jobs translated anew: those that have nodes at once.

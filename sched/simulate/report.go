@@ -8,7 +8,7 @@ import (
 	"github.com/muster-hpc/muster/sched/simulate/trace"
 )
 
-// Report is what a simulation found out. docs/simulator.md has its fields; they are only added to.
+// Report is what a simulation found out. docs/operator/simulator.md has its fields; they are only added to.
 type Report struct {
 	// Cluster is its name; Nodes and Units are its size in the workload's unit.
 	Cluster string     `json:"cluster"`

@@ -21,7 +21,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// Bounds of an attachment; each is a row of docs/limits.md.
+// Bounds of an attachment; see docs/dev/constants.md.
 const (
 	// stepPoll is how long a controller may hold the question for the step's end.
 	stepPoll = 20 * time.Second

@@ -13,7 +13,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// resizeTimeout bounds the call that tells a step the size of its terminal; a row of docs/limits.md. A size that does not arrive
+// resizeTimeout bounds the call that tells a step the size of its terminal. A size that does not arrive
 // is told again with the next change.
 const resizeTimeout = 5 * time.Second
 

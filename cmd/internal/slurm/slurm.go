@@ -52,7 +52,7 @@ var commands = map[string]func(context.Context, *session.Session) int{
 	"scontrol": scontrol.Run, "sinfo": sinfo.Run, "squeue": squeue.Run, "srun": srun.Run, "sstat": sstat.Run,
 }
 
-// gcPercent is how much a command's heap may grow between two collections; a row of docs/limits.md.
+// gcPercent is how much a command's heap may grow between two collections; see docs/dev/constants.md.
 const gcPercent = 400
 
 // Names lists the commands, sorted.

@@ -15,7 +15,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// lookTimeout is how long a submission waits for the submit host's file systems.
 	lookTimeout = time.Second

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/ops/mounts"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// maxHungProbes bounds the threads that wait for file systems on behalf of one user.
 	maxHungProbes = 64

@@ -21,7 +21,7 @@ import (
 // Owner is the owner of this package's node conditions.
 const Owner = "storage"
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// recheckEvery is the pause between looks at an outage.
 	recheckEvery = 2 * time.Second

@@ -84,8 +84,7 @@ type DeviceRules struct {
 	Listed []Device
 }
 
-// MaxDevices bounds the rules of a group: a program of the kernel for them stays below 4,096 instructions. A row of
-// docs/limits.md.
+// MaxDevices bounds the rules of a group: a program of the kernel for them stays below 4,096 instructions.
 const MaxDevices = 800
 
 // Allows reports whether a device may be used.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// RemoveTimeout bounds the wait for a group to become empty.
 	RemoveTimeout = 5 * time.Second

@@ -14,8 +14,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// MinPIDs is the least limit of processes: below it not even the stage that executes a task would fit. A row of
-// docs/limits.md.
+// MinPIDs is the least limit of processes: below it not even the stage that executes a task would fit.
 const MinPIDs = 64
 
 // Limits of a group. A zero value limits nothing.

@@ -14,7 +14,7 @@ import (
 // ErrEnded says that an exchange has ended; why has been said by End, if anybody needs to know.
 var ErrEnded = errors.New("the exchange between the nodes has ended")
 
-// Times are the bounds of a star. Each is a row of docs/limits.md.
+// Times are the bounds of a star. See docs/dev/constants.md.
 type Times struct {
 	// Handshake bounds the beginning of a connection, dialling included.
 	Handshake time.Duration

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Bounds; each is a row of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// MaxKey and MaxValue are the longest key and value in bytes, those of the PMI-2 library.
 	MaxKey   = 64

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Bounds of the port that answers whether the step is alive; rows of docs/limits.md.
+// Bounds of the port that answers whether the step is alive.
 const (
 	// aliveTimeout bounds the writing of the answer, which fits into any socket's buffer.
 	aliveTimeout = time.Second

@@ -12,7 +12,7 @@ import (
 )
 
 // removeTimeout bounds the wait for the step's groups to become empty once its last process is reaped. The agent removes
-// what is left. A row of docs/limits.md.
+// what is left.
 const removeTimeout = 500 * time.Millisecond
 
 // confinement is the control groups of the step. A nil confinement has none and does nothing.

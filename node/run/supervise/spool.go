@@ -14,7 +14,7 @@ import (
 const (
 	// spoolPiece is what is copied at a time: all that a pipe holds as a rule. spoolRest is the most that one can.
 	spoolPiece, spoolRest = 64 << 10, 1 << 20
-	// spoolAgain is the pause while the disk has no room; a row of docs/limits.md.
+	// spoolAgain is the pause while the disk has no room.
 	spoolAgain = 20 * time.Millisecond
 )
 

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Times are the supervisor's bounds. Each is a row of docs/limits.md.
+// Times are the supervisor's bounds. See docs/dev/constants.md.
 type Times struct {
 	// Leftover is how long other processes may outlive the last task before they are killed.
 	Leftover time.Duration

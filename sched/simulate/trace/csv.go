@@ -24,7 +24,7 @@ type dialect struct {
 
 // dialects are tried in this order: the first whose needed columns are all there is taken.
 var dialects = []dialect{
-	// Ours, as docs/simulator.md describes it.
+	// Ours, as docs/operator/simulator.md describes it.
 	{submit: "submit", run: "run", size: "gpus", id: "job", limit: "limit", user: "user", queue: "queue", unit: time.Second},
 	// The digest of Microsoft's Philly trace that ElasticFlow made.
 	{submit: "timestamp", run: "duration", size: "num_gpus", queue: "cluster", unit: time.Second},

@@ -23,10 +23,10 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// parallel is how many jobs are asked for their steps at once; a row of docs/limits.md.
+// parallel is how many jobs are asked for their steps at once; see docs/dev/constants.md.
 const parallel = 16
 
-// idsPerCall is how many ids one listing may name; a row of docs/limits.md.
+// idsPerCall is how many ids one listing may name; see docs/dev/constants.md.
 const idsPerCall = 5_000
 
 // Table is the option table of sacct.

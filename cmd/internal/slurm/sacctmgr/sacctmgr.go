@@ -14,7 +14,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// decide is how long a change waits to be confirmed, as in Slurm; a row of docs/limits.md.
+// decide is how long a change waits to be confirmed, as in Slurm.
 const decide = 30 * time.Second
 
 // Table is the table of sacctmgr.

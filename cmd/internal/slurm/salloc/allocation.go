@@ -17,7 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// sayQueued is after how long salloc says that its job waits.
 	sayQueued = 300 * time.Millisecond

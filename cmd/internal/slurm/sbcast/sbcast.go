@@ -27,7 +27,7 @@ import (
 
 const operands = "SOURCE DEST"
 
-// Bounds; rows of docs/limits.md.
+// Bounds; see docs/dev/constants.md.
 const (
 	// maxPiece is the largest piece that agents take.
 	maxPiece = 256 << 10

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Pauses before a node is asked again, and the time for a last word to it; rows of docs/limits.md.
+// Pauses before a node is asked again, and the time for a last word to it; see docs/dev/constants.md.
 const (
 	retryFirst   = 20 * time.Millisecond
 	retryMost    = time.Second

@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of ending a step; rows of docs/limits.md.
+// Bounds of ending a step; see docs/dev/constants.md.
 const (
 	// twice is how close two Ctrl-C must be to end the step. A signal that comes again as soon after an end was ordered is the same
 	// one: timeout and others send it to the process and to its group.
