@@ -139,6 +139,13 @@ func (c *idleCluster) ask(q *fitQuery, request sched.Request) sched.Reason {
 	if !c.knowsNodes(q) {
 		return c.askWithoutNodes(q, request)
 	}
+	if request.Contiguous { // The search for a range tries every length, so first rule out a job that is simply too large.
+		scattered := request
+		scattered.Contiguous = false
+		if why := c.planner.Impossible(q.job(scattered, q.partition), nil); why.Code != sched.None {
+			return why
+		}
+	}
 	why := c.planner.Impossible(q.job(request, q.partition), nil)
 	if why.Code == sched.None && (request.Spares > 0 || request.SparePercent > 0) {
 		return c.askAboutSpares(q, request)

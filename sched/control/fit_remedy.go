@@ -133,7 +133,8 @@ func (c *idleCluster) remedy(q *fitQuery) string {
 		options = append(options, gresOption(i, gres))
 	}
 	for _, option := range options {
-		if len(found) >= maxRemedies {
+		// One trial of a large contiguous job may visit every node many times over.
+		if len(found) >= maxRemedies || q.request.Contiguous {
 			break
 		}
 		if advice := option.advise(q.request, fits); advice != "" {
