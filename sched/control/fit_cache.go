@@ -16,15 +16,21 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// maxFitVerdicts bounds the request classes whose verdict is cached. For each class with a constraint the planner keeps about one
-// byte per node, so this allows 50 MB at 10,000 nodes. A full cache starts again from nothing.
-const maxFitVerdicts = 4096
+const (
+	// maxFitVerdicts bounds the request classes whose verdict is cached, to a few MB. A full cache is emptied.
+	maxFitVerdicts = 4096
+	// maxResolved bounds the requests with a constraint or a segment size that one idle cluster judges before it is built again.
+	// The planner keeps up to one byte per node for each, so this allows 50 MB at 10,000 nodes.
+	maxResolved = 4096
+)
 
 // fitChecker caches the planner's verdicts by request class. The zero value is ready to use.
 type fitChecker struct {
-	// planning guards cluster and is taken before mu. Cached verdicts do not wait for it.
+	// planning guards cluster and resolved, and is taken before mu. Cached verdicts do not wait for it.
 	planning sync.Mutex
 	cluster  *idleCluster
+	// resolved counts against maxResolved.
+	resolved int
 
 	// mu guards the fields below. Invariant: they change only while planning is held too, and verdicts hold for inventory.
 	mu        sync.RWMutex
@@ -81,12 +87,20 @@ func (f *fitChecker) check(v *fsm.View, q *fitQuery) *apiv1.ErrorDetail {
 		return verdict.refusal
 	}
 	verdict.refusal = f.cluster.judge(q)
+	for _, r := range shape.Components(q.resources) {
+		if r.GetConstraint() != "" || r.GetSegment() > 0 {
+			f.resolved++
+		}
+	}
 	// A new node may interrupt a contiguous range, be the last one whose size was unknown, or take a share that no spare can hold.
 	hasSpares := q.request.Spares > 0 || q.request.SparePercent > 0
 	contiguous := slices.ContainsFunc(shape.Components(q.resources), (*apiv1.ResourceRequest).GetContiguous)
 	verdict.survivesNewNodes = verdict.refusal == nil && !contiguous && !hasSpares && f.cluster.knowsNodes(q)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if len(f.verdicts) >= maxFitVerdicts {
+		clear(f.verdicts)
+	}
 	f.verdicts[class] = verdict
 	return verdict.refusal
 }
@@ -98,15 +112,15 @@ func (f *fitChecker) lookUp(v *fsm.View, class fitClass) (verdict fitVerdict, kn
 	return verdict, known && f.inventory == inventoryOf(v)
 }
 
-// catchUp brings the idle cluster up to v, drops the verdicts that may have changed, and makes room for one more. A caller
+// catchUp brings the idle cluster up to v and drops the verdicts that may have changed. A caller
 // whose view is older than the idle cluster gets the newer answer.
 func (f *fitChecker) catchUp(v *fsm.View) {
 	current := inventoryOf(v)
-	startAgain := f.cluster == nil || len(f.verdicts) >= maxFitVerdicts
+	startAgain := f.cluster == nil || f.resolved >= maxResolved
 	var change inventoryChange
 	switch {
 	case startAgain:
-		f.cluster = newIdleCluster(v)
+		f.cluster, f.resolved = newIdleCluster(v), 0
 		change = changedOtherwise
 	case current == f.inventory || fsm.CompareRevisions(v.Revision(), f.cluster.revision) < 0:
 		return
