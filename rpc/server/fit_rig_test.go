@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"syscall"
 	"testing"
 	"time"
@@ -13,7 +12,6 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
-	"github.com/muster-hpc/muster/sched/control"
 )
 
 // fitRig is one server with the real state machine and the real fit check. It has no sockets and places no job.
@@ -21,16 +19,6 @@ type fitRig struct {
 	*cluster
 	server *Server
 	ctx    context.Context
-}
-
-// fitControl takes only the fit check from the real scheduler.
-type fitControl struct {
-	*fakeControl
-	real *control.Control
-}
-
-func (c fitControl) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
-	return c.real.CheckFit(v, spec, owner)
 }
 
 var fitUser = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Gid: 100, Name: "alice"}
@@ -42,7 +30,7 @@ func newFitRig(t testing.TB, featureLevel uint32, partitions ...*apiv1.Partition
 	c.members = []*fakeReplica{c.leader}
 	server := New(Config{
 		Replica: c.leader, Self: c.leader.self(), Peers: NewPeers(client.OpenDirect(client.Direct{}), c.leader, nil),
-		Control: fitControl{&fakeControl{replica: c.leader}, control.New(control.Config{Log: slog.New(slog.DiscardHandler)})},
+		Control: &fakeControl{replica: c.leader},
 	})
 	t.Cleanup(server.end)
 	c.apply(memberPrincipal, &logv1.Command{Level: featureLevel, Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{

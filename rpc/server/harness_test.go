@@ -27,6 +27,7 @@ import (
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/sched/control"
 )
 
 // cluster is a set of controllers with real servers on real sockets and a fake log: what the leader proposes is applied by
@@ -72,6 +73,7 @@ var errFakeNotLeading = errors.New("fake control does not lead")
 // fakeControl commits an entry for each batch of beats, as the real one does.
 type fakeControl struct {
 	replica *fakeReplica
+	fit     control.Control
 	mu      sync.Mutex
 	beats   []*peerv1.Beat
 	batches int
@@ -528,6 +530,7 @@ func (c *cluster) place(job uint32, nodes ...uint32) *apiv1.Fence {
 	return c.members[0].View().Attempt(job, 1).Fence
 }
 
-func (*fakeControl) CheckFit(*fsm.View, *apiv1.JobSpec, *apiv1.Principal) *apiv1.ErrorDetail {
-	return nil
+// CheckFit is the real check: Apply does not compare a request with the nodes.
+func (c *fakeControl) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	return c.fit.CheckFit(v, spec, owner)
 }
