@@ -212,7 +212,8 @@ func (f *startFinder) earliestOnSlot(q *query, s *classShape, slot int, from Tim
 	if f.capacityAt(q, slot, s, from) > 0 {
 		return from, true
 	}
-	times := f.appendEventTimes(nil, q, slot)
+	var onStack [16]Time // Enough for most nodes.
+	times := f.appendEventTimes(onStack[:0], q, slot)
 	slices.Sort(times)
 	for _, at := range times {
 		if at > from && f.capacityAt(q, slot, s, at) > 0 {
