@@ -167,42 +167,6 @@ func classKey(j *Job) string {
 	return string(b)
 }
 
-func appendRequest(b []byte, r *Request) []byte {
-	b = append(b, '(')
-	for _, n := range []uint64{
-		uint64(r.NodesMin), uint64(r.NodesMax), uint64(r.Tasks), uint64(r.TasksPerNode), uint64(r.CPUsPerTask),
-		r.MemoryPerNodeMB, r.MemoryPerCPUMB, r.MemoryPerGPUMB, uint64(r.GPUsPerNode), uint64(r.GPUsTotal), uint64(r.GPUsPerTask),
-		uint64(r.TasksPerGPU), uint64(r.CPUsPerGPU), uint64(r.Spares), uint64(r.SparePercent),
-		uint64(r.Switches), uint64(r.SwitchesUntil), uint64(r.Segment),
-	} {
-		b = strconv.AppendUint(b, n, 36)
-		b = append(b, ' ')
-	}
-	b = strconv.AppendBool(b, r.MemoryAll)
-	b = strconv.AppendBool(b, r.Whole)
-	b = strconv.AppendBool(b, r.Overcommit)
-	b = strconv.AppendBool(b, r.OneThreadPerCore)
-	b = strconv.AppendBool(b, r.Contiguous)
-	b = strconv.AppendBool(b, r.MixedProfiles)
-	b = strconv.AppendQuote(b, r.GPUType)
-	b = strconv.AppendQuote(b, r.Constraint)
-	for _, list := range [][]string{r.Include, r.Exclude} {
-		b = append(b, '|')
-		for _, s := range list {
-			b = strconv.AppendQuote(b, s)
-		}
-	}
-	for _, g := range r.Gres {
-		b = append(b, '|')
-		b = strconv.AppendQuote(strconv.AppendQuote(b, g.Name), g.Type)
-		b = strconv.AppendUint(b, uint64(g.Count), 36)
-	}
-	for i := range r.Components {
-		b = appendRequest(b, &r.Components[i])
-	}
-	return append(b, ')')
-}
-
 // SetJob adds a waiting job or replaces what was known of it.
 func (v *View) SetJob(n Job) {
 	j := v.jobs[n.ID]

@@ -94,53 +94,6 @@ type Partition struct {
 	DefaultMemoryPerCPUMB uint64
 }
 
-// Request is what a job asks for. Zero means "not asked".
-type Request struct {
-	// NodesMin and NodesMax bound the number of nodes; NodesMin 0 means as few as the tasks need, NodesMax 0 means NodesMin.
-	NodesMin, NodesMax uint32
-	// Tasks in all; 0 means one per node, or TasksPerNode on each.
-	Tasks uint32
-	// TasksPerNode is the number on each node, or the most where Tasks is asked as well.
-	TasksPerNode uint32
-	// CPUsPerTask; 0 means 1.
-	CPUsPerTask uint32
-	// Memory in MiB on each node, for each allocated CPU, or for each allocated GPU. They add up where several are asked.
-	MemoryPerNodeMB, MemoryPerCPUMB, MemoryPerGPUMB uint64
-	// MemoryAll takes all memory of each node.
-	MemoryAll bool
-	// GPUs on each node, in all, of each task.
-	GPUsPerNode, GPUsTotal, GPUsPerTask uint32
-	// GPUType in lower case; empty means any.
-	GPUType string
-	// Gres are other devices on each node, and with the name "gpu" GPUs on each node, which excludes the numbers above.
-	Gres []Gres
-	// TasksPerGPU gives the tasks from the GPUs or the other way round; CPUsPerGPU gives the CPUs. 0 means not asked.
-	TasksPerGPU, CPUsPerGPU uint32
-	// Overcommit: tasks need no CPU of their own; each node gives one.
-	Overcommit bool
-	// OneThreadPerCore: each CPU that is asked for is a core, with all its threads.
-	OneThreadPerCore bool
-	// Whole nodes, shared with no other job.
-	Whole bool
-	// Include names nodes that must be part of it, Exclude nodes that must not.
-	Include, Exclude []string
-	// Constraint is on features, as package proto/constraint reads it.
-	Constraint string
-	// Switches is the most leaf switches that its nodes may be spread over, until SwitchesUntil; 0 means any number.
-	Switches      uint32
-	SwitchesUntil Time
-	// Segment nodes at a time stay in one block; 0 means no segments.
-	Segment uint32
-	// Contiguous nodes follow one another in the order of names.
-	Contiguous bool
-	// MixedProfiles allows nodes of different profiles.
-	MixedProfiles bool
-	// Components are placed together or not at all, each on nodes of its own. If there are any, nothing else is set but the spares.
-	Components []Request
-	// Spares is the number of nodes that it has besides those that it runs on, and SparePercent the same in percent of these, rounded up.
-	Spares, SparePercent uint32
-}
-
 // Job is a job that waits.
 type Job struct {
 	ID JobID
