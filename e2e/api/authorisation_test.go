@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -71,8 +72,12 @@ func procedures(listener pki.Role) (all []protoreflect.MethodDescriptor) {
 		add(nodev1.File_muster_node_v1_node_proto, "NodeService")
 		return all
 	}
-	add(apiv1.File_muster_api_v1_job_proto, "JobService")
-	add(apiv1.File_muster_api_v1_cluster_proto, "ClusterService")
+	protoregistry.GlobalFiles.RangeFilesByPackage(apiv1.File_muster_api_v1_job_proto.Package(), func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			add(file, file.Services().Get(i).Name())
+		}
+		return true
+	})
 	add(nodev1.File_muster_node_v1_node_proto, "AgentService")
 	add(peerv1.File_muster_peer_v1_peer_proto, "PeerService")
 	add(peerv1.File_muster_peer_v1_peer_proto, "HistoryService")
