@@ -1,7 +1,7 @@
 // Package fsm is the replicated state machine: Apply is the only thing that changes the state, and gives the same state and the
 // same answers on every replica.
 //
-// What commands mean is written in docs/design/contracts.md and beside the messages in proto/muster/log/v1. The state itself,
+// What commands mean is written in README.md and beside the messages in proto/muster/log/v1. The state itself,
 // with its tables, indexes and snapshots, is fsm/state; reads go through View. fsm/recovery decides what follows on failures. fsm/level is the ladder of features, fsm/shape
 // the arithmetic of resource requests, fsm/snapshot the container of snapshots, fsm/table the tables.
 //

@@ -58,13 +58,13 @@ func root(t *testing.T) string {
 	return dir
 }
 
-// rule says what the packages of a room may import of ours. Patterns are path prefixes at a slash; the first match counts.
+// rule says what the packages under a path may import of ours. Patterns are path prefixes at a slash; the first match counts.
 type rule struct {
-	room string
+	path string
 	ours []string
 }
 
-// rules is the map of docs/design/rooms.md.
+// rules are the layering that CONTRIBUTING.md describes.
 var rules = []rule{
 	{"proto/notation", nil},
 	{"proto/wiring", nil},
@@ -114,22 +114,22 @@ func within(path string, prefixes []string) bool {
 	})
 }
 
-func TestRoomsImportOnlyWhatTheMapAllows(t *testing.T) {
+func TestPackagesImportOnlyWhatTheRulesAllow(t *testing.T) {
 	for path, p := range packages(t) {
-		i := slices.IndexFunc(rules, func(r rule) bool { return within(path, []string{r.room}) })
+		i := slices.IndexFunc(rules, func(r rule) bool { return within(path, []string{r.path}) })
 		if i < 0 {
-			t.Errorf("%s is in no room of the map", path)
+			t.Errorf("%s has no import rule; add one", path)
 			continue
 		}
 		for _, imp := range p.Imports {
 			if our, ok := strings.CutPrefix(imp, module); ok && !within(our, rules[i].ours) {
-				t.Errorf("%s imports %s; the room %s may import only %v", path, our, rules[i].room, rules[i].ours)
+				t.Errorf("%s imports %s; %s may import only %v", path, our, rules[i].path, rules[i].ours)
 			}
 		}
 	}
 }
 
-// outside lists libraries that stop at certain rooms (rule R4), and what pure rooms must not have (R3).
+// outside lists libraries that only certain packages may import.
 var outside = []struct {
 	library string
 	allowed []string
@@ -143,7 +143,7 @@ var outside = []struct {
 	{"github.com/spf13/cobra", []string{"cmd/muster", "cmd/internal", "cmd/muster-controller"}},
 }
 
-func TestLibrariesStopAtTheirRooms(t *testing.T) {
+func TestLibrariesStayInTheirPackages(t *testing.T) {
 	for path, p := range packages(t) {
 		for _, o := range outside {
 			for _, imp := range p.Imports {
@@ -155,7 +155,7 @@ func TestLibrariesStopAtTheirRooms(t *testing.T) {
 	}
 }
 
-func TestPureRoomsHaveNoClockNoRandomnessNoIO(t *testing.T) {
+func TestPurePackagesHaveNoClockNoRandomnessNoIO(t *testing.T) {
 	forbidden := []string{"os", "net", "net/http", "log", "log/slog", "context", "math/rand", "math/rand/v2", "crypto/rand", "sync", "io/fs", "syscall"}
 	pure := []string{"fsm", "sched", "checkpoint"}
 	except := []string{"fsm/replica", "fsm/history", "sched/control", "sched/simulate", "checkpoint/store"}
@@ -169,8 +169,8 @@ func TestPureRoomsHaveNoClockNoRandomnessNoIO(t *testing.T) {
 		for _, imp := range p.Imports {
 			// A lock is no clock: views are read by many goroutines, which may need sync. Layouts of checkpoints are judged through io/fs's
 			// interfaces; who gives them the files does the I/O.
-			if slices.Contains(forbidden, imp) && !(imp == "sync" && path == "fsm") && !(imp == "io/fs" && path == "checkpoint/layout") {
-				t.Errorf("%s imports %s; pure rooms must not", path, imp)
+			if slices.Contains(forbidden, imp) && !(imp == "sync" && within(path, []string{"fsm"})) && !(imp == "io/fs" && path == "checkpoint/layout") {
+				t.Errorf("%s imports %s; pure packages must not", path, imp)
 			}
 		}
 		for _, file := range p.GoFiles {
@@ -246,15 +246,15 @@ func TestEveryPackageSaysWhatItIsFor(t *testing.T) {
 	}
 }
 
-func TestTopLevelIsTheDesignCards(t *testing.T) {
-	allowed := strings.Fields("cmd fsm rpc proto node sched checkpoint ops e2e buf.yaml buf.gen.yaml go.mod go.sum tools.mod tools.sum Makefile docs examples README.md LICENSE bin")
+func TestTopLevelHasOnlyTheAgreedEntries(t *testing.T) {
+	allowed := strings.Fields("cmd fsm rpc proto node sched checkpoint ops e2e buf.yaml buf.gen.yaml go.mod go.sum tools.mod tools.sum Makefile docs examples README.md CONTRIBUTING.md LICENSE bin")
 	entries, err := os.ReadDir(root(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), ".") && !slices.Contains(allowed, e.Name()) {
-			t.Errorf("%s is not on the design card", e.Name())
+			t.Errorf("%s does not belong at the top level; see CONTRIBUTING.md", e.Name())
 		}
 	}
 }

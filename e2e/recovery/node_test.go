@@ -263,7 +263,7 @@ func TestAGangRunsAgainWithinSeconds(t *testing.T) {
 // TestNothingIsLostWhenManyNodesVanishAtOnce stops two agents of five for longer than a node may be silent.
 func TestNothingIsLostWhenManyNodesVanishAtOnce(t *testing.T) {
 	c := cluster.Up(t, "--nodes", "5", "--lease", "2s", "--fence-window", "1s", "--lost-after", "4s")
-	// Whoever is in doubt stops itself, if it asked for that; see the design, section 5.
+	// Whoever is in doubt stops itself, if it asked for that; see "Leases and fencing" in docs/architecture.md.
 	recovers := begin(t, c, "recovers", 3, 0)
 	stays := c.Must(c.Dir, "sbatch", "--parsable", "--no-requeue", "-N2", "--gpus-per-node=8", "--wrap", "srun sleep 100000")
 	c.WaitState(cluster.Slack(30*time.Second), stays, "RUNNING")

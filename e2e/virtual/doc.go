@@ -1,4 +1,4 @@
-// Package virtual tests the whole system in virtual time: guarantees G1, G2, G5 and G8 of the design, whatever crashes, is
+// Package virtual tests the whole system in virtual time: guarantees G1, G2, G5 and G8 of docs/architecture.md, whatever crashes, is
 // lost, comes late or comes twice; and G4, with trainings that save checkpoints, some of which are torn (recovery_test.go).
 //
 // Two ways. The simulation (sim_test.go and its neighbours) is one event heap: a virtual day of three controllers, fifty agents

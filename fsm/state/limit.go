@@ -10,7 +10,7 @@ import (
 // and no node asks only a sample.
 const forgetMost = 256
 
-// LostLimit is the number b of section 5 of the design: so many nodes may be without a lease while others are still declared lost, a fifth of
+// LostLimit is the threshold b of docs/architecture.md: so many nodes may be without a lease while others are still declared lost, a fifth of
 // the registered nodes by default, at least one. The leader and the agents must count alike.
 func (v *View) LostLimit() uint32 {
 	share := uint64(v.NodeCount()) * uint64(v.Settings().GetLostLimitPercent())

@@ -3,7 +3,7 @@
 //
 // A node without a lease may be dead for everyone: then its jobs are started elsewhere, and what stops itself has to. Or the controllers are:
 // then nobody replaces anything, and stopping would only destroy work. Nodes tell the two apart by asking each other (Decide, GoOn), and the
-// leader helps: while more than b nodes are overdue it declares none lost (section 5 of the design).
+// leader helps: while more than b nodes are overdue it declares none lost (docs/architecture.md).
 //
 // Invariants:
 //   - Who goes on is nobody that the leader replaces: on the same picture never both. Silence counts as having a lease.

@@ -74,7 +74,7 @@ type Peers interface {
 // Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
 // The set is frozen: plant new bugs with `go test -overlay`. See package planted.
 type Faults struct {
-	// GrantWithoutCommit acknowledges liveness at once (breaks the lease of section 5 of the design).
+	// GrantWithoutCommit acknowledges liveness at once (breaks the lease protocol of docs/architecture.md).
 	GrantWithoutCommit bool
 	// StartUnprepared starts a gang without waiting for its nodes (breaks G5).
 	StartUnprepared bool

@@ -20,7 +20,7 @@ const (
 	lossRetry = 2 * time.Second
 )
 
-// bounds are the settings of section 5 of the design.
+// bounds are the settings of the lease protocol (docs/architecture.md).
 type bounds struct {
 	lease, window, lost time.Duration
 	limit               int // b: the most nodes that may be overdue while nodes are declared lost

@@ -2196,7 +2196,7 @@ func (x *Switch) GetBlock() bool {
 }
 
 // HealthCheck is a site's program that looks at a node. Exit code 0 clears what it found before. Otherwise the node has a condition
-// with the last line of its output as the reason; a line of JSON may say more, see docs/design/health.md.
+// with the last line of its output as the reason; a line of JSON may say more, see docs/operator/health.md.
 type HealthCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name, unique.
