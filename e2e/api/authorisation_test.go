@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/ops/pki"
