@@ -279,7 +279,7 @@ func (s *shape) boundNodes(r *Request, open bool) string {
 	}
 	s.nodesMax = min(s.nodesMax, s.units)
 	if s.nodesMin > s.units {
-		return fmt.Sprintf("its %s can't be spread evenly over %d nodes; ask for GPUs per node or per task", unitsOf(s), s.nodesMin)
+		return fmt.Sprintf("its %s are too few to give each of %d nodes an equal share; ask for fewer nodes, or for GPUs per node", unitsOf(s), s.nodesMin)
 	}
 	return ""
 }

@@ -60,7 +60,12 @@ var numericOptions = []numericOption{
 	countOption("--cpus-per-task", false, func(r *sched.Request) *uint32 { return &r.CPUsPerTask }),
 	countOption("--cpus-per-gpu", true, func(r *sched.Request) *uint32 { return &r.CPUsPerGPU }),
 	countOption("--gpus", false, func(r *sched.Request) *uint32 { return &r.GPUsTotal }),
-	countOption("--gpus-per-node", false, func(r *sched.Request) *uint32 { return &r.GPUsPerNode }),
+	{
+		// The request does not say which of the two spellings the user typed.
+		flag: "--gpus-per-node", format: func(n uint64) string { return fmt.Sprintf("%d (--gres=gpu:%d)", n, n) },
+		get: func(r *sched.Request) uint64 { return uint64(r.GPUsPerNode) },
+		set: func(r *sched.Request, n uint64) { r.GPUsPerNode = uint32(n) },
+	},
 	countOption("--gpus-per-task", false, func(r *sched.Request) *uint32 { return &r.GPUsPerTask }),
 	countOption("--ntasks", false, func(r *sched.Request) *uint32 { return &r.Tasks }),
 	countOption("--ntasks-per-node", false, func(r *sched.Request) *uint32 { return &r.TasksPerNode }),
