@@ -91,7 +91,7 @@ func TestNoJobIsTakenThatCanNeverStart(t *testing.T) {
 	})
 	c.Must(c.Dir, "scontrol", "create", "reservation", "ReservationName=m", "StartTime=now", "Duration=60", "Flags=MAINT,IGNORE_JOBS", "Nodes=n[3-4]",
 		"Users="+strings.Fields(c.Must(c.Dir, "sacct", "-nXP", "-o", "user"))[0])
-	try(map[string]string{"--reservation=m -G16": "", "--reservation=m -G24": "within reservation m", "--reservation=m -C b1": "within reservation m"})
+	try(map[string]string{"--reservation=m -G16": "", "--reservation=m -G24": "reservation m in partition main has 16 GPUs", "--reservation=m -C b1": "within reservation m"})
 }
 
 func TestCPUsAreCoresForWhoUsesOneThreadOfEach(t *testing.T) {

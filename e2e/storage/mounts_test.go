@@ -92,7 +92,7 @@ func TestMountOutagesAreTheNodesFault(t *testing.T) {
 		must(t, os.RemoveAll(fs.disk+"/run/ckpt"))
 		fs.Must("/", "scontrol", "requeue", job)
 		fs.waitForText(log, "restart 1 from step 0")
-		if ledger := fs.Must("/", "muster", "checkpoint", "list", job); !strings.Contains(ledger, "gone") {
+		if ledger := fs.Must("/", "muster", "checkpoint", "list", job); !strings.Contains(ledger, "it no longer exists") {
 			t.Errorf("the ledger is\n%s", ledger)
 		}
 	})
