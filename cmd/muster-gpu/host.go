@@ -29,6 +29,8 @@ type host interface {
 	process(pid uint32) (string, *uint32)
 }
 
+var _ host = machine{} // a build without cgo has no other use of host
+
 // machine is the host by its files.
 type machine struct {
 	// sys and proc are where sysfs and procfs are mounted.
