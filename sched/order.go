@@ -63,6 +63,8 @@ type orderState struct {
 	// Memory that sortClasses reuses.
 	keys         []classKeyAt
 	idle, sorted []*class
+	// prefetched means nothing. It keeps the compiler from dropping loads that only fill the processor's cache.
+	prefetched int
 }
 
 // classKeyAt is a class by its index in orderState.ranked. Compact keys sort several times faster than pointers.
@@ -97,6 +99,9 @@ func (s *orderState) beginPass(changed bool) {
 
 // sortClasses rewinds every class, and returns those with an eligible job in the order of their first jobs.
 func (s *orderState) sortClasses() []*class {
+	for _, c := range s.ranked { // As queueOrder.prefetch, for the two cache lines that the next loop needs.
+		s.prefetched += len(c.queue) + c.members
+	}
 	keys, idle := s.keys[:0], s.idle[:0]
 	for at, c := range s.ranked {
 		c.ranked = c.members > 0
@@ -106,7 +111,7 @@ func (s *orderState) sortClasses() []*class {
 		c.cursor, c.blocked = 0, false
 		c.turnTo(0)
 		if !s.verdictsValid {
-			c.verdict = verdict{first: Reason{Code: Priority}, rest: Reason{Code: Priority}}
+			c.verdict.known, c.verdictStale = false, true
 		}
 		if len(c.queue) == 0 {
 			idle = append(idle, c)
@@ -219,6 +224,9 @@ func (o *queueOrder) take(c *class, spent effort) turn {
 		heap.Pop(&o.again)
 	} else {
 		o.first = o.first[1:]
+		if len(o.first)%prefetchBatch == 0 {
+			o.prefetch()
+		}
 	}
 	if turn == turnSkips && o.limits.Policy == Promises {
 		// The class's first job did not fit in an earlier pass. One behind the gap may be due a backfill reservation.
@@ -227,6 +235,20 @@ func (o *queueOrder) take(c *class, spent effort) turn {
 		o.push(c)
 	}
 	return turn
+}
+
+// prefetchBatch is how many classes are loaded together: enough to keep the memory busy, few enough for the L1 cache.
+const prefetchBatch = 32
+
+// prefetch reads one field from each cache line that the turns of the next classes need. Classes lie scattered in
+// memory; a processor waits for these independent loads together, but would wait for those of the turns one by one.
+func (o *queueOrder) prefetch() {
+	sum := 0
+	for _, c := range o.first[:min(prefetchBatch, len(o.first))] {
+		s := &c.first[0]
+		sum += len(c.queue) + c.next + c.shapeOf + c.reservationsOf + len(s.include) + int(s.nodesMin)
+	}
+	o.state.prefetched = sum
 }
 
 // requeue moves a class on after its turn.

@@ -88,6 +88,7 @@ func (p *pass) walkQueue() bool {
 
 // consider is the turn of the next job of a class: start it, or else find out what it waits for.
 func (p *pass) consider(c *class) outcome {
+	c.resetStaleVerdict()
 	q := &query{job: c.nextJob(), class: c, place: c.position(), limitS: c.limitS}
 	q.place.element = c.element
 	q.own = p.timeline.reservationAt(q.place)

@@ -46,17 +46,22 @@ type class struct {
 	// ranked is set while the class is in orderState.ranked, blocked once one of its jobs did not fit in this pass.
 	ranked, blocked    bool
 	windowed, preempts bool
-	verdict            verdict
+	// hasDraws is len(draws) > 0.
+	hasDraws bool
+	// verdictStale is set while the reasons in verdict are those of an earlier pass. They are reset at the class's
+	// turn, so that sorting does not write their cache line. Invariant: verdictStale implies !verdict.known.
+	verdictStale bool
+	verdict      verdict
 
 	// Caches, each with the generation for which it was made; see shapesOf, drawsOf and reservationsFor.
 	shapes         []classShape
 	shapeOf        int
-	quotas         []quotaDraw
-	quotasOf       int
 	reservations   []*advanceReservation
 	reservationsOf int
 	// first is the memory of shapes while there is only one.
-	first [1]classShape
+	first    [1]classShape
+	quotas   []quotaDraw
+	quotasOf int
 
 	key, kind  string
 	draws      []Draw
@@ -99,6 +104,12 @@ type verdict struct {
 	quota bool
 	// first is for the job at the cursor, rest for those behind it.
 	first, rest Reason
+}
+
+func (c *class) resetStaleVerdict() {
+	if c.verdictStale {
+		c.verdict, c.verdictStale = verdict{first: Reason{Code: Priority}, rest: Reason{Code: Priority}}, false
+	}
 }
 
 // verdictForAll returns the verdict that gives every job of a class the same reason.
@@ -191,7 +202,7 @@ func (v *View) SetJob(n Job) {
 	key := classKey(&n)
 	c := v.classes[key]
 	if c == nil {
-		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, quotasOf: -1,
+		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, hasDraws: len(n.Draws) > 0, quotasOf: -1,
 			windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind}
 		v.classes[key], c.shapes = c, c.first[:0]
 		v.order.add(c)

@@ -63,7 +63,7 @@ func (q *quota) hasMaxWaiters() bool { return len(q.waiters) >= maxWaiters }
 
 // applyTo reports whether any quota limits a class in a partition.
 func (h *quotaHolds) applyTo(c *class, partition string) bool {
-	return len(c.draws) > 0 && len(h.table.drawsOf(c, partition)) > 0
+	return c.hasDraws && len(h.table.drawsOf(c, partition)) > 0
 }
 
 // checkLeast is check for the least that a shape can use.
