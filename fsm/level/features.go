@@ -103,6 +103,8 @@ const (
 	TopSparesOperators = 8
 	// ClosedLists reads an empty QOS list as "normal", and lets a partition's account lists cover sub-accounts.
 	ClosedLists = 8
+	// AtomicConfiguration changes the configuration and the accounts in one command, and records who changed what.
+	AtomicConfiguration = 8
 	// UploadShares bounds each user's unfinished uploads.
 	UploadShares = 8
 	// StorageOutages records a job's mounts, and lets a job wait for storage or the name service without using up launch tries

@@ -210,6 +210,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 
 	"muster.log.v1.UpdateJobs.hook_saw": 8,
 
+	"muster.log.v1.Configure.accounts":    8,
+	"muster.api.v1.Configuration.version": 8,
+
 	"muster.log.v1.StepEnded.grace_signalled": 8,
 
 	"muster.api.v1.JobSpec.submit_mounts":       8,

@@ -2304,7 +2304,10 @@ type Configuration struct {
 	// Partitions in order.
 	Partitions []*Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Bounds.
-	Settings      *Settings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	Settings *Settings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Only in a printed file: the revision that it was printed from, as "1.42.0". Configure reads it as the expected revision.
+	// It is never stored.
+	Version       string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2358,6 +2361,13 @@ func (x *Configuration) GetSettings() *Settings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *Configuration) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 // Member is a controller.
@@ -3918,13 +3928,14 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"interval_s\x18\x04 \x01(\rR\tintervalS\x12\x1b\n" +
 	"\ttimeout_s\x18\x05 \x01(\rR\btimeoutS\x12<\n" +
 	"\bseverity\x18\x06 \x01(\x0e2 .muster.api.v1.ConditionSeverityR\bseverity\x12\x1b\n" +
-	"\tends_work\x18\a \x01(\bR\bendsWork\"\xa1\x01\n" +
+	"\tends_work\x18\a \x01(\bR\bendsWork\"\xbb\x01\n" +
 	"\rConfiguration\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x128\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x18.muster.api.v1.PartitionR\n" +
 	"partitions\x123\n" +
-	"\bsettings\x18\x03 \x01(\v2\x17.muster.api.v1.SettingsR\bsettings\"\xc2\x02\n" +
+	"\bsettings\x18\x03 \x01(\v2\x17.muster.api.v1.SettingsR\bsettings\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\"\xc2\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +

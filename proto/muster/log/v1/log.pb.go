@@ -3404,7 +3404,9 @@ type Configure struct {
 	// New configuration.
 	Configuration *v1.Configuration `protobuf:"bytes,1,opt,name=configuration,proto3" json:"configuration,omitempty"`
 	// Revision it replaces; unset means any.
-	Expected      *v1.Revision `protobuf:"bytes,2,opt,name=expected,proto3" json:"expected,omitempty"`
+	Expected *v1.Revision `protobuf:"bytes,2,opt,name=expected,proto3" json:"expected,omitempty"`
+	// Accounts, users and QOS that change with it: both changes are made, or neither.
+	Accounts      *v1.ChangeAccountsRequest `protobuf:"bytes,3,opt,name=accounts,proto3" json:"accounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3449,6 +3451,13 @@ func (x *Configure) GetConfiguration() *v1.Configuration {
 func (x *Configure) GetExpected() *v1.Revision {
 	if x != nil {
 		return x.Expected
+	}
+	return nil
+}
+
+func (x *Configure) GetAccounts() *v1.ChangeAccountsRequest {
+	if x != nil {
+		return x.Accounts
 	}
 	return nil
 }
@@ -4028,6 +4037,7 @@ type Entry struct {
 	//	*Entry_Qos
 	//	*Entry_Usage
 	//	*Entry_Reservation
+	//	*Entry_ConfigurationHistory
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4129,6 +4139,15 @@ func (x *Entry) GetReservation() *v1.Reservation {
 	return nil
 }
 
+func (x *Entry) GetConfigurationHistory() *v1.ConfigurationHistory {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_ConfigurationHistory); ok {
+			return x.ConfigurationHistory
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -4158,6 +4177,11 @@ type Entry_Reservation struct {
 	Reservation *v1.Reservation `protobuf:"bytes,7,opt,name=reservation,proto3,oneof"`
 }
 
+type Entry_ConfigurationHistory struct {
+	// Key "history/configuration".
+	ConfigurationHistory *v1.ConfigurationHistory `protobuf:"bytes,20,opt,name=configuration_history,json=configurationHistory,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -4167,6 +4191,8 @@ func (*Entry_Qos) isEntry_Item() {}
 func (*Entry_Usage) isEntry_Item() {}
 
 func (*Entry_Reservation) isEntry_Item() {}
+
+func (*Entry_ConfigurationHistory) isEntry_Item() {}
 
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
@@ -5012,7 +5038,7 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/api/v1/reservation.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/api/v1/reservation.proto\";\n" +
 	"\x05Batch\x122\n" +
 	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xd1\x11\n" +
 	"\aCommand\x12\x14\n" +
@@ -5294,10 +5320,11 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\fpreempted_by\x18\x06 \x01(\rR\vpreemptedBy\x12\x1a\n" +
 	"\bwithdraw\x18\a \x01(\bR\bwithdraw\"J\n" +
 	"\vUpdateNodes\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.UpdateNodesRequestR\arequest\"\x84\x01\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.UpdateNodesRequestR\arequest\"\xc6\x01\n" +
 	"\tConfigure\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x123\n" +
-	"\bexpected\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\">\n" +
+	"\bexpected\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\x12@\n" +
+	"\baccounts\x18\x03 \x01(\v2$.muster.api.v1.ChangeAccountsRequestR\baccounts\">\n" +
 	"\aPutBlob\x123\n" +
 	"\x05piece\x18\x01 \x01(\v2\x1d.muster.api.v1.PutBlobRequestR\x05piece\"W\n" +
 	"\x0eAnnounceMember\x12-\n" +
@@ -5330,7 +5357,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04json\x18\x03 \x01(\fR\x04json\x12\x1b\n" +
-	"\tjson_blob\x18\x04 \x01(\tR\bjsonBlob\"\xcb\x02\n" +
+	"\tjson_blob\x18\x04 \x01(\tR\bjsonBlob\"\xa7\x03\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -5338,7 +5365,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04user\x18\x04 \x01(\v2\x13.muster.api.v1.UserH\x00R\x04user\x12&\n" +
 	"\x03qos\x18\x05 \x01(\v2\x12.muster.api.v1.QosH\x00R\x03qos\x12,\n" +
 	"\x05usage\x18\x06 \x01(\v2\x14.muster.api.v1.UsageH\x00R\x05usage\x12>\n" +
-	"\vreservation\x18\a \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\vreservationB\x06\n" +
+	"\vreservation\x18\a \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\vreservation\x12Z\n" +
+	"\x15configuration_history\x18\x14 \x01(\v2#.muster.api.v1.ConfigurationHistoryH\x00R\x14configurationHistoryB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -5504,20 +5532,21 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.UpdateCheckpointRequest)(nil),  // 80: muster.api.v1.UpdateCheckpointRequest
 	(v1.NoticeCause)(0),                 // 81: muster.api.v1.NoticeCause
 	(*v1.UpdateNodesRequest)(nil),       // 82: muster.api.v1.UpdateNodesRequest
-	(*v1.PutBlobRequest)(nil),           // 83: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 84: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 85: muster.api.v1.WaitReason
-	(*v1.ChangeAccountsRequest)(nil),    // 86: muster.api.v1.ChangeAccountsRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 83: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 84: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 85: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 86: muster.api.v1.WaitReason
 	(*v1.ChangeReservationRequest)(nil), // 87: muster.api.v1.ChangeReservationRequest
 	(*v1.Account)(nil),                  // 88: muster.api.v1.Account
 	(*v1.User)(nil),                     // 89: muster.api.v1.User
 	(*v1.Qos)(nil),                      // 90: muster.api.v1.Qos
 	(*v1.Usage)(nil),                    // 91: muster.api.v1.Usage
 	(*v1.Reservation)(nil),              // 92: muster.api.v1.Reservation
-	(*v1.Job)(nil),                      // 93: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 94: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 95: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 96: muster.api.v1.Node
+	(*v1.ConfigurationHistory)(nil),     // 93: muster.api.v1.ConfigurationHistory
+	(*v1.Job)(nil),                      // 94: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 95: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 96: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 97: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -5613,54 +5642,56 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	82,  // 90: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
 	61,  // 91: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
 	59,  // 92: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	83,  // 93: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	84,  // 94: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	42,  // 95: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	85,  // 96: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	56,  // 97: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	86,  // 98: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	87,  // 99: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	59,  // 100: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	59,  // 101: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	88,  // 102: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	89,  // 103: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	90,  // 104: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	91,  // 105: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	92,  // 106: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	57,  // 107: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 108: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	56,  // 109: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	56,  // 110: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	59,  // 111: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	61,  // 112: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	59,  // 113: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	56,  // 114: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	59,  // 115: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	56,  // 116: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 117: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 118: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	54,  // 119: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	50,  // 120: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	93,  // 121: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	94,  // 122: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	95,  // 123: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	96,  // 124: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	84,  // 125: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	49,  // 126: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	48,  // 127: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	55,  // 128: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	53,  // 129: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	52,  // 130: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	47,  // 131: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	59,  // 132: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	72,  // 133: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	59,  // 134: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	59,  // 135: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	136, // [136:136] is the sub-list for method output_type
-	136, // [136:136] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	83,  // 93: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	84,  // 94: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	85,  // 95: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	42,  // 96: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	86,  // 97: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	56,  // 98: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	83,  // 99: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	87,  // 100: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	59,  // 101: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	59,  // 102: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	88,  // 103: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	89,  // 104: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	90,  // 105: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	91,  // 106: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	92,  // 107: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	93,  // 108: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	57,  // 109: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 110: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	56,  // 111: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	56,  // 112: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	59,  // 113: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	61,  // 114: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	59,  // 115: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	56,  // 116: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	59,  // 117: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	56,  // 118: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 119: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 120: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	54,  // 121: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	50,  // 122: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	94,  // 123: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	95,  // 124: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	96,  // 125: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	97,  // 126: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	85,  // 127: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	49,  // 128: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	48,  // 129: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	55,  // 130: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	53,  // 131: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	52,  // 132: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	47,  // 133: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	59,  // 134: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	72,  // 135: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	59,  // 136: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	59,  // 137: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	138, // [138:138] is the sub-list for method output_type
+	138, // [138:138] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -5720,6 +5751,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_Qos)(nil),
 		(*Entry_Usage)(nil),
 		(*Entry_Reservation)(nil),
+		(*Entry_ConfigurationHistory)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[51].OneofWrappers = []any{
 		(*Record_Header)(nil),
