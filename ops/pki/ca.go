@@ -1,18 +1,17 @@
 package pki
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math/big"
-	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -51,8 +50,8 @@ var ErrNoCA = errors.New("there is no certificate authority here")
 // CA is a certificate authority: its certificate and its private key.
 type CA struct {
 	cert    *x509.Certificate
-	key     *ecdsa.PrivateKey
-	certPEM []byte
+	key     crypto.Signer
+	certPEM []byte // cert, and during a rotation the other trusted CA
 }
 
 // NewCA makes a certificate authority for the named cluster.
@@ -101,16 +100,27 @@ func LoadCA(dir string) (*CA, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("read the CA's key: %w", err)
 	}
-	cert, err := parseCert(certPEM)
+	ca, err := ParseCA(certPEM, keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("the CA's certificate in %s: %w", dir, err)
+		return nil, fmt.Errorf("the CA in %s: %w", dir, err)
+	}
+	return ca, nil
+}
+
+// ParseCA is the inverse of PEM and KeyPEM. certPEM may hold several trusted CAs; the one that matches the key signs.
+// Use ImportCA for files that come from outside the cluster.
+func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
+	certs, err := ParseCertificates(certPEM)
+	if err != nil {
+		return nil, err
 	}
 	key, err := parseKey(keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("the CA's key in %s: %w", dir, err)
+		return nil, err
 	}
-	if !key.PublicKey.Equal(cert.PublicKey) {
-		return nil, fmt.Errorf("the CA's certificate and key in %s do not belong together", dir)
+	cert := findCertificateOfKey(certs, key)
+	if cert == nil {
+		return nil, errors.New("the certificate and the key do not belong together")
 	}
 	return &CA{cert: cert, key: key, certPEM: certPEM}, nil
 }
@@ -130,53 +140,30 @@ func (c *CA) Save(dir string) error {
 	return atomicfile.WriteDurable(filepath.Join(dir, caFile), c.certPEM, 0o644)
 }
 
-// PEM returns the authority's certificate.
+// PEM returns the content of ca.pem: the authority's certificate and, during a rotation, the other trusted CA.
 func (c *CA) PEM() []byte { return c.certPEM }
+
+// KeyPEM returns the private key in PKCS #8.
+func (c *CA) KeyPEM() ([]byte, error) { return encodeKey(c.key) }
+
+// Certificate returns the certificate that belongs to the key.
+func (c *CA) Certificate() *x509.Certificate { return c.cert }
+
+// Pin returns the pin of the certificate that belongs to the key.
+func (c *CA) Pin() Pin { return PinOf(c.cert) }
 
 // Issue makes an identity for a controller or node. Hosts are DNS names or IP addresses that tools other than Muster's
 // may check; Muster itself checks name and role.
 func (c *CA) Issue(name string, role Role, hosts ...string) (*Identity, error) {
-	if name == "" {
-		return nil, errors.New("issue a certificate: the name is empty")
-	}
-	if role != RoleController && role != RoleNode {
-		return nil, fmt.Errorf("issue a certificate for %s: unknown role %q", name, role)
-	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, fmt.Errorf("make a key for %s: %w", name, err)
-	}
-	serial, err := newSerial()
+	key, err := NewHostKey()
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
-	template := &x509.Certificate{
-		SerialNumber:          serial,
-		Subject:               pkix.Name{CommonName: name, OrganizationalUnit: []string{string(role)}},
-		NotBefore:             now.Add(-backdate),
-		NotAfter:              now.Add(CertificateLifetime),
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		BasicConstraintsValid: true,
-		DNSNames:              []string{name},
-	}
-	for _, host := range hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-		} else if host != "" && host != name {
-			template.DNSNames = append(template.DNSNames, host)
-		}
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, c.cert, &key.PublicKey, c.key)
-	if err != nil {
-		return nil, fmt.Errorf("sign the certificate of %s: %w", name, err)
-	}
-	keyPEM, err := encodeKey(key)
+	certPEM, err := c.SignKey(&key.key.PublicKey, Subject{Name: name, Role: role, Hosts: hosts, Lifetime: CertificateLifetime})
 	if err != nil {
 		return nil, err
 	}
-	return newIdentity(c.certPEM, encodeCert(der), keyPEM)
+	return newIdentity(c.certPEM, certPEM, key.PEM())
 }
 
 // Identity is what a controller or agent proves itself with: its certificate and key, and the CA that it trusts.
@@ -187,6 +174,71 @@ type Identity struct {
 	Certificate tls.Certificate
 	// Roots holds the CA.
 	Roots *x509.CertPool
+}
+
+// NewIdentity assembles an identity from the content of its three files. It checks that the key is an ECDSA key that
+// matches the certificate, and that a CA in caPEM signed the certificate. An expired certificate is accepted.
+func NewIdentity(caPEM, certPEM, keyPEM []byte) (*Identity, error) {
+	identity, err := newIdentity(caPEM, certPEM, keyPEM)
+	if err != nil {
+		return nil, err
+	}
+	if err := identity.checkKeyType(); err != nil {
+		return nil, err
+	}
+	if _, err := identity.Issuer(); err != nil {
+		return nil, err
+	}
+	return identity, nil
+}
+
+func (i *Identity) checkKeyType() error {
+	algorithm := i.Certificate.Leaf.PublicKeyAlgorithm
+	if algorithm == x509.ECDSA {
+		return nil
+	}
+	return fmt.Errorf("the host key is an %s key, but Muster needs ECDSA: create one with "+
+		"`openssl ecparam -name prime256v1 -genkey -noout -out key.pem` and issue a certificate for it, or use `muster join`", algorithm)
+}
+
+// Issuer returns the trusted CA at which the certificate's chain ends, whether or not the certificate has expired.
+func (i *Identity) Issuer() (*x509.Certificate, error) {
+	chain := []*x509.Certificate{i.Certificate.Leaf}
+	for _, der := range i.Certificate.Certificate[1:] {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("the chain in %s: %w", certFile, err)
+		}
+		chain = append(chain, cert)
+	}
+	issuer, err := VerifyIgnoringExpiry(chain, i.Roots)
+	if err != nil {
+		return nil, fmt.Errorf("the certificate of %s is not from a CA in %s: %w", i.Name(), caFile, err)
+	}
+	return issuer, nil
+}
+
+// VerifyIgnoringExpiry checks a host's chain, leaf first, as of the last moment at which all of it was valid. It returns
+// the CA in roots at which the chain ends.
+func VerifyIgnoringExpiry(chain []*x509.Certificate, roots *x509.CertPool) (*x509.Certificate, error) {
+	leaf := chain[0]
+	options := x509.VerifyOptions{
+		Roots:         roots,
+		Intermediates: x509.NewCertPool(),
+		CurrentTime:   time.Now(),
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
+	for _, cert := range chain[1:] {
+		options.Intermediates.AddCert(cert)
+	}
+	if options.CurrentTime.After(leaf.NotAfter) {
+		options.CurrentTime = leaf.NotAfter
+	}
+	chains, err := leaf.Verify(options)
+	if err != nil {
+		return nil, err
+	}
+	return chains[0][len(chains[0])-1], nil
 }
 
 func newIdentity(caPEM, certPEM, keyPEM []byte) (*Identity, error) {
@@ -258,40 +310,4 @@ func newSerial() (*big.Int, error) {
 		return nil, fmt.Errorf("make a serial number: %w", err)
 	}
 	return serial.Add(serial, big.NewInt(1)), nil
-}
-
-func encodeCert(der []byte) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-}
-
-func encodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return nil, fmt.Errorf("encode a private key: %w", err)
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
-}
-
-func parseCert(data []byte) (*x509.Certificate, error) {
-	block, _ := pem.Decode(data)
-	if block == nil || block.Type != "CERTIFICATE" {
-		return nil, errors.New("not a certificate in PEM")
-	}
-	return x509.ParseCertificate(block.Bytes)
-}
-
-func parseKey(data []byte) (*ecdsa.PrivateKey, error) {
-	block, _ := pem.Decode(data)
-	if block == nil || block.Type != "PRIVATE KEY" {
-		return nil, errors.New("not a private key in PEM")
-	}
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
-		return nil, err
-	}
-	ecKey, ok := key.(*ecdsa.PrivateKey)
-	if !ok {
-		return nil, fmt.Errorf("the key is a %T; an ECDSA key is needed", key)
-	}
-	return ecKey, nil
 }
