@@ -87,6 +87,10 @@ var table = map[string]Rule{
 	apiv1connect.CheckpointServiceUpdateCheckpointProcedure: {Kinds: users.Kinds, Finer: "owner of the job or operator: Apply"},
 	apiv1connect.GoodputServiceGetGoodputProcedure:          anybody,
 
+	apiv1connect.BackupServiceCreateBackupProcedure:    admins,
+	apiv1connect.BackupServiceGetBackupStatusProcedure: admins,
+	apiv1connect.BackupServiceChangeBackupsProcedure:   admins,
+
 	nodev1connect.AgentServiceJoinProcedure:  nodes,
 	nodev1connect.AgentServiceSyncProcedure:  nodes,
 	nodev1connect.AgentServiceSyncsProcedure: nodes,

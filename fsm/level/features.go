@@ -105,6 +105,8 @@ const (
 	ClosedLists = 8
 	// AtomicConfiguration changes the configuration and the accounts in one command, and records who changed what.
 	AtomicConfiguration = 8
+	// Backups stores the key and the schedule of backups, and their outcomes.
+	Backups = 8
 	// UploadShares bounds each user's unfinished uploads.
 	UploadShares = 8
 	// StorageOutages records a job's mounts, and lets a job wait for storage or the name service without using up launch tries

@@ -49,6 +49,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"change_accounts":    4,
 	"change_reservation": 4,
 	"publish_outputs":    4,
+
+	"change_backups": Backups,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,

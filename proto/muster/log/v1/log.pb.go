@@ -123,6 +123,7 @@ type Command struct {
 	//	*Command_ChangeAccounts
 	//	*Command_ChangeReservation
 	//	*Command_PublishOutputs
+	//	*Command_ChangeBackups
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -493,6 +494,15 @@ func (x *Command) GetPublishOutputs() *PublishOutputs {
 	return nil
 }
 
+func (x *Command) GetChangeBackups() *ChangeBackups {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeBackups); ok {
+			return x.ChangeBackups
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -652,6 +662,11 @@ type Command_PublishOutputs struct {
 	PublishOutputs *PublishOutputs `protobuf:"bytes,46,opt,name=publish_outputs,json=publishOutputs,proto3,oneof"`
 }
 
+type Command_ChangeBackups struct {
+	// Change the key, the schedule or the record of backups.
+	ChangeBackups *ChangeBackups `protobuf:"bytes,70,opt,name=change_backups,json=changeBackups,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -713,6 +728,8 @@ func (*Command_ChangeAccounts) isCommand_Op() {}
 func (*Command_ChangeReservation) isCommand_Op() {}
 
 func (*Command_PublishOutputs) isCommand_Op() {}
+
+func (*Command_ChangeBackups) isCommand_Op() {}
 
 // Result is the answer to one command, in the same order.
 type Result struct {
@@ -4037,6 +4054,7 @@ type Entry struct {
 	//	*Entry_Qos
 	//	*Entry_Usage
 	//	*Entry_Reservation
+	//	*Entry_Backups
 	//	*Entry_ConfigurationHistory
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
@@ -4139,6 +4157,15 @@ func (x *Entry) GetReservation() *v1.Reservation {
 	return nil
 }
 
+func (x *Entry) GetBackups() *Backups {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_Backups); ok {
+			return x.Backups
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetConfigurationHistory() *v1.ConfigurationHistory {
 	if x != nil {
 		if x, ok := x.Item.(*Entry_ConfigurationHistory); ok {
@@ -4177,6 +4204,11 @@ type Entry_Reservation struct {
 	Reservation *v1.Reservation `protobuf:"bytes,7,opt,name=reservation,proto3,oneof"`
 }
 
+type Entry_Backups struct {
+	// Key "backups/cluster" (feature level 8).
+	Backups *Backups `protobuf:"bytes,70,opt,name=backups,proto3,oneof"`
+}
+
 type Entry_ConfigurationHistory struct {
 	// Key "history/configuration".
 	ConfigurationHistory *v1.ConfigurationHistory `protobuf:"bytes,20,opt,name=configuration_history,json=configurationHistory,proto3,oneof"`
@@ -4191,6 +4223,8 @@ func (*Entry_Qos) isEntry_Item() {}
 func (*Entry_Usage) isEntry_Item() {}
 
 func (*Entry_Reservation) isEntry_Item() {}
+
+func (*Entry_Backups) isEntry_Item() {}
 
 func (*Entry_ConfigurationHistory) isEntry_Item() {}
 
@@ -5038,9 +5072,9 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/api/v1/reservation.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xd1\x11\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x98\x12\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -5089,7 +5123,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0enotice_attempt\x18+ \x01(\v2\x1c.muster.log.v1.NoticeAttemptH\x00R\rnoticeAttempt\x12H\n" +
 	"\x0fchange_accounts\x18, \x01(\v2\x1d.muster.log.v1.ChangeAccountsH\x00R\x0echangeAccounts\x12Q\n" +
 	"\x12change_reservation\x18- \x01(\v2 .muster.log.v1.ChangeReservationH\x00R\x11changeReservation\x12H\n" +
-	"\x0fpublish_outputs\x18. \x01(\v2\x1d.muster.log.v1.PublishOutputsH\x00R\x0epublishOutputsB\x04\n" +
+	"\x0fpublish_outputs\x18. \x01(\v2\x1d.muster.log.v1.PublishOutputsH\x00R\x0epublishOutputs\x12E\n" +
+	"\x0echange_backups\x18F \x01(\v2\x1c.muster.log.v1.ChangeBackupsH\x00R\rchangeBackupsB\x04\n" +
 	"\x02op\"\xb5\x03\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
@@ -5357,7 +5392,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04json\x18\x03 \x01(\fR\x04json\x12\x1b\n" +
-	"\tjson_blob\x18\x04 \x01(\tR\bjsonBlob\"\xa7\x03\n" +
+	"\tjson_blob\x18\x04 \x01(\tR\bjsonBlob\"\xdb\x03\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -5365,7 +5400,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04user\x18\x04 \x01(\v2\x13.muster.api.v1.UserH\x00R\x04user\x12&\n" +
 	"\x03qos\x18\x05 \x01(\v2\x12.muster.api.v1.QosH\x00R\x03qos\x12,\n" +
 	"\x05usage\x18\x06 \x01(\v2\x14.muster.api.v1.UsageH\x00R\x05usage\x12>\n" +
-	"\vreservation\x18\a \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\vreservation\x12Z\n" +
+	"\vreservation\x18\a \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\vreservation\x122\n" +
+	"\abackups\x18F \x01(\v2\x16.muster.log.v1.BackupsH\x00R\abackups\x12Z\n" +
 	"\x15configuration_history\x18\x14 \x01(\v2#.muster.api.v1.ConfigurationHistoryH\x00R\x14configurationHistoryB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
@@ -5507,46 +5543,48 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*SnapshotTrailer)(nil),             // 55: muster.log.v1.SnapshotTrailer
 	(*timestamppb.Timestamp)(nil),       // 56: google.protobuf.Timestamp
 	(*v1.Principal)(nil),                // 57: muster.api.v1.Principal
-	(*v1.ErrorDetail)(nil),              // 58: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 59: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 60: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 61: muster.api.v1.Configuration
-	(*v1.JobSpec)(nil),                  // 62: muster.api.v1.JobSpec
-	(*v1.ArrayElements)(nil),            // 63: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 64: muster.api.v1.UpdateJobRequest
-	(*v1.Placement)(nil),                // 65: muster.api.v1.Placement
-	(*v1.Fence)(nil),                    // 66: muster.api.v1.Fence
-	(*v1.PreparedNode)(nil),             // 67: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 68: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 69: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 70: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 71: muster.api.v1.StepState
-	(*v1.Checkpoint)(nil),               // 72: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 73: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 74: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 75: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 76: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 77: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 78: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 79: muster.api.v1.NodeSpec
-	(*v1.UpdateCheckpointRequest)(nil),  // 80: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 81: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 82: muster.api.v1.UpdateNodesRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 83: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 84: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 85: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 86: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 87: muster.api.v1.ChangeReservationRequest
-	(*v1.Account)(nil),                  // 88: muster.api.v1.Account
-	(*v1.User)(nil),                     // 89: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 90: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 91: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 92: muster.api.v1.Reservation
-	(*v1.ConfigurationHistory)(nil),     // 93: muster.api.v1.ConfigurationHistory
-	(*v1.Job)(nil),                      // 94: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 95: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 96: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 97: muster.api.v1.Node
+	(*ChangeBackups)(nil),               // 58: muster.log.v1.ChangeBackups
+	(*v1.ErrorDetail)(nil),              // 59: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 60: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 61: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 62: muster.api.v1.Configuration
+	(*v1.JobSpec)(nil),                  // 63: muster.api.v1.JobSpec
+	(*v1.ArrayElements)(nil),            // 64: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 65: muster.api.v1.UpdateJobRequest
+	(*v1.Placement)(nil),                // 66: muster.api.v1.Placement
+	(*v1.Fence)(nil),                    // 67: muster.api.v1.Fence
+	(*v1.PreparedNode)(nil),             // 68: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 69: muster.api.v1.JobStorage
+	(v1.FailureClass)(0),                // 70: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 71: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 72: muster.api.v1.StepState
+	(*v1.Checkpoint)(nil),               // 73: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 74: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 75: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 76: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 77: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 78: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 79: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 80: muster.api.v1.NodeSpec
+	(*v1.UpdateCheckpointRequest)(nil),  // 81: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 82: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 83: muster.api.v1.UpdateNodesRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 84: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 85: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 86: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 87: muster.api.v1.WaitReason
+	(*v1.ChangeReservationRequest)(nil), // 88: muster.api.v1.ChangeReservationRequest
+	(*v1.Account)(nil),                  // 89: muster.api.v1.Account
+	(*v1.User)(nil),                     // 90: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 91: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 92: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 93: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 94: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 95: muster.api.v1.ConfigurationHistory
+	(*v1.Job)(nil),                      // 96: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 97: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 98: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 99: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -5583,115 +5621,117 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	44,  // 31: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	45,  // 32: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	46,  // 33: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	58,  // 34: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	59,  // 35: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	60,  // 36: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	58,  // 37: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	61,  // 38: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	6,   // 39: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	56,  // 40: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	59,  // 41: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	4,   // 42: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	56,  // 43: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	5,   // 44: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	5,   // 45: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	62,  // 46: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	8,   // 47: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	63,  // 48: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	64,  // 49: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	59,  // 50: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	65,  // 51: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	65,  // 52: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	66,  // 53: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	67,  // 54: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 55: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	68,  // 56: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	66,  // 57: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	69,  // 58: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	56,  // 59: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	70,  // 60: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 61: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	66,  // 62: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	67,  // 63: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	66,  // 64: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	71,  // 65: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	66,  // 66: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 67: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 68: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 69: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 70: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 71: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 72: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	72,  // 73: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	73,  // 74: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	56,  // 75: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	74,  // 76: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	75,  // 77: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	76,  // 78: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	76,  // 79: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	77,  // 80: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 81: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	77,  // 82: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	78,  // 83: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	79,  // 84: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	77,  // 85: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	72,  // 86: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	80,  // 87: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	66,  // 88: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	81,  // 89: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	82,  // 90: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	61,  // 91: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	59,  // 92: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	83,  // 93: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	84,  // 94: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	85,  // 95: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	42,  // 96: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	86,  // 97: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	56,  // 98: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	83,  // 99: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	87,  // 100: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	59,  // 101: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	59,  // 102: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	88,  // 103: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	89,  // 104: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	90,  // 105: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	91,  // 106: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	92,  // 107: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	93,  // 108: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	57,  // 109: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 110: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	56,  // 111: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	56,  // 112: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	59,  // 113: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	61,  // 114: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	59,  // 115: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	56,  // 116: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	59,  // 117: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	56,  // 118: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 119: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 120: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	54,  // 121: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	50,  // 122: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	94,  // 123: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	95,  // 124: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	96,  // 125: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	97,  // 126: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	85,  // 127: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	49,  // 128: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	48,  // 129: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	55,  // 130: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	53,  // 131: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	52,  // 132: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	47,  // 133: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	59,  // 134: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	72,  // 135: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	59,  // 136: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	59,  // 137: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	138, // [138:138] is the sub-list for method output_type
-	138, // [138:138] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	58,  // 34: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	59,  // 35: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	60,  // 36: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	61,  // 37: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	59,  // 38: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	62,  // 39: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	6,   // 40: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	56,  // 41: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	60,  // 42: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	4,   // 43: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	56,  // 44: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	5,   // 45: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	5,   // 46: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	63,  // 47: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	8,   // 48: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	64,  // 49: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	65,  // 50: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	60,  // 51: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	66,  // 52: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	66,  // 53: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	67,  // 54: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	68,  // 55: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 56: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	69,  // 57: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	67,  // 58: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	70,  // 59: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	56,  // 60: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	71,  // 61: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 62: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	67,  // 63: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	68,  // 64: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	67,  // 65: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	72,  // 66: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	67,  // 67: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 68: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 69: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 70: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 71: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 72: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 73: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	73,  // 74: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	74,  // 75: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	56,  // 76: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	75,  // 77: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	76,  // 78: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	77,  // 79: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	77,  // 80: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	78,  // 81: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 82: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	78,  // 83: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	79,  // 84: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	80,  // 85: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	78,  // 86: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	73,  // 87: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	81,  // 88: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	67,  // 89: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	82,  // 90: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	83,  // 91: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	62,  // 92: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	60,  // 93: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	84,  // 94: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	85,  // 95: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	86,  // 96: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	42,  // 97: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	87,  // 98: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	56,  // 99: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	84,  // 100: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	88,  // 101: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	60,  // 102: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	60,  // 103: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	89,  // 104: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	90,  // 105: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	91,  // 106: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	92,  // 107: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	93,  // 108: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	94,  // 109: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	95,  // 110: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	57,  // 111: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 112: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	56,  // 113: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	56,  // 114: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	60,  // 115: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	62,  // 116: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	60,  // 117: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	56,  // 118: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	60,  // 119: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	56,  // 120: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 121: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 122: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	54,  // 123: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	50,  // 124: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	96,  // 125: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	97,  // 126: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	98,  // 127: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	99,  // 128: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	86,  // 129: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	49,  // 130: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	48,  // 131: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	55,  // 132: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	53,  // 133: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	52,  // 134: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	47,  // 135: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	60,  // 136: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	73,  // 137: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	60,  // 138: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	60,  // 139: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	140, // [140:140] is the sub-list for method output_type
+	140, // [140:140] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	140, // [140:140] is the sub-list for extension extendee
+	0,   // [0:140] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -5699,6 +5739,7 @@ func file_muster_log_v1_log_proto_init() {
 	if File_muster_log_v1_log_proto != nil {
 		return
 	}
+	file_muster_log_v1_backup_proto_init()
 	file_muster_log_v1_log_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_SubmitJobs)(nil),
 		(*Command_CancelJobs)(nil),
@@ -5731,6 +5772,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ChangeAccounts)(nil),
 		(*Command_ChangeReservation)(nil),
 		(*Command_PublishOutputs)(nil),
+		(*Command_ChangeBackups)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
@@ -5751,6 +5793,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_Qos)(nil),
 		(*Entry_Usage)(nil),
 		(*Entry_Reservation)(nil),
+		(*Entry_Backups)(nil),
 		(*Entry_ConfigurationHistory)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[51].OneofWrappers = []any{
