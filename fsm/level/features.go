@@ -114,4 +114,8 @@ const (
 	StorageOutages = 8
 	// PlannerDecidesFit leaves it to the planner whether a request fits the nodes. Apply checks only form and policy.
 	PlannerDecidesFit = 8
+	// NodeAdministration lets operators remove nodes and reboot them when they are idle.
+	NodeAdministration = 8
+	// HardwareShortfalls drains a node that comes back with less hardware, until an operator accepts that.
+	HardwareShortfalls = 8
 )

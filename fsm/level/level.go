@@ -51,6 +51,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"publish_outputs":    4,
 
 	"change_backups": Backups,
+
+	"administer_nodes": 8,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,
@@ -226,6 +228,10 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.StorageFault.code":           8,
 	"muster.api.v1.StorageFault.directory":      8,
 	"muster.api.v1.StorageFault.message":        8,
+
+	"muster.api.v1.NodeSpec.can_reboot":             8,
+	"muster.api.v1.Settings.reboot_timeout_s":       8,
+	"muster.log.v1.JoinNode.reboot_failure_message": 8,
 }))
 
 func must(l *Ladder, err error) *Ladder {

@@ -132,6 +132,169 @@ func (ConditionSeverity) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{1}
 }
 
+// DrainCause marks a drain that ends by itself.
+type DrainCause int32
+
+const (
+	// The node is not drained, or by an operator, a check or failures.
+	DrainCause_DRAIN_CAUSE_UNSPECIFIED DrainCause = 0
+	// It has less hardware than it had: see Node.shortfall.
+	DrainCause_DRAIN_CAUSE_HARDWARE DrainCause = 1
+	// It waits for a reboot as soon as possible: see Node.reboot.
+	DrainCause_DRAIN_CAUSE_REBOOT DrainCause = 2
+)
+
+// Enum value maps for DrainCause.
+var (
+	DrainCause_name = map[int32]string{
+		0: "DRAIN_CAUSE_UNSPECIFIED",
+		1: "DRAIN_CAUSE_HARDWARE",
+		2: "DRAIN_CAUSE_REBOOT",
+	}
+	DrainCause_value = map[string]int32{
+		"DRAIN_CAUSE_UNSPECIFIED": 0,
+		"DRAIN_CAUSE_HARDWARE":    1,
+		"DRAIN_CAUSE_REBOOT":      2,
+	}
+)
+
+func (x DrainCause) Enum() *DrainCause {
+	p := new(DrainCause)
+	*p = x
+	return p
+}
+
+func (x DrainCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DrainCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_api_v1_cluster_proto_enumTypes[2].Descriptor()
+}
+
+func (DrainCause) Type() protoreflect.EnumType {
+	return &file_muster_api_v1_cluster_proto_enumTypes[2]
+}
+
+func (x DrainCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DrainCause.Descriptor instead.
+func (DrainCause) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+// RebootState is how far a reboot is.
+type RebootState int32
+
+const (
+	// Never stored.
+	RebootState_REBOOT_STATE_UNSPECIFIED RebootState = 0
+	// It waits until the node is idle.
+	RebootState_REBOOT_STATE_REQUESTED RebootState = 1
+	// The node is down, and its agent is told to run the reboot program.
+	RebootState_REBOOT_STATE_ISSUED RebootState = 2
+	// The node did not come back within Settings.reboot_timeout_s. Its agent is not told to reboot any more.
+	RebootState_REBOOT_STATE_TIMED_OUT RebootState = 3
+)
+
+// Enum value maps for RebootState.
+var (
+	RebootState_name = map[int32]string{
+		0: "REBOOT_STATE_UNSPECIFIED",
+		1: "REBOOT_STATE_REQUESTED",
+		2: "REBOOT_STATE_ISSUED",
+		3: "REBOOT_STATE_TIMED_OUT",
+	}
+	RebootState_value = map[string]int32{
+		"REBOOT_STATE_UNSPECIFIED": 0,
+		"REBOOT_STATE_REQUESTED":   1,
+		"REBOOT_STATE_ISSUED":      2,
+		"REBOOT_STATE_TIMED_OUT":   3,
+	}
+)
+
+func (x RebootState) Enum() *RebootState {
+	p := new(RebootState)
+	*p = x
+	return p
+}
+
+func (x RebootState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RebootState) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_api_v1_cluster_proto_enumTypes[3].Descriptor()
+}
+
+func (RebootState) Type() protoreflect.EnumType {
+	return &file_muster_api_v1_cluster_proto_enumTypes[3]
+}
+
+func (x RebootState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RebootState.Descriptor instead.
+func (RebootState) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+// RebootNextState is what becomes of a node after its reboot.
+type RebootNextState int32
+
+const (
+	// An operator's drain stays; the drain for the reboot ends.
+	RebootNextState_REBOOT_NEXT_STATE_UNSPECIFIED RebootNextState = 0
+	// The node is resumed, also from an operator's drain.
+	RebootNextState_REBOOT_NEXT_STATE_RESUME RebootNextState = 1
+	// The node gets no work until an operator resumes it.
+	RebootNextState_REBOOT_NEXT_STATE_DOWN RebootNextState = 2
+)
+
+// Enum value maps for RebootNextState.
+var (
+	RebootNextState_name = map[int32]string{
+		0: "REBOOT_NEXT_STATE_UNSPECIFIED",
+		1: "REBOOT_NEXT_STATE_RESUME",
+		2: "REBOOT_NEXT_STATE_DOWN",
+	}
+	RebootNextState_value = map[string]int32{
+		"REBOOT_NEXT_STATE_UNSPECIFIED": 0,
+		"REBOOT_NEXT_STATE_RESUME":      1,
+		"REBOOT_NEXT_STATE_DOWN":        2,
+	}
+)
+
+func (x RebootNextState) Enum() *RebootNextState {
+	p := new(RebootNextState)
+	*p = x
+	return p
+}
+
+func (x RebootNextState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RebootNextState) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_api_v1_cluster_proto_enumTypes[4].Descriptor()
+}
+
+func (RebootNextState) Type() protoreflect.EnumType {
+	return &file_muster_api_v1_cluster_proto_enumTypes[4]
+}
+
+func (x RebootNextState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RebootNextState.Descriptor instead.
+func (RebootNextState) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
 // CheckTime is when a check runs.
 type CheckTime int32
 
@@ -181,11 +344,11 @@ func (x CheckTime) String() string {
 }
 
 func (CheckTime) Descriptor() protoreflect.EnumDescriptor {
-	return file_muster_api_v1_cluster_proto_enumTypes[2].Descriptor()
+	return file_muster_api_v1_cluster_proto_enumTypes[5].Descriptor()
 }
 
 func (CheckTime) Type() protoreflect.EnumType {
-	return &file_muster_api_v1_cluster_proto_enumTypes[2]
+	return &file_muster_api_v1_cluster_proto_enumTypes[5]
 }
 
 func (x CheckTime) Number() protoreflect.EnumNumber {
@@ -194,7 +357,7 @@ func (x CheckTime) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CheckTime.Descriptor instead.
 func (CheckTime) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 // PreemptMode says how a running job makes way.
@@ -242,11 +405,11 @@ func (x PreemptMode) String() string {
 }
 
 func (PreemptMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_muster_api_v1_cluster_proto_enumTypes[3].Descriptor()
+	return file_muster_api_v1_cluster_proto_enumTypes[6].Descriptor()
 }
 
 func (PreemptMode) Type() protoreflect.EnumType {
-	return &file_muster_api_v1_cluster_proto_enumTypes[3]
+	return &file_muster_api_v1_cluster_proto_enumTypes[6]
 }
 
 func (x PreemptMode) Number() protoreflect.EnumNumber {
@@ -255,7 +418,7 @@ func (x PreemptMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PreemptMode.Descriptor instead.
 func (PreemptMode) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 // Gpu is one accelerator.
@@ -646,7 +809,9 @@ type NodeSpec struct {
 	NvlinkDomain string `protobuf:"bytes,31,opt,name=nvlink_domain,json=nvlinkDomain,proto3" json:"nvlink_domain,omitempty"`
 	// Number of IMEX channels, channel 0 included, of which jobs get one each. Unset if the driver offers none, 0 if the agent
 	// does not use them (feature level 8).
-	ImexChannels  *uint32 `protobuf:"varint,32,opt,name=imex_channels,json=imexChannels,proto3,oneof" json:"imex_channels,omitempty"`
+	ImexChannels *uint32 `protobuf:"varint,32,opt,name=imex_channels,json=imexChannels,proto3,oneof" json:"imex_channels,omitempty"`
+	// Whether the agent has a reboot program. Unset if the agent is too old to reboot its node (feature level 8).
+	CanReboot     *bool `protobuf:"varint,33,opt,name=can_reboot,json=canReboot,proto3,oneof" json:"can_reboot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -849,6 +1014,13 @@ func (x *NodeSpec) GetImexChannels() uint32 {
 	return 0
 }
 
+func (x *NodeSpec) GetCanReboot() bool {
+	if x != nil && x.CanReboot != nil {
+		return *x.CanReboot
+	}
+	return false
+}
+
 // NodeFault is a failure that was charged to a node.
 type NodeFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -968,6 +1140,225 @@ func (x *Instance) GetNonce() string {
 	return ""
 }
 
+// NodeHardware is the amount of a node's resources.
+type NodeHardware struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// CPUs.
+	Cpus uint32 `protobuf:"varint,1,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	// Memory in MiB.
+	MemoryMb uint64 `protobuf:"varint,2,opt,name=memory_mb,json=memoryMb,proto3" json:"memory_mb,omitempty"`
+	// GPUs (with the name "gpu") and other generic resources, counted by name and type, sorted, without device files.
+	Devices       []*Gres `protobuf:"bytes,3,rep,name=devices,proto3" json:"devices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeHardware) Reset() {
+	*x = NodeHardware{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeHardware) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeHardware) ProtoMessage() {}
+
+func (x *NodeHardware) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeHardware.ProtoReflect.Descriptor instead.
+func (*NodeHardware) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *NodeHardware) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *NodeHardware) GetMemoryMb() uint64 {
+	if x != nil {
+		return x.MemoryMb
+	}
+	return 0
+}
+
+func (x *NodeHardware) GetDevices() []*Gres {
+	if x != nil {
+		return x.Devices
+	}
+	return nil
+}
+
+// HardwareShortfall records that a node came back with less hardware.
+type HardwareShortfall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the node had.
+	Expected *NodeHardware `protobuf:"bytes,1,opt,name=expected,proto3" json:"expected,omitempty"`
+	// What it had and has, for each resource that is short.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HardwareShortfall) Reset() {
+	*x = HardwareShortfall{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HardwareShortfall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HardwareShortfall) ProtoMessage() {}
+
+func (x *HardwareShortfall) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HardwareShortfall.ProtoReflect.Descriptor instead.
+func (*HardwareShortfall) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *HardwareShortfall) GetExpected() *NodeHardware {
+	if x != nil {
+		return x.Expected
+	}
+	return nil
+}
+
+func (x *HardwareShortfall) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// NodeReboot is a requested reboot.
+type NodeReboot struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How far it is.
+	State RebootState `protobuf:"varint,1,opt,name=state,proto3,enum=muster.api.v1.RebootState" json:"state,omitempty"`
+	// The node gets no new work until it is rebooted.
+	Asap bool `protobuf:"varint,2,opt,name=asap,proto3" json:"asap,omitempty"`
+	// What follows.
+	NextState RebootNextState `protobuf:"varint,3,opt,name=next_state,json=nextState,proto3,enum=muster.api.v1.RebootNextState" json:"next_state,omitempty"`
+	// The operator's reason; may be empty.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Who asked (user name).
+	RequestedBy string `protobuf:"bytes,5,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
+	// When.
+	RequestTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=request_time,json=requestTime,proto3" json:"request_time,omitempty"`
+	// When it was issued; unset before.
+	IssueTime     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=issue_time,json=issueTime,proto3" json:"issue_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeReboot) Reset() {
+	*x = NodeReboot{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeReboot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeReboot) ProtoMessage() {}
+
+func (x *NodeReboot) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeReboot.ProtoReflect.Descriptor instead.
+func (*NodeReboot) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *NodeReboot) GetState() RebootState {
+	if x != nil {
+		return x.State
+	}
+	return RebootState_REBOOT_STATE_UNSPECIFIED
+}
+
+func (x *NodeReboot) GetAsap() bool {
+	if x != nil {
+		return x.Asap
+	}
+	return false
+}
+
+func (x *NodeReboot) GetNextState() RebootNextState {
+	if x != nil {
+		return x.NextState
+	}
+	return RebootNextState_REBOOT_NEXT_STATE_UNSPECIFIED
+}
+
+func (x *NodeReboot) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *NodeReboot) GetRequestedBy() string {
+	if x != nil {
+		return x.RequestedBy
+	}
+	return ""
+}
+
+func (x *NodeReboot) GetRequestTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RequestTime
+	}
+	return nil
+}
+
+func (x *NodeReboot) GetIssueTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.IssueTime
+	}
+	return nil
+}
+
 // Node is a machine that runs work.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1037,14 +1428,22 @@ type Node struct {
 	Resumes uint32 `protobuf:"varint,32,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	// When its drain ends by itself: launches or hardware failed there too often, in an hour in which no more nodes may be drained for
 	// good (feature level 7).
-	ResumeTime    *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=resume_time,json=resumeTime,proto3" json:"resume_time,omitempty"`
+	ResumeTime *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=resume_time,json=resumeTime,proto3" json:"resume_time,omitempty"`
+	// When an operator removed it. A removed node is in no list; a watch sees it once with this field set (feature level 8).
+	RemoveTime *timestamppb.Timestamp `protobuf:"bytes,34,opt,name=remove_time,json=removeTime,proto3" json:"remove_time,omitempty"`
+	// The reboot that was requested and is not complete; unset if there is none (feature level 8).
+	Reboot *NodeReboot `protobuf:"bytes,35,opt,name=reboot,proto3" json:"reboot,omitempty"`
+	// Set while it has less hardware than it had, until an operator accepts that (feature level 8).
+	Shortfall *HardwareShortfall `protobuf:"bytes,36,opt,name=shortfall,proto3" json:"shortfall,omitempty"`
+	// What its drain waits for, if neither an operator nor a check ends it (feature level 8).
+	DrainCause    DrainCause `protobuf:"varint,37,opt,name=drain_cause,json=drainCause,proto3,enum=muster.api.v1.DrainCause" json:"drain_cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[6]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1455,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[6]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1468,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Node) GetNumber() uint32 {
@@ -1303,6 +1702,34 @@ func (x *Node) GetResumeTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Node) GetRemoveTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RemoveTime
+	}
+	return nil
+}
+
+func (x *Node) GetReboot() *NodeReboot {
+	if x != nil {
+		return x.Reboot
+	}
+	return nil
+}
+
+func (x *Node) GetShortfall() *HardwareShortfall {
+	if x != nil {
+		return x.Shortfall
+	}
+	return nil
+}
+
+func (x *Node) GetDrainCause() DrainCause {
+	if x != nil {
+		return x.DrainCause
+	}
+	return DrainCause_DRAIN_CAUSE_UNSPECIFIED
+}
+
 // Partition is a named set of nodes with limits.
 type Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1348,7 +1775,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[7]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1787,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[7]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1800,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Partition) GetName() string {
@@ -1584,13 +2011,15 @@ type Settings struct {
 	MaxArraySize uint32 `protobuf:"varint,37,opt,name=max_array_size,json=maxArraySize,proto3" json:"max_array_size,omitempty"`
 	// Most seconds that a job may wait for few switches; 0 means the default.
 	MaxSwitchWaitS uint32 `protobuf:"varint,38,opt,name=max_switch_wait_s,json=maxSwitchWaitS,proto3" json:"max_switch_wait_s,omitempty"`
+	// Seconds within which a node must be back after its reboot was issued; default 1,800 (feature level 8).
+	RebootTimeoutS uint32 `protobuf:"varint,39,opt,name=reboot_timeout_s,json=rebootTimeoutS,proto3" json:"reboot_timeout_s,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[8]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +2031,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[8]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +2044,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Settings) GetLeaseMs() uint32 {
@@ -1884,6 +2313,13 @@ func (x *Settings) GetMaxSwitchWaitS() uint32 {
 	return 0
 }
 
+func (x *Settings) GetRebootTimeoutS() uint32 {
+	if x != nil {
+		return x.RebootTimeoutS
+	}
+	return 0
+}
+
 // PrioritySettings weigh what a job's priority is made of. Each factor is between 0 and 1; the priority is the sum of weight times factor, less
 // the job's nice value, above 2^31.
 type PrioritySettings struct {
@@ -1912,7 +2348,7 @@ type PrioritySettings struct {
 
 func (x *PrioritySettings) Reset() {
 	*x = PrioritySettings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[9]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2360,7 @@ func (x *PrioritySettings) String() string {
 func (*PrioritySettings) ProtoMessage() {}
 
 func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[9]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2373,7 @@ func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrioritySettings.ProtoReflect.Descriptor instead.
 func (*PrioritySettings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PrioritySettings) GetAgeWeight() uint32 {
@@ -2018,7 +2454,7 @@ type Billing struct {
 
 func (x *Billing) Reset() {
 	*x = Billing{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2466,7 @@ func (x *Billing) String() string {
 func (*Billing) ProtoMessage() {}
 
 func (x *Billing) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2479,7 @@ func (x *Billing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Billing.ProtoReflect.Descriptor instead.
 func (*Billing) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Billing) GetCpu() uint32 {
@@ -2080,7 +2516,7 @@ type License struct {
 
 func (x *License) Reset() {
 	*x = License{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2092,7 +2528,7 @@ func (x *License) String() string {
 func (*License) ProtoMessage() {}
 
 func (x *License) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2105,7 +2541,7 @@ func (x *License) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use License.ProtoReflect.Descriptor instead.
 func (*License) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *License) GetName() string {
@@ -2139,7 +2575,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2587,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2600,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Switch) GetName() string {
@@ -2219,7 +2655,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2231,7 +2667,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2244,7 +2680,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HealthCheck) GetName() string {
@@ -2314,7 +2750,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2762,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2775,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Configuration) GetClusterName() string {
@@ -2402,7 +2838,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2850,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2863,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Member) GetId() string {
@@ -2520,7 +2956,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2968,7 @@ func (x *SilentNode) String() string {
 func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2981,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SilentNode) GetNode() uint32 {
@@ -2575,7 +3011,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +3023,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +3036,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListNodesRequest) GetNames() []string {
@@ -2634,7 +3070,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +3082,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +3095,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -2717,7 +3153,7 @@ type UpdateNodesRequest struct {
 
 func (x *UpdateNodesRequest) Reset() {
 	*x = UpdateNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +3165,7 @@ func (x *UpdateNodesRequest) String() string {
 func (*UpdateNodesRequest) ProtoMessage() {}
 
 func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +3178,7 @@ func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UpdateNodesRequest) GetRequestId() string {
@@ -2861,7 +3297,7 @@ type UpdateNodesResponse struct {
 
 func (x *UpdateNodesResponse) Reset() {
 	*x = UpdateNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +3309,7 @@ func (x *UpdateNodesResponse) String() string {
 func (*UpdateNodesResponse) ProtoMessage() {}
 
 func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +3322,7 @@ func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
@@ -2914,7 +3350,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3362,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3375,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetClusterRequest) GetRead() *ReadOptions {
@@ -2978,7 +3414,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3426,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3439,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetClusterResponse) GetConfiguration() *Configuration {
@@ -3099,7 +3535,7 @@ type SchedulerStatus struct {
 
 func (x *SchedulerStatus) Reset() {
 	*x = SchedulerStatus{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3547,7 @@ func (x *SchedulerStatus) String() string {
 func (*SchedulerStatus) ProtoMessage() {}
 
 func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3560,7 @@ func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerStatus.ProtoReflect.Descriptor instead.
 func (*SchedulerStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SchedulerStatus) GetPasses() uint64 {
@@ -3191,7 +3627,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3639,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3652,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ConfigureRequest) GetRequestId() string {
@@ -3253,7 +3689,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3701,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3714,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ConfigureResponse) GetRevision() *Revision {
@@ -3316,7 +3752,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3764,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3777,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ChangeMemberRequest) GetChange() isChangeMemberRequest_Change {
@@ -3455,7 +3891,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3467,7 +3903,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3480,7 +3916,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ChangeMemberResponse) GetMembers() []*Member {
@@ -3514,7 +3950,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3526,7 +3962,7 @@ func (x *PutBlobRequest) String() string {
 func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3539,7 +3975,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutBlobRequest) GetSha256() string {
@@ -3581,7 +4017,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +4029,7 @@ func (x *PutBlobResponse) String() string {
 func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +4042,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PutBlobResponse) GetStored() uint64 {
@@ -3629,7 +4065,7 @@ type GetBlobRequest struct {
 
 func (x *GetBlobRequest) Reset() {
 	*x = GetBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +4077,7 @@ func (x *GetBlobRequest) String() string {
 func (*GetBlobRequest) ProtoMessage() {}
 
 func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +4090,7 @@ func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobRequest.ProtoReflect.Descriptor instead.
 func (*GetBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetBlobRequest) GetSha256() string {
@@ -3682,7 +4118,7 @@ type GetBlobResponse struct {
 
 func (x *GetBlobResponse) Reset() {
 	*x = GetBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +4130,7 @@ func (x *GetBlobResponse) String() string {
 func (*GetBlobResponse) ProtoMessage() {}
 
 func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +4143,7 @@ func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobResponse.ProtoReflect.Descriptor instead.
 func (*GetBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetBlobResponse) GetData() []byte {
@@ -3753,7 +4189,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\aexpires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1b\n" +
 	"\tends_work\x18\n" +
 	" \x01(\bR\bendsWork\x12\x16\n" +
-	"\x06waived\x18\v \x01(\bR\x06waived\"\xd6\x06\n" +
+	"\x06waived\x18\v \x01(\bR\x06waived\"\x89\a\n" +
 	"\bNodeSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\ragent_address\x18\x02 \x01(\tR\fagentAddress\x12!\n" +
@@ -3779,15 +4215,36 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\rthread_stride\x18\x15 \x01(\rR\fthreadStride\x12%\n" +
 	"\x0ekeeper_address\x18\x1e \x01(\tR\rkeeperAddress\x12#\n" +
 	"\rnvlink_domain\x18\x1f \x01(\tR\fnvlinkDomain\x12(\n" +
-	"\rimex_channels\x18  \x01(\rH\x00R\fimexChannels\x88\x01\x01B\x10\n" +
-	"\x0e_imex_channels\"n\n" +
+	"\rimex_channels\x18  \x01(\rH\x00R\fimexChannels\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"can_reboot\x18! \x01(\bH\x01R\tcanReboot\x88\x01\x01B\x10\n" +
+	"\x0e_imex_channelsB\r\n" +
+	"\v_can_reboot\"n\n" +
 	"\tNodeFault\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"\x85\v\n" +
+	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"n\n" +
+	"\fNodeHardware\x12\x12\n" +
+	"\x04cpus\x18\x01 \x01(\rR\x04cpus\x12\x1b\n" +
+	"\tmemory_mb\x18\x02 \x01(\x04R\bmemoryMb\x12-\n" +
+	"\adevices\x18\x03 \x03(\v2\x13.muster.api.v1.GresR\adevices\"f\n" +
+	"\x11HardwareShortfall\x127\n" +
+	"\bexpected\x18\x01 \x01(\v2\x1b.muster.api.v1.NodeHardwareR\bexpected\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xc6\x02\n" +
+	"\n" +
+	"NodeReboot\x120\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x1a.muster.api.v1.RebootStateR\x05state\x12\x12\n" +
+	"\x04asap\x18\x02 \x01(\bR\x04asap\x12=\n" +
+	"\n" +
+	"next_state\x18\x03 \x01(\x0e2\x1e.muster.api.v1.RebootNextStateR\tnextState\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12!\n" +
+	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12=\n" +
+	"\frequest_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestTime\x129\n" +
+	"\n" +
+	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xf1\f\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -3826,7 +4283,13 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0ecpus_lent_mask\x18\x1f \x03(\x04R\fcpusLentMask\x12\x18\n" +
 	"\aresumes\x18  \x01(\rR\aresumes\x12;\n" +
 	"\vresume_time\x18! \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"resumeTime\"\xee\x04\n" +
+	"resumeTime\x12;\n" +
+	"\vremove_time\x18\" \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"removeTime\x121\n" +
+	"\x06reboot\x18# \x01(\v2\x19.muster.api.v1.NodeRebootR\x06reboot\x12>\n" +
+	"\tshortfall\x18$ \x01(\v2 .muster.api.v1.HardwareShortfallR\tshortfall\x12:\n" +
+	"\vdrain_cause\x18% \x01(\x0e2\x19.muster.api.v1.DrainCauseR\n" +
+	"drainCause\"\xee\x04\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -3848,7 +4311,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0eallow_accounts\x18\x0f \x03(\tR\rallowAccounts\x12#\n" +
 	"\rdeny_accounts\x18\x10 \x03(\tR\fdenyAccounts\x12\x1b\n" +
 	"\tallow_qos\x18\x11 \x03(\tR\ballowQos\x12\x1b\n" +
-	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\"\xe5\f\n" +
+	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\"\x8f\r\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -3894,7 +4357,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\blicenses\x18# \x03(\v2\x16.muster.api.v1.LicenseR\blicenses\x121\n" +
 	"\bswitches\x18$ \x03(\v2\x15.muster.api.v1.SwitchR\bswitches\x12$\n" +
 	"\x0emax_array_size\x18% \x01(\rR\fmaxArraySize\x12)\n" +
-	"\x11max_switch_wait_s\x18& \x01(\rR\x0emaxSwitchWaitS\"\xde\x02\n" +
+	"\x11max_switch_wait_s\x18& \x01(\rR\x0emaxSwitchWaitS\x12(\n" +
+	"\x10reboot_timeout_s\x18' \x01(\rR\x0erebootTimeoutS\"\xde\x02\n" +
 	"\x10PrioritySettings\x12\x1d\n" +
 	"\n" +
 	"age_weight\x18\x01 \x01(\rR\tageWeight\x12\x1a\n" +
@@ -4049,7 +4513,21 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x1eCONDITION_SEVERITY_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17CONDITION_SEVERITY_INFO\x10\x01\x12\x1f\n" +
 	"\x1bCONDITION_SEVERITY_DEGRADED\x10\x02\x12\x1d\n" +
-	"\x19CONDITION_SEVERITY_FAILED\x10\x03*\xa5\x01\n" +
+	"\x19CONDITION_SEVERITY_FAILED\x10\x03*[\n" +
+	"\n" +
+	"DrainCause\x12\x1b\n" +
+	"\x17DRAIN_CAUSE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14DRAIN_CAUSE_HARDWARE\x10\x01\x12\x16\n" +
+	"\x12DRAIN_CAUSE_REBOOT\x10\x02*|\n" +
+	"\vRebootState\x12\x1c\n" +
+	"\x18REBOOT_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16REBOOT_STATE_REQUESTED\x10\x01\x12\x17\n" +
+	"\x13REBOOT_STATE_ISSUED\x10\x02\x12\x1a\n" +
+	"\x16REBOOT_STATE_TIMED_OUT\x10\x03*n\n" +
+	"\x0fRebootNextState\x12!\n" +
+	"\x1dREBOOT_NEXT_STATE_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18REBOOT_NEXT_STATE_RESUME\x10\x01\x12\x1a\n" +
+	"\x16REBOOT_NEXT_STATE_DOWN\x10\x02*\xa5\x01\n" +
 	"\tCheckTime\x12\x1a\n" +
 	"\x16CHECK_TIME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CHECK_TIME_PERIODIC\x10\x01\x12\x19\n" +
@@ -4085,123 +4563,139 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_cluster_proto_rawDescData
 }
 
-var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
-	(CheckTime)(0),                // 2: muster.api.v1.CheckTime
-	(PreemptMode)(0),              // 3: muster.api.v1.PreemptMode
-	(*Gpu)(nil),                   // 4: muster.api.v1.Gpu
-	(*Gres)(nil),                  // 5: muster.api.v1.Gres
-	(*Condition)(nil),             // 6: muster.api.v1.Condition
-	(*NodeSpec)(nil),              // 7: muster.api.v1.NodeSpec
-	(*NodeFault)(nil),             // 8: muster.api.v1.NodeFault
-	(*Instance)(nil),              // 9: muster.api.v1.Instance
-	(*Node)(nil),                  // 10: muster.api.v1.Node
-	(*Partition)(nil),             // 11: muster.api.v1.Partition
-	(*Settings)(nil),              // 12: muster.api.v1.Settings
-	(*PrioritySettings)(nil),      // 13: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 14: muster.api.v1.Billing
-	(*License)(nil),               // 15: muster.api.v1.License
-	(*Switch)(nil),                // 16: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 17: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 18: muster.api.v1.Configuration
-	(*Member)(nil),                // 19: muster.api.v1.Member
-	(*SilentNode)(nil),            // 20: muster.api.v1.SilentNode
-	(*ListNodesRequest)(nil),      // 21: muster.api.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),     // 22: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 23: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 24: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 25: muster.api.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),    // 26: muster.api.v1.GetClusterResponse
-	(*SchedulerStatus)(nil),       // 27: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 28: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 29: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 30: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 31: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 32: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 33: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 34: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 35: muster.api.v1.GetBlobResponse
-	nil,                           // 36: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
-	(*Revision)(nil),              // 38: muster.api.v1.Revision
-	(*GresShare)(nil),             // 39: muster.api.v1.GresShare
-	(*RecoveryRule)(nil),          // 40: muster.api.v1.RecoveryRule
-	(*ReadOptions)(nil),           // 41: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 42: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 43: muster.api.v1.ErrorDetail
+	(DrainCause)(0),               // 2: muster.api.v1.DrainCause
+	(RebootState)(0),              // 3: muster.api.v1.RebootState
+	(RebootNextState)(0),          // 4: muster.api.v1.RebootNextState
+	(CheckTime)(0),                // 5: muster.api.v1.CheckTime
+	(PreemptMode)(0),              // 6: muster.api.v1.PreemptMode
+	(*Gpu)(nil),                   // 7: muster.api.v1.Gpu
+	(*Gres)(nil),                  // 8: muster.api.v1.Gres
+	(*Condition)(nil),             // 9: muster.api.v1.Condition
+	(*NodeSpec)(nil),              // 10: muster.api.v1.NodeSpec
+	(*NodeFault)(nil),             // 11: muster.api.v1.NodeFault
+	(*Instance)(nil),              // 12: muster.api.v1.Instance
+	(*NodeHardware)(nil),          // 13: muster.api.v1.NodeHardware
+	(*HardwareShortfall)(nil),     // 14: muster.api.v1.HardwareShortfall
+	(*NodeReboot)(nil),            // 15: muster.api.v1.NodeReboot
+	(*Node)(nil),                  // 16: muster.api.v1.Node
+	(*Partition)(nil),             // 17: muster.api.v1.Partition
+	(*Settings)(nil),              // 18: muster.api.v1.Settings
+	(*PrioritySettings)(nil),      // 19: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 20: muster.api.v1.Billing
+	(*License)(nil),               // 21: muster.api.v1.License
+	(*Switch)(nil),                // 22: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 23: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 24: muster.api.v1.Configuration
+	(*Member)(nil),                // 25: muster.api.v1.Member
+	(*SilentNode)(nil),            // 26: muster.api.v1.SilentNode
+	(*ListNodesRequest)(nil),      // 27: muster.api.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),     // 28: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 29: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 30: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 31: muster.api.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),    // 32: muster.api.v1.GetClusterResponse
+	(*SchedulerStatus)(nil),       // 33: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 34: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 35: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 36: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 37: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 38: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 39: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 40: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 41: muster.api.v1.GetBlobResponse
+	nil,                           // 42: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 43: google.protobuf.Timestamp
+	(*Revision)(nil),              // 44: muster.api.v1.Revision
+	(*GresShare)(nil),             // 45: muster.api.v1.GresShare
+	(*RecoveryRule)(nil),          // 46: muster.api.v1.RecoveryRule
+	(*ReadOptions)(nil),           // 47: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 48: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 49: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	37, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	37, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
-	4,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	37, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
-	5,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	37, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
-	38, // 7: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
-	7,  // 8: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
-	9,  // 9: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
-	0,  // 10: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	37, // 11: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	37, // 12: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	37, // 13: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
-	6,  // 14: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	39, // 15: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
-	8,  // 16: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	37, // 17: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	3,  // 18: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	17, // 19: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	40, // 20: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	13, // 21: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	3,  // 22: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	15, // 23: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	16, // 24: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	14, // 25: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	2,  // 26: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 27: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	11, // 28: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	12, // 29: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	41, // 30: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	10, // 31: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	11, // 32: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	42, // 33: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	20, // 34: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	43, // 35: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	38, // 36: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	41, // 37: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	18, // 38: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	19, // 39: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	42, // 40: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	27, // 41: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	36, // 42: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	37, // 43: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	18, // 44: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	38, // 45: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	38, // 46: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	19, // 47: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	19, // 48: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	21, // 49: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	23, // 50: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	25, // 51: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	28, // 52: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	30, // 53: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	32, // 54: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	34, // 55: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	22, // 56: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	24, // 57: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	26, // 58: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	29, // 59: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	31, // 60: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	33, // 61: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	35, // 62: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	56, // [56:63] is the sub-list for method output_type
-	49, // [49:56] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	43, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	43, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	7,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
+	43, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	8,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
+	43, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	8,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
+	13, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
+	3,  // 9: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
+	4,  // 10: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
+	43, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	43, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	44, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	10, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
+	12, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
+	0,  // 16: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
+	43, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	43, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	43, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	9,  // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
+	45, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	11, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
+	43, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	43, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	15, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
+	14, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
+	2,  // 27: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
+	6,  // 28: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	23, // 29: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	46, // 30: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	19, // 31: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,  // 32: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	21, // 33: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	22, // 34: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	20, // 35: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 36: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 37: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	17, // 38: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	18, // 39: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	47, // 40: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	16, // 41: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	17, // 42: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	48, // 43: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	26, // 44: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	49, // 45: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	44, // 46: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	47, // 47: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	24, // 48: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	25, // 49: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	48, // 50: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	33, // 51: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	42, // 52: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	43, // 53: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	24, // 54: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	44, // 55: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	44, // 56: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	25, // 57: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	25, // 58: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	27, // 59: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	29, // 60: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	31, // 61: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	34, // 62: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	36, // 63: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	38, // 64: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	40, // 65: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	28, // 66: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	30, // 67: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	32, // 68: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	35, // 69: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	37, // 70: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	39, // 71: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	41, // 72: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	66, // [66:73] is the sub-list for method output_type
+	59, // [59:66] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_muster_api_v1_cluster_proto_init() }
@@ -4213,13 +4707,13 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_job_proto_init()
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[19].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[22].OneofWrappers = []any{
 		(*UpdateNodesRequest_Drain)(nil),
 		(*UpdateNodesRequest_Resume)(nil),
 		(*UpdateNodesRequest_Down)(nil),
 		(*UpdateNodesRequest_Fenced)(nil),
 	}
-	file_muster_api_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{
 		(*ChangeMemberRequest_AddLearner)(nil),
 		(*ChangeMemberRequest_Promote)(nil),
 		(*ChangeMemberRequest_Remove)(nil),
@@ -4231,8 +4725,8 @@ func file_muster_api_v1_cluster_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   33,
+			NumEnums:      7,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -124,6 +124,7 @@ type Command struct {
 	//	*Command_ChangeReservation
 	//	*Command_PublishOutputs
 	//	*Command_ChangeBackups
+	//	*Command_AdministerNodes
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -503,6 +504,15 @@ func (x *Command) GetChangeBackups() *ChangeBackups {
 	return nil
 }
 
+func (x *Command) GetAdministerNodes() *AdministerNodes {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AdministerNodes); ok {
+			return x.AdministerNodes
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -667,6 +677,11 @@ type Command_ChangeBackups struct {
 	ChangeBackups *ChangeBackups `protobuf:"bytes,70,opt,name=change_backups,json=changeBackups,proto3,oneof"`
 }
 
+type Command_AdministerNodes struct {
+	// Remove or reboot nodes, or accept their hardware.
+	AdministerNodes *AdministerNodes `protobuf:"bytes,71,opt,name=administer_nodes,json=administerNodes,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -730,6 +745,8 @@ func (*Command_ChangeReservation) isCommand_Op() {}
 func (*Command_PublishOutputs) isCommand_Op() {}
 
 func (*Command_ChangeBackups) isCommand_Op() {}
+
+func (*Command_AdministerNodes) isCommand_Op() {}
 
 // Result is the answer to one command, in the same order.
 type Result struct {
@@ -2832,9 +2849,11 @@ type JoinNode struct {
 	// Attempts the agent still has, to be compared with the state; the highest job id protects ids after a recovery.
 	HighestJobId uint32 `protobuf:"varint,4,opt,name=highest_job_id,json=highestJobId,proto3" json:"highest_job_id,omitempty"`
 	// Epoch that another instance than the node's follows on; refused if the node has another one.
-	AfterEpoch    *uint32 `protobuf:"varint,5,opt,name=after_epoch,json=afterEpoch,proto3,oneof" json:"after_epoch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AfterEpoch *uint32 `protobuf:"varint,5,opt,name=after_epoch,json=afterEpoch,proto3,oneof" json:"after_epoch,omitempty"`
+	// Why the reboot program failed, if the agent ran it for the reboot that is issued (feature level 8).
+	RebootFailureMessage string `protobuf:"bytes,6,opt,name=reboot_failure_message,json=rebootFailureMessage,proto3" json:"reboot_failure_message,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *JoinNode) Reset() {
@@ -2900,6 +2919,13 @@ func (x *JoinNode) GetAfterEpoch() uint32 {
 		return *x.AfterEpoch
 	}
 	return 0
+}
+
+func (x *JoinNode) GetRebootFailureMessage() string {
+	if x != nil {
+		return x.RebootFailureMessage
+	}
+	return ""
 }
 
 // LoseNode declares a node lost: its epoch rises and its attempts end.
@@ -3415,6 +3441,127 @@ func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
 	return nil
 }
 
+// AdministerNodes carries a request of NodeAdminService; its request_id is empty here.
+type AdministerNodes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request.
+	//
+	// Types that are valid to be assigned to Request:
+	//
+	//	*AdministerNodes_Remove
+	//	*AdministerNodes_Reboot
+	//	*AdministerNodes_CancelReboot
+	//	*AdministerNodes_AcceptHardware
+	Request       isAdministerNodes_Request `protobuf_oneof:"request"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdministerNodes) Reset() {
+	*x = AdministerNodes{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdministerNodes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdministerNodes) ProtoMessage() {}
+
+func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
+func (*AdministerNodes) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *AdministerNodes) GetRemove() *v1.RemoveNodesRequest {
+	if x != nil {
+		if x, ok := x.Request.(*AdministerNodes_Remove); ok {
+			return x.Remove
+		}
+	}
+	return nil
+}
+
+func (x *AdministerNodes) GetReboot() *v1.RebootNodesRequest {
+	if x != nil {
+		if x, ok := x.Request.(*AdministerNodes_Reboot); ok {
+			return x.Reboot
+		}
+	}
+	return nil
+}
+
+func (x *AdministerNodes) GetCancelReboot() *v1.CancelRebootRequest {
+	if x != nil {
+		if x, ok := x.Request.(*AdministerNodes_CancelReboot); ok {
+			return x.CancelReboot
+		}
+	}
+	return nil
+}
+
+func (x *AdministerNodes) GetAcceptHardware() *v1.AcceptHardwareRequest {
+	if x != nil {
+		if x, ok := x.Request.(*AdministerNodes_AcceptHardware); ok {
+			return x.AcceptHardware
+		}
+	}
+	return nil
+}
+
+type isAdministerNodes_Request interface {
+	isAdministerNodes_Request()
+}
+
+type AdministerNodes_Remove struct {
+	// Retire nodes.
+	Remove *v1.RemoveNodesRequest `protobuf:"bytes,1,opt,name=remove,proto3,oneof"`
+}
+
+type AdministerNodes_Reboot struct {
+	// Reboot nodes once they are idle.
+	Reboot *v1.RebootNodesRequest `protobuf:"bytes,2,opt,name=reboot,proto3,oneof"`
+}
+
+type AdministerNodes_CancelReboot struct {
+	// Withdraw reboots.
+	CancelReboot *v1.CancelRebootRequest `protobuf:"bytes,3,opt,name=cancel_reboot,json=cancelReboot,proto3,oneof"`
+}
+
+type AdministerNodes_AcceptHardware struct {
+	// Accept the hardware that nodes have.
+	AcceptHardware *v1.AcceptHardwareRequest `protobuf:"bytes,4,opt,name=accept_hardware,json=acceptHardware,proto3,oneof"`
+}
+
+func (*AdministerNodes_Remove) isAdministerNodes_Request() {}
+
+func (*AdministerNodes_Reboot) isAdministerNodes_Request() {}
+
+func (*AdministerNodes_CancelReboot) isAdministerNodes_Request() {}
+
+func (*AdministerNodes_AcceptHardware) isAdministerNodes_Request() {}
+
 // Configure replaces the configuration.
 type Configure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3430,7 +3577,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3589,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3602,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -3490,7 +3637,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3649,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3662,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -3538,7 +3685,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3697,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3710,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -3591,7 +3738,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3750,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3763,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -3639,7 +3786,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3798,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3811,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -3692,7 +3839,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3851,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3864,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -3742,7 +3889,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3901,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3914,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -3806,7 +3953,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3818,7 +3965,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3831,7 +3978,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -3866,7 +4013,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3878,7 +4025,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3891,7 +4038,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -3916,7 +4063,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3928,7 +4075,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3941,7 +4088,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -3982,7 +4129,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4141,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4154,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -4063,7 +4210,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4075,7 +4222,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4088,7 +4235,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Entry) GetKey() string {
@@ -4247,7 +4394,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4406,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4419,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4333,7 +4480,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4492,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4505,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -4441,7 +4588,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4453,7 +4600,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4466,7 +4613,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -4573,7 +4720,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4585,7 +4732,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4598,7 +4745,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -4836,7 +4983,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +4995,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +5008,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -4900,7 +5047,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +5059,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5072,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -4966,7 +5113,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4978,7 +5125,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4991,7 +5138,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5033,7 +5180,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5192,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5205,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -5072,9 +5219,9 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x98\x12\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xe5\x12\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -5124,7 +5271,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0fchange_accounts\x18, \x01(\v2\x1d.muster.log.v1.ChangeAccountsH\x00R\x0echangeAccounts\x12Q\n" +
 	"\x12change_reservation\x18- \x01(\v2 .muster.log.v1.ChangeReservationH\x00R\x11changeReservation\x12H\n" +
 	"\x0fpublish_outputs\x18. \x01(\v2\x1d.muster.log.v1.PublishOutputsH\x00R\x0epublishOutputs\x12E\n" +
-	"\x0echange_backups\x18F \x01(\v2\x1c.muster.log.v1.ChangeBackupsH\x00R\rchangeBackupsB\x04\n" +
+	"\x0echange_backups\x18F \x01(\v2\x1c.muster.log.v1.ChangeBackupsH\x00R\rchangeBackups\x12K\n" +
+	"\x10administer_nodes\x18G \x01(\v2\x1e.muster.log.v1.AdministerNodesH\x00R\x0fadministerNodesB\x04\n" +
 	"\x02op\"\xb5\x03\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
@@ -5311,7 +5459,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"conditions\x18\x04 \x03(\v2\x18.muster.api.v1.ConditionR\n" +
 	"conditions\x12\x16\n" +
-	"\x06tested\x18\x05 \x01(\bR\x06tested\"\xe7\x01\n" +
+	"\x06tested\x18\x05 \x01(\bR\x06tested\"\x9d\x02\n" +
 	"\bJoinNode\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x1d\n" +
@@ -5319,7 +5467,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"takes_over\x18\x03 \x01(\bR\ttakesOver\x12$\n" +
 	"\x0ehighest_job_id\x18\x04 \x01(\rR\fhighestJobId\x12$\n" +
 	"\vafter_epoch\x18\x05 \x01(\rH\x00R\n" +
-	"afterEpoch\x88\x01\x01B\x0e\n" +
+	"afterEpoch\x88\x01\x01\x124\n" +
+	"\x16reboot_failure_message\x18\x06 \x01(\tR\x14rebootFailureMessageB\x0e\n" +
 	"\f_after_epoch\"P\n" +
 	"\bLoseNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
@@ -5355,7 +5504,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\fpreempted_by\x18\x06 \x01(\rR\vpreemptedBy\x12\x1a\n" +
 	"\bwithdraw\x18\a \x01(\bR\bwithdraw\"J\n" +
 	"\vUpdateNodes\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.UpdateNodesRequestR\arequest\"\xc6\x01\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.UpdateNodesRequestR\arequest\"\xb2\x02\n" +
+	"\x0fAdministerNodes\x12;\n" +
+	"\x06remove\x18\x01 \x01(\v2!.muster.api.v1.RemoveNodesRequestH\x00R\x06remove\x12;\n" +
+	"\x06reboot\x18\x02 \x01(\v2!.muster.api.v1.RebootNodesRequestH\x00R\x06reboot\x12I\n" +
+	"\rcancel_reboot\x18\x03 \x01(\v2\".muster.api.v1.CancelRebootRequestH\x00R\fcancelReboot\x12O\n" +
+	"\x0faccept_hardware\x18\x04 \x01(\v2$.muster.api.v1.AcceptHardwareRequestH\x00R\x0eacceptHardwareB\t\n" +
+	"\arequest\"\xc6\x01\n" +
 	"\tConfigure\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x123\n" +
 	"\bexpected\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\x12@\n" +
@@ -5483,7 +5638,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -5521,75 +5676,80 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*ReleaseNodes)(nil),                // 33: muster.log.v1.ReleaseNodes
 	(*NoticeAttempt)(nil),               // 34: muster.log.v1.NoticeAttempt
 	(*UpdateNodes)(nil),                 // 35: muster.log.v1.UpdateNodes
-	(*Configure)(nil),                   // 36: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 37: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 38: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 39: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 40: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 41: muster.log.v1.ExplainJobs
-	(*JobReason)(nil),                   // 42: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 43: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 44: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 45: muster.log.v1.ChangeReservation
-	(*PublishOutputs)(nil),              // 46: muster.log.v1.PublishOutputs
-	(*Entry)(nil),                       // 47: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 48: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 49: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 50: muster.log.v1.Cluster
-	(*Record)(nil),                      // 51: muster.log.v1.Record
-	(*Ledger)(nil),                      // 52: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 53: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 54: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 55: muster.log.v1.SnapshotTrailer
-	(*timestamppb.Timestamp)(nil),       // 56: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 57: muster.api.v1.Principal
-	(*ChangeBackups)(nil),               // 58: muster.log.v1.ChangeBackups
-	(*v1.ErrorDetail)(nil),              // 59: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 60: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 61: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 62: muster.api.v1.Configuration
-	(*v1.JobSpec)(nil),                  // 63: muster.api.v1.JobSpec
-	(*v1.ArrayElements)(nil),            // 64: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 65: muster.api.v1.UpdateJobRequest
-	(*v1.Placement)(nil),                // 66: muster.api.v1.Placement
-	(*v1.Fence)(nil),                    // 67: muster.api.v1.Fence
-	(*v1.PreparedNode)(nil),             // 68: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 69: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 70: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 71: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 72: muster.api.v1.StepState
-	(*v1.Checkpoint)(nil),               // 73: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 74: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 75: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 76: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 77: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 78: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 79: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 80: muster.api.v1.NodeSpec
-	(*v1.UpdateCheckpointRequest)(nil),  // 81: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 82: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 83: muster.api.v1.UpdateNodesRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 84: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 85: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 86: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 87: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 88: muster.api.v1.ChangeReservationRequest
-	(*v1.Account)(nil),                  // 89: muster.api.v1.Account
-	(*v1.User)(nil),                     // 90: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 91: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 92: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 93: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 94: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 95: muster.api.v1.ConfigurationHistory
-	(*v1.Job)(nil),                      // 96: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 97: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 98: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 99: muster.api.v1.Node
+	(*AdministerNodes)(nil),             // 36: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 37: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 38: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 39: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 40: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 41: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 42: muster.log.v1.ExplainJobs
+	(*JobReason)(nil),                   // 43: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 44: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 45: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 46: muster.log.v1.ChangeReservation
+	(*PublishOutputs)(nil),              // 47: muster.log.v1.PublishOutputs
+	(*Entry)(nil),                       // 48: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 49: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 50: muster.log.v1.BlobRecord
+	(*Cluster)(nil),                     // 51: muster.log.v1.Cluster
+	(*Record)(nil),                      // 52: muster.log.v1.Record
+	(*Ledger)(nil),                      // 53: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 54: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 55: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 56: muster.log.v1.SnapshotTrailer
+	(*timestamppb.Timestamp)(nil),       // 57: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 58: muster.api.v1.Principal
+	(*ChangeBackups)(nil),               // 59: muster.log.v1.ChangeBackups
+	(*v1.ErrorDetail)(nil),              // 60: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 61: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 62: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 63: muster.api.v1.Configuration
+	(*v1.JobSpec)(nil),                  // 64: muster.api.v1.JobSpec
+	(*v1.ArrayElements)(nil),            // 65: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 66: muster.api.v1.UpdateJobRequest
+	(*v1.Placement)(nil),                // 67: muster.api.v1.Placement
+	(*v1.Fence)(nil),                    // 68: muster.api.v1.Fence
+	(*v1.PreparedNode)(nil),             // 69: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 70: muster.api.v1.JobStorage
+	(v1.FailureClass)(0),                // 71: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 72: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 73: muster.api.v1.StepState
+	(*v1.Checkpoint)(nil),               // 74: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 75: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 76: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 77: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 78: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 79: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 80: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 81: muster.api.v1.NodeSpec
+	(*v1.UpdateCheckpointRequest)(nil),  // 82: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 83: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 84: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 85: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 86: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 87: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 88: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 89: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 90: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 91: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 92: muster.api.v1.WaitReason
+	(*v1.ChangeReservationRequest)(nil), // 93: muster.api.v1.ChangeReservationRequest
+	(*v1.Account)(nil),                  // 94: muster.api.v1.Account
+	(*v1.User)(nil),                     // 95: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 96: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 97: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 98: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 99: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 100: muster.api.v1.ConfigurationHistory
+	(*v1.Job)(nil),                      // 101: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 102: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 103: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 104: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	56,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	57,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	57,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	58,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
 	7,   // 3: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	9,   // 4: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	10,  // 5: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -5604,13 +5764,13 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	28,  // 14: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
 	29,  // 15: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
 	35,  // 16: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	36,  // 17: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	37,  // 18: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	38,  // 19: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	39,  // 20: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	40,  // 21: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	41,  // 22: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	43,  // 23: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	37,  // 17: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	38,  // 18: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	39,  // 19: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	40,  // 20: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	41,  // 21: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	42,  // 22: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	44,  // 23: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
 	3,   // 24: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
 	26,  // 25: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
 	30,  // 26: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
@@ -5618,120 +5778,125 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	32,  // 28: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
 	33,  // 29: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
 	34,  // 30: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	44,  // 31: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	45,  // 32: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	46,  // 33: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	58,  // 34: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	59,  // 35: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	60,  // 36: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	61,  // 37: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	59,  // 38: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	62,  // 39: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	6,   // 40: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	56,  // 41: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	60,  // 42: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	4,   // 43: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	56,  // 44: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	5,   // 45: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	5,   // 46: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	63,  // 47: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	8,   // 48: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	64,  // 49: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	65,  // 50: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	60,  // 51: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	66,  // 52: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	66,  // 53: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	67,  // 54: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	68,  // 55: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 56: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	69,  // 57: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	67,  // 58: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	70,  // 59: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	56,  // 60: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	71,  // 61: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 62: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	67,  // 63: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	68,  // 64: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	67,  // 65: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	72,  // 66: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	67,  // 67: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 68: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 69: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 70: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 71: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 72: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 73: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	73,  // 74: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	74,  // 75: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	56,  // 76: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	75,  // 77: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	76,  // 78: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	77,  // 79: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	77,  // 80: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	78,  // 81: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 82: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	78,  // 83: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	79,  // 84: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	80,  // 85: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	78,  // 86: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	73,  // 87: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	81,  // 88: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	67,  // 89: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	82,  // 90: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	83,  // 91: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	62,  // 92: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	60,  // 93: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	84,  // 94: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	85,  // 95: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	86,  // 96: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	42,  // 97: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	87,  // 98: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	56,  // 99: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	84,  // 100: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	88,  // 101: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	60,  // 102: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	60,  // 103: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	89,  // 104: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	90,  // 105: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	91,  // 106: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	92,  // 107: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	93,  // 108: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	94,  // 109: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	95,  // 110: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	57,  // 111: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 112: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	56,  // 113: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	56,  // 114: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	60,  // 115: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	62,  // 116: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	60,  // 117: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	56,  // 118: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	60,  // 119: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	56,  // 120: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 121: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 122: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	54,  // 123: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	50,  // 124: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	96,  // 125: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	97,  // 126: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	98,  // 127: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	99,  // 128: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	86,  // 129: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	49,  // 130: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	48,  // 131: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	55,  // 132: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	53,  // 133: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	52,  // 134: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	47,  // 135: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	60,  // 136: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	73,  // 137: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	60,  // 138: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	60,  // 139: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	140, // [140:140] is the sub-list for method output_type
-	140, // [140:140] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	45,  // 31: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	46,  // 32: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	47,  // 33: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	59,  // 34: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	36,  // 35: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	60,  // 36: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	61,  // 37: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	62,  // 38: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	60,  // 39: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	63,  // 40: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	6,   // 41: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	57,  // 42: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	61,  // 43: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	4,   // 44: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	57,  // 45: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	5,   // 46: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	5,   // 47: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	64,  // 48: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	8,   // 49: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	65,  // 50: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	66,  // 51: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	61,  // 52: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	67,  // 53: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	67,  // 54: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	68,  // 55: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	69,  // 56: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 57: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	70,  // 58: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	68,  // 59: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	71,  // 60: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	57,  // 61: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	72,  // 62: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 63: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	68,  // 64: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	69,  // 65: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	68,  // 66: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	73,  // 67: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	68,  // 68: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 69: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 70: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 71: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 72: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 73: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 74: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	74,  // 75: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	75,  // 76: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	57,  // 77: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	76,  // 78: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	77,  // 79: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	78,  // 80: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	78,  // 81: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	79,  // 82: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 83: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	79,  // 84: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	80,  // 85: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	81,  // 86: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	79,  // 87: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	74,  // 88: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	82,  // 89: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	68,  // 90: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	83,  // 91: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	84,  // 92: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	85,  // 93: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	86,  // 94: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	87,  // 95: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	88,  // 96: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	63,  // 97: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	61,  // 98: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	89,  // 99: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	90,  // 100: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	91,  // 101: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	43,  // 102: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	92,  // 103: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	57,  // 104: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	89,  // 105: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	93,  // 106: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	61,  // 107: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	61,  // 108: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	94,  // 109: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	95,  // 110: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	96,  // 111: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	97,  // 112: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	98,  // 113: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	99,  // 114: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	100, // 115: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	58,  // 116: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 117: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	57,  // 118: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	57,  // 119: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	61,  // 120: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	63,  // 121: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	61,  // 122: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	57,  // 123: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	61,  // 124: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	57,  // 125: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 126: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 127: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	55,  // 128: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	51,  // 129: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	101, // 130: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	102, // 131: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	103, // 132: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	104, // 133: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	91,  // 134: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	50,  // 135: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	49,  // 136: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	56,  // 137: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	54,  // 138: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	53,  // 139: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	48,  // 140: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	61,  // 141: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	74,  // 142: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	61,  // 143: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	61,  // 144: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	145, // [145:145] is the sub-list for method output_type
+	145, // [145:145] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -5773,6 +5938,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ChangeReservation)(nil),
 		(*Command_PublishOutputs)(nil),
 		(*Command_ChangeBackups)(nil),
+		(*Command_AdministerNodes)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
@@ -5787,7 +5953,13 @@ func file_muster_log_v1_log_proto_init() {
 	file_muster_log_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[47].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{
+		(*AdministerNodes_Remove)(nil),
+		(*AdministerNodes_Reboot)(nil),
+		(*AdministerNodes_CancelReboot)(nil),
+		(*AdministerNodes_AcceptHardware)(nil),
+	}
+	file_muster_log_v1_log_proto_msgTypes[48].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -5796,7 +5968,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_Backups)(nil),
 		(*Entry_ConfigurationHistory)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[51].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[52].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -5817,7 +5989,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

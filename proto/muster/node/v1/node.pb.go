@@ -210,7 +210,9 @@ type JoinRequest struct {
 	// late from an instance that is over names an epoch that is over, too, and changes nothing.
 	AfterEpoch *uint32 `protobuf:"varint,4,opt,name=after_epoch,json=afterEpoch,proto3,oneof" json:"after_epoch,omitempty"`
 	// The newest position that the agent has seen; unset if it belongs to no cluster yet.
-	Position      *v11.Position `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
+	Position *v11.Position `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
+	// The reboot that the agent was told of last, if its program failed.
+	RebootFailure *RebootFailure `protobuf:"bytes,6,opt,name=reboot_failure,json=rebootFailure,proto3" json:"reboot_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +282,68 @@ func (x *JoinRequest) GetPosition() *v11.Position {
 	return nil
 }
 
+func (x *JoinRequest) GetRebootFailure() *RebootFailure {
+	if x != nil {
+		return x.RebootFailure
+	}
+	return nil
+}
+
+// RebootFailure reports that the reboot program failed.
+type RebootFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Epoch of the JoinResponse that ordered the reboot.
+	Epoch uint32 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The exit status and the end of the program's output.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RebootFailure) Reset() {
+	*x = RebootFailure{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RebootFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RebootFailure) ProtoMessage() {}
+
+func (x *RebootFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RebootFailure.ProtoReflect.Descriptor instead.
+func (*RebootFailure) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RebootFailure) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *RebootFailure) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // JoinResponse admits an agent.
 type JoinResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -300,14 +364,17 @@ type JoinResponse struct {
 	// Position of the cluster after the join.
 	Position *v11.Position `protobuf:"bytes,8,opt,name=position,proto3" json:"position,omitempty"`
 	// Feature level at which it joined. Parts of its specification that need a higher one were dropped.
-	FeatureLevel  uint32 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	FeatureLevel uint32 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// The node has not joined: run the reboot program, once for this epoch, and keep asking to join. Only for agents with
+	// NodeSpec.can_reboot.
+	Reboot        bool `protobuf:"varint,10,opt,name=reboot,proto3" json:"reboot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[1]
+	mi := &file_muster_node_v1_node_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -319,7 +386,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[1]
+	mi := &file_muster_node_v1_node_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -332,7 +399,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{1}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *JoinResponse) GetNumber() uint32 {
@@ -398,6 +465,13 @@ func (x *JoinResponse) GetFeatureLevel() uint32 {
 	return 0
 }
 
+func (x *JoinResponse) GetReboot() bool {
+	if x != nil {
+		return x.Reboot
+	}
+	return false
+}
+
 // ActualStep is a step as it is on the node.
 type ActualStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -419,7 +493,7 @@ type ActualStep struct {
 
 func (x *ActualStep) Reset() {
 	*x = ActualStep{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[2]
+	mi := &file_muster_node_v1_node_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -431,7 +505,7 @@ func (x *ActualStep) String() string {
 func (*ActualStep) ProtoMessage() {}
 
 func (x *ActualStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[2]
+	mi := &file_muster_node_v1_node_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -444,7 +518,7 @@ func (x *ActualStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActualStep.ProtoReflect.Descriptor instead.
 func (*ActualStep) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{2}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ActualStep) GetStepId() uint32 {
@@ -503,7 +577,7 @@ type StepFailure struct {
 
 func (x *StepFailure) Reset() {
 	*x = StepFailure{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[3]
+	mi := &file_muster_node_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +589,7 @@ func (x *StepFailure) String() string {
 func (*StepFailure) ProtoMessage() {}
 
 func (x *StepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[3]
+	mi := &file_muster_node_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +602,7 @@ func (x *StepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
 func (*StepFailure) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StepFailure) GetSentence() string {
@@ -568,7 +642,7 @@ type ActualAttempt struct {
 
 func (x *ActualAttempt) Reset() {
 	*x = ActualAttempt{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[4]
+	mi := &file_muster_node_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +654,7 @@ func (x *ActualAttempt) String() string {
 func (*ActualAttempt) ProtoMessage() {}
 
 func (x *ActualAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[4]
+	mi := &file_muster_node_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +667,7 @@ func (x *ActualAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActualAttempt.ProtoReflect.Descriptor instead.
 func (*ActualAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ActualAttempt) GetJobId() uint32 {
@@ -666,7 +740,7 @@ type PeerQuestion struct {
 
 func (x *PeerQuestion) Reset() {
 	*x = PeerQuestion{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[5]
+	mi := &file_muster_node_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +752,7 @@ func (x *PeerQuestion) String() string {
 func (*PeerQuestion) ProtoMessage() {}
 
 func (x *PeerQuestion) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[5]
+	mi := &file_muster_node_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +765,7 @@ func (x *PeerQuestion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerQuestion.ProtoReflect.Descriptor instead.
 func (*PeerQuestion) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PeerQuestion) GetNode() uint32 {
@@ -755,7 +829,7 @@ type PeerFinding struct {
 
 func (x *PeerFinding) Reset() {
 	*x = PeerFinding{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[6]
+	mi := &file_muster_node_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +841,7 @@ func (x *PeerFinding) String() string {
 func (*PeerFinding) ProtoMessage() {}
 
 func (x *PeerFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[6]
+	mi := &file_muster_node_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +854,7 @@ func (x *PeerFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFinding.ProtoReflect.Descriptor instead.
 func (*PeerFinding) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PeerFinding) GetNode() uint32 {
@@ -836,7 +910,7 @@ type PeerBook struct {
 
 func (x *PeerBook) Reset() {
 	*x = PeerBook{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[7]
+	mi := &file_muster_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +922,7 @@ func (x *PeerBook) String() string {
 func (*PeerBook) ProtoMessage() {}
 
 func (x *PeerBook) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[7]
+	mi := &file_muster_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +935,7 @@ func (x *PeerBook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerBook.ProtoReflect.Descriptor instead.
 func (*PeerBook) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeerBook) GetVersion() uint64 {
@@ -905,7 +979,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[8]
+	mi := &file_muster_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +991,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[8]
+	mi := &file_muster_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1004,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Peer) GetName() string {
@@ -988,7 +1062,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[9]
+	mi := &file_muster_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1074,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[9]
+	mi := &file_muster_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1087,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SyncRequest) GetNode() uint32 {
@@ -1143,7 +1217,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[10]
+	mi := &file_muster_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1229,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[10]
+	mi := &file_muster_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1242,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Grant) GetSequence() uint64 {
@@ -1217,7 +1291,7 @@ type DesiredStep struct {
 
 func (x *DesiredStep) Reset() {
 	*x = DesiredStep{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	mi := &file_muster_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1303,7 @@ func (x *DesiredStep) String() string {
 func (*DesiredStep) ProtoMessage() {}
 
 func (x *DesiredStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	mi := &file_muster_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1316,7 @@ func (x *DesiredStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredStep.ProtoReflect.Descriptor instead.
 func (*DesiredStep) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DesiredStep) GetStep() *v1.Step {
@@ -1318,7 +1392,7 @@ type DesiredComponent struct {
 
 func (x *DesiredComponent) Reset() {
 	*x = DesiredComponent{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[12]
+	mi := &file_muster_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1404,7 @@ func (x *DesiredComponent) String() string {
 func (*DesiredComponent) ProtoMessage() {}
 
 func (x *DesiredComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[12]
+	mi := &file_muster_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1417,7 @@ func (x *DesiredComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredComponent.ProtoReflect.Descriptor instead.
 func (*DesiredComponent) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DesiredComponent) GetNodeList() string {
@@ -1451,7 +1525,7 @@ type DesiredAttempt struct {
 
 func (x *DesiredAttempt) Reset() {
 	*x = DesiredAttempt{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[13]
+	mi := &file_muster_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1537,7 @@ func (x *DesiredAttempt) String() string {
 func (*DesiredAttempt) ProtoMessage() {}
 
 func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[13]
+	mi := &file_muster_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1550,7 @@ func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredAttempt.ProtoReflect.Descriptor instead.
 func (*DesiredAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DesiredAttempt) GetJob() *v1.Job {
@@ -1724,7 +1798,7 @@ type DesiredRetention struct {
 
 func (x *DesiredRetention) Reset() {
 	*x = DesiredRetention{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[14]
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1810,7 @@ func (x *DesiredRetention) String() string {
 func (*DesiredRetention) ProtoMessage() {}
 
 func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[14]
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1823,7 @@ func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredRetention.ProtoReflect.Descriptor instead.
 func (*DesiredRetention) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DesiredRetention) GetPrunable() []*v1.Checkpoint {
@@ -1808,7 +1882,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1894,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1907,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SyncResponse) GetRevision() *v1.Revision {
@@ -1976,7 +2050,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2062,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2075,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadOutputRequest) GetJobId() uint32 {
@@ -2082,7 +2156,7 @@ type OutputOffset struct {
 
 func (x *OutputOffset) Reset() {
 	*x = OutputOffset{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2168,7 @@ func (x *OutputOffset) String() string {
 func (*OutputOffset) ProtoMessage() {}
 
 func (x *OutputOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2181,7 @@ func (x *OutputOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputOffset.ProtoReflect.Descriptor instead.
 func (*OutputOffset) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OutputOffset) GetRank() uint32 {
@@ -2157,7 +2231,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2243,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2256,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadOutputResponse) GetRank() uint32 {
@@ -2262,7 +2336,7 @@ type WriteInputRequest struct {
 
 func (x *WriteInputRequest) Reset() {
 	*x = WriteInputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2274,7 +2348,7 @@ func (x *WriteInputRequest) String() string {
 func (*WriteInputRequest) ProtoMessage() {}
 
 func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2287,7 +2361,7 @@ func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputRequest.ProtoReflect.Descriptor instead.
 func (*WriteInputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WriteInputRequest) GetJobId() uint32 {
@@ -2343,7 +2417,7 @@ type WriteInputResponse struct {
 
 func (x *WriteInputResponse) Reset() {
 	*x = WriteInputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +2429,7 @@ func (x *WriteInputResponse) String() string {
 func (*WriteInputResponse) ProtoMessage() {}
 
 func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +2442,7 @@ func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputResponse.ProtoReflect.Descriptor instead.
 func (*WriteInputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WriteInputResponse) GetOffset() uint64 {
@@ -2387,7 +2461,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2399,7 +2473,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2412,7 +2486,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 // StatusResponse is what an agent knows of itself.
@@ -2436,7 +2510,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2522,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2535,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -2525,7 +2599,7 @@ type ResizeTerminalRequest struct {
 
 func (x *ResizeTerminalRequest) Reset() {
 	*x = ResizeTerminalRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2611,7 @@ func (x *ResizeTerminalRequest) String() string {
 func (*ResizeTerminalRequest) ProtoMessage() {}
 
 func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2624,7 @@ func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalRequest.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResizeTerminalRequest) GetJobId() uint32 {
@@ -2597,7 +2671,7 @@ type ResizeTerminalResponse struct {
 
 func (x *ResizeTerminalResponse) Reset() {
 	*x = ResizeTerminalResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2683,7 @@ func (x *ResizeTerminalResponse) String() string {
 func (*ResizeTerminalResponse) ProtoMessage() {}
 
 func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2696,7 @@ func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalResponse.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 // PutFileRequest is a piece of a file that a user sends to the nodes of a job (sbcast). It is written as the job's user to a hidden name
@@ -2659,7 +2733,7 @@ type PutFileRequest struct {
 
 func (x *PutFileRequest) Reset() {
 	*x = PutFileRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2745,7 @@ func (x *PutFileRequest) String() string {
 func (*PutFileRequest) ProtoMessage() {}
 
 func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2758,7 @@ func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileRequest.ProtoReflect.Descriptor instead.
 func (*PutFileRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutFileRequest) GetJobId() uint32 {
@@ -2782,7 +2856,7 @@ type PutFileResponse struct {
 
 func (x *PutFileResponse) Reset() {
 	*x = PutFileResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2868,7 @@ func (x *PutFileResponse) String() string {
 func (*PutFileResponse) ProtoMessage() {}
 
 func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2881,7 @@ func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileResponse.ProtoReflect.Descriptor instead.
 func (*PutFileResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutFileResponse) GetOffset() uint64 {
@@ -2830,7 +2904,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +2916,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +2929,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetUsageRequest) GetJobId() uint32 {
@@ -2905,7 +2979,7 @@ type TaskUsage struct {
 
 func (x *TaskUsage) Reset() {
 	*x = TaskUsage{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2917,7 +2991,7 @@ func (x *TaskUsage) String() string {
 func (*TaskUsage) ProtoMessage() {}
 
 func (x *TaskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2930,7 +3004,7 @@ func (x *TaskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskUsage.ProtoReflect.Descriptor instead.
 func (*TaskUsage) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TaskUsage) GetStepId() uint32 {
@@ -3030,7 +3104,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3116,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3129,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetUsageResponse) GetTasks() []*TaskUsage {
@@ -3081,7 +3155,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3167,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3180,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 // LeaseResponse says it.
@@ -3122,7 +3196,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3208,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3221,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaseResponse) GetLeftMs() uint64 {
@@ -3181,7 +3255,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3267,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3280,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HeartbeatRequest) GetJobId() uint32 {
@@ -3248,7 +3322,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3334,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3347,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HeartbeatResponse) GetNotice() *v1.Notice {
@@ -3292,7 +3366,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3378,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3391,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 // VouchResponse is all a client needs to talk to the cluster.
@@ -3343,7 +3417,7 @@ type VouchResponse struct {
 
 func (x *VouchResponse) Reset() {
 	*x = VouchResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3355,7 +3429,7 @@ func (x *VouchResponse) String() string {
 func (*VouchResponse) ProtoMessage() {}
 
 func (x *VouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3368,7 +3442,7 @@ func (x *VouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchResponse.ProtoReflect.Descriptor instead.
 func (*VouchResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VouchResponse) GetToken() string {
@@ -3443,7 +3517,7 @@ type UserToken struct {
 
 func (x *UserToken) Reset() {
 	*x = UserToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3529,7 @@ func (x *UserToken) String() string {
 func (*UserToken) ProtoMessage() {}
 
 func (x *UserToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3542,7 @@ func (x *UserToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserToken.ProtoReflect.Descriptor instead.
 func (*UserToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UserToken) GetUid() uint32 {
@@ -3535,7 +3609,7 @@ type SignedToken struct {
 
 func (x *SignedToken) Reset() {
 	*x = SignedToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3621,7 @@ func (x *SignedToken) String() string {
 func (*SignedToken) ProtoMessage() {}
 
 func (x *SignedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3634,7 @@ func (x *SignedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedToken.ProtoReflect.Descriptor instead.
 func (*SignedToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SignedToken) GetToken() []byte {
@@ -3595,7 +3669,7 @@ type SyncsRequest struct {
 
 func (x *SyncsRequest) Reset() {
 	*x = SyncsRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3681,7 @@ func (x *SyncsRequest) String() string {
 func (*SyncsRequest) ProtoMessage() {}
 
 func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3694,7 @@ func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsRequest.ProtoReflect.Descriptor instead.
 func (*SyncsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SyncsRequest) GetSync() *SyncRequest {
@@ -3641,7 +3715,7 @@ type SyncsResponse struct {
 
 func (x *SyncsResponse) Reset() {
 	*x = SyncsResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3727,7 @@ func (x *SyncsResponse) String() string {
 func (*SyncsResponse) ProtoMessage() {}
 
 func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3740,7 @@ func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsResponse.ProtoReflect.Descriptor instead.
 func (*SyncsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SyncsResponse) GetSync() *SyncResponse {
@@ -3680,15 +3754,19 @@ var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\"\x80\x02\n" +
+	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\"\xc6\x02\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12$\n" +
 	"\x0ehighest_job_id\x18\x03 \x01(\rR\fhighestJobId\x12$\n" +
 	"\vafter_epoch\x18\x04 \x01(\rH\x00R\n" +
 	"afterEpoch\x88\x01\x01\x123\n" +
-	"\bposition\x18\x05 \x01(\v2\x17.muster.log.v1.PositionR\bpositionB\x0e\n" +
-	"\f_after_epoch\"\xea\x02\n" +
+	"\bposition\x18\x05 \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12D\n" +
+	"\x0ereboot_failure\x18\x06 \x01(\v2\x1d.muster.node.v1.RebootFailureR\rrebootFailureB\x0e\n" +
+	"\f_after_epoch\"?\n" +
+	"\rRebootFailure\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x82\x03\n" +
 	"\fJoinResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x123\n" +
@@ -3698,7 +3776,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fcluster_name\x18\x06 \x01(\tR\vclusterName\x12\x14\n" +
 	"\x05again\x18\a \x01(\bR\x05again\x123\n" +
 	"\bposition\x18\b \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12#\n" +
-	"\rfeature_level\x18\t \x01(\rR\ffeatureLevel\"\xdb\x01\n" +
+	"\rfeature_level\x18\t \x01(\rR\ffeatureLevel\x12\x16\n" +
+	"\x06reboot\x18\n" +
+	" \x01(\bR\x06reboot\"\xdb\x01\n" +
 	"\n" +
 	"ActualStep\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12/\n" +
@@ -4023,175 +4103,177 @@ func file_muster_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_muster_node_v1_node_proto_goTypes = []any{
 	(WorkState)(0),                 // 0: muster.node.v1.WorkState
 	(OutputStream)(0),              // 1: muster.node.v1.OutputStream
 	(TokenAudience)(0),             // 2: muster.node.v1.TokenAudience
 	(*JoinRequest)(nil),            // 3: muster.node.v1.JoinRequest
-	(*JoinResponse)(nil),           // 4: muster.node.v1.JoinResponse
-	(*ActualStep)(nil),             // 5: muster.node.v1.ActualStep
-	(*StepFailure)(nil),            // 6: muster.node.v1.StepFailure
-	(*ActualAttempt)(nil),          // 7: muster.node.v1.ActualAttempt
-	(*PeerQuestion)(nil),           // 8: muster.node.v1.PeerQuestion
-	(*PeerFinding)(nil),            // 9: muster.node.v1.PeerFinding
-	(*PeerBook)(nil),               // 10: muster.node.v1.PeerBook
-	(*Peer)(nil),                   // 11: muster.node.v1.Peer
-	(*SyncRequest)(nil),            // 12: muster.node.v1.SyncRequest
-	(*Grant)(nil),                  // 13: muster.node.v1.Grant
-	(*DesiredStep)(nil),            // 14: muster.node.v1.DesiredStep
-	(*DesiredComponent)(nil),       // 15: muster.node.v1.DesiredComponent
-	(*DesiredAttempt)(nil),         // 16: muster.node.v1.DesiredAttempt
-	(*DesiredRetention)(nil),       // 17: muster.node.v1.DesiredRetention
-	(*SyncResponse)(nil),           // 18: muster.node.v1.SyncResponse
-	(*ReadOutputRequest)(nil),      // 19: muster.node.v1.ReadOutputRequest
-	(*OutputOffset)(nil),           // 20: muster.node.v1.OutputOffset
-	(*ReadOutputResponse)(nil),     // 21: muster.node.v1.ReadOutputResponse
-	(*WriteInputRequest)(nil),      // 22: muster.node.v1.WriteInputRequest
-	(*WriteInputResponse)(nil),     // 23: muster.node.v1.WriteInputResponse
-	(*StatusRequest)(nil),          // 24: muster.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 25: muster.node.v1.StatusResponse
-	(*ResizeTerminalRequest)(nil),  // 26: muster.node.v1.ResizeTerminalRequest
-	(*ResizeTerminalResponse)(nil), // 27: muster.node.v1.ResizeTerminalResponse
-	(*PutFileRequest)(nil),         // 28: muster.node.v1.PutFileRequest
-	(*PutFileResponse)(nil),        // 29: muster.node.v1.PutFileResponse
-	(*GetUsageRequest)(nil),        // 30: muster.node.v1.GetUsageRequest
-	(*TaskUsage)(nil),              // 31: muster.node.v1.TaskUsage
-	(*GetUsageResponse)(nil),       // 32: muster.node.v1.GetUsageResponse
-	(*LeaseRequest)(nil),           // 33: muster.node.v1.LeaseRequest
-	(*LeaseResponse)(nil),          // 34: muster.node.v1.LeaseResponse
-	(*HeartbeatRequest)(nil),       // 35: muster.node.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 36: muster.node.v1.HeartbeatResponse
-	(*VouchRequest)(nil),           // 37: muster.node.v1.VouchRequest
-	(*VouchResponse)(nil),          // 38: muster.node.v1.VouchResponse
-	(*UserToken)(nil),              // 39: muster.node.v1.UserToken
-	(*SignedToken)(nil),            // 40: muster.node.v1.SignedToken
-	(*SyncsRequest)(nil),           // 41: muster.node.v1.SyncsRequest
-	(*SyncsResponse)(nil),          // 42: muster.node.v1.SyncsResponse
-	(*v1.NodeSpec)(nil),            // 43: muster.api.v1.NodeSpec
-	(*v1.Instance)(nil),            // 44: muster.api.v1.Instance
-	(*v11.Position)(nil),           // 45: muster.log.v1.Position
-	(*v1.Settings)(nil),            // 46: muster.api.v1.Settings
-	(*v1.Revision)(nil),            // 47: muster.api.v1.Revision
-	(*v1.Member)(nil),              // 48: muster.api.v1.Member
-	(*v1.Fence)(nil),               // 49: muster.api.v1.Fence
-	(*v11.ResumeCheck)(nil),        // 50: muster.log.v1.ResumeCheck
-	(*v1.JobStorage)(nil),          // 51: muster.api.v1.JobStorage
-	(*v11.TaskReport)(nil),         // 52: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 53: muster.api.v1.Condition
-	(*v1.Step)(nil),                // 54: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 55: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 56: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 57: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 58: muster.api.v1.Checkpoint
-	(*v1.ResumePoint)(nil),         // 59: muster.api.v1.ResumePoint
-	(*v1.Notice)(nil),              // 60: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 61: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 62: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 63: muster.api.v1.Suspension
-	(*timestamppb.Timestamp)(nil),  // 64: google.protobuf.Timestamp
-	(*v1.TaskExit)(nil),            // 65: muster.api.v1.TaskExit
+	(*RebootFailure)(nil),          // 4: muster.node.v1.RebootFailure
+	(*JoinResponse)(nil),           // 5: muster.node.v1.JoinResponse
+	(*ActualStep)(nil),             // 6: muster.node.v1.ActualStep
+	(*StepFailure)(nil),            // 7: muster.node.v1.StepFailure
+	(*ActualAttempt)(nil),          // 8: muster.node.v1.ActualAttempt
+	(*PeerQuestion)(nil),           // 9: muster.node.v1.PeerQuestion
+	(*PeerFinding)(nil),            // 10: muster.node.v1.PeerFinding
+	(*PeerBook)(nil),               // 11: muster.node.v1.PeerBook
+	(*Peer)(nil),                   // 12: muster.node.v1.Peer
+	(*SyncRequest)(nil),            // 13: muster.node.v1.SyncRequest
+	(*Grant)(nil),                  // 14: muster.node.v1.Grant
+	(*DesiredStep)(nil),            // 15: muster.node.v1.DesiredStep
+	(*DesiredComponent)(nil),       // 16: muster.node.v1.DesiredComponent
+	(*DesiredAttempt)(nil),         // 17: muster.node.v1.DesiredAttempt
+	(*DesiredRetention)(nil),       // 18: muster.node.v1.DesiredRetention
+	(*SyncResponse)(nil),           // 19: muster.node.v1.SyncResponse
+	(*ReadOutputRequest)(nil),      // 20: muster.node.v1.ReadOutputRequest
+	(*OutputOffset)(nil),           // 21: muster.node.v1.OutputOffset
+	(*ReadOutputResponse)(nil),     // 22: muster.node.v1.ReadOutputResponse
+	(*WriteInputRequest)(nil),      // 23: muster.node.v1.WriteInputRequest
+	(*WriteInputResponse)(nil),     // 24: muster.node.v1.WriteInputResponse
+	(*StatusRequest)(nil),          // 25: muster.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 26: muster.node.v1.StatusResponse
+	(*ResizeTerminalRequest)(nil),  // 27: muster.node.v1.ResizeTerminalRequest
+	(*ResizeTerminalResponse)(nil), // 28: muster.node.v1.ResizeTerminalResponse
+	(*PutFileRequest)(nil),         // 29: muster.node.v1.PutFileRequest
+	(*PutFileResponse)(nil),        // 30: muster.node.v1.PutFileResponse
+	(*GetUsageRequest)(nil),        // 31: muster.node.v1.GetUsageRequest
+	(*TaskUsage)(nil),              // 32: muster.node.v1.TaskUsage
+	(*GetUsageResponse)(nil),       // 33: muster.node.v1.GetUsageResponse
+	(*LeaseRequest)(nil),           // 34: muster.node.v1.LeaseRequest
+	(*LeaseResponse)(nil),          // 35: muster.node.v1.LeaseResponse
+	(*HeartbeatRequest)(nil),       // 36: muster.node.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 37: muster.node.v1.HeartbeatResponse
+	(*VouchRequest)(nil),           // 38: muster.node.v1.VouchRequest
+	(*VouchResponse)(nil),          // 39: muster.node.v1.VouchResponse
+	(*UserToken)(nil),              // 40: muster.node.v1.UserToken
+	(*SignedToken)(nil),            // 41: muster.node.v1.SignedToken
+	(*SyncsRequest)(nil),           // 42: muster.node.v1.SyncsRequest
+	(*SyncsResponse)(nil),          // 43: muster.node.v1.SyncsResponse
+	(*v1.NodeSpec)(nil),            // 44: muster.api.v1.NodeSpec
+	(*v1.Instance)(nil),            // 45: muster.api.v1.Instance
+	(*v11.Position)(nil),           // 46: muster.log.v1.Position
+	(*v1.Settings)(nil),            // 47: muster.api.v1.Settings
+	(*v1.Revision)(nil),            // 48: muster.api.v1.Revision
+	(*v1.Member)(nil),              // 49: muster.api.v1.Member
+	(*v1.Fence)(nil),               // 50: muster.api.v1.Fence
+	(*v11.ResumeCheck)(nil),        // 51: muster.log.v1.ResumeCheck
+	(*v1.JobStorage)(nil),          // 52: muster.api.v1.JobStorage
+	(*v11.TaskReport)(nil),         // 53: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 54: muster.api.v1.Condition
+	(*v1.Step)(nil),                // 55: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 56: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 57: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 58: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 59: muster.api.v1.Checkpoint
+	(*v1.ResumePoint)(nil),         // 60: muster.api.v1.ResumePoint
+	(*v1.Notice)(nil),              // 61: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 62: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 63: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 64: muster.api.v1.Suspension
+	(*timestamppb.Timestamp)(nil),  // 65: google.protobuf.Timestamp
+	(*v1.TaskExit)(nil),            // 66: muster.api.v1.TaskExit
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	43, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	44, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	45, // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
-	46, // 3: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	47, // 4: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	48, // 5: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
-	45, // 6: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
-	0,  // 7: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
-	6,  // 8: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	49, // 9: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 10: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
-	5,  // 11: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	50, // 12: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	51, // 13: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	49, // 14: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	49, // 15: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
-	11, // 16: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	44, // 17: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	47, // 18: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	47, // 19: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
-	7,  // 20: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	52, // 21: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	53, // 22: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
-	9,  // 23: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	45, // 24: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	54, // 25: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,  // 26: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	55, // 27: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	49, // 28: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 29: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	14, // 30: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	56, // 31: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	57, // 32: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	58, // 33: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	59, // 34: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	60, // 35: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	61, // 36: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	58, // 37: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	62, // 38: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	15, // 39: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	63, // 40: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	61, // 41: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	17, // 42: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	58, // 43: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	47, // 44: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	16, // 45: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	13, // 46: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	48, // 47: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	46, // 48: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	64, // 49: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	8,  // 50: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	10, // 51: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	45, // 52: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	1,  // 53: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	20, // 54: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 55: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 56: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	65, // 57: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	65, // 58: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	7,  // 59: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	44, // 60: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	64, // 61: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	31, // 62: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	60, // 63: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	64, // 64: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	64, // 65: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	64, // 66: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 67: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	12, // 68: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	18, // 69: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 70: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	12, // 71: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	41, // 72: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	33, // 73: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	35, // 74: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	19, // 75: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	22, // 76: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	24, // 77: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	26, // 78: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	28, // 79: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	30, // 80: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	37, // 81: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	4,  // 82: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	18, // 83: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	42, // 84: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	34, // 85: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	36, // 86: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	21, // 87: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	23, // 88: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	25, // 89: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	27, // 90: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	29, // 91: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	32, // 92: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	38, // 93: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	82, // [82:94] is the sub-list for method output_type
-	70, // [70:82] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	44, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	45, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	46, // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
+	4,  // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
+	47, // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	48, // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	49, // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	46, // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
+	0,  // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
+	7,  // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
+	50, // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	0,  // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
+	6,  // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
+	51, // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	52, // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
+	50, // 15: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	50, // 16: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	12, // 17: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
+	45, // 18: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	48, // 19: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	48, // 20: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	8,  // 21: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
+	53, // 22: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	54, // 23: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	10, // 24: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
+	46, // 25: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	55, // 26: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,  // 27: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	56, // 28: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	50, // 29: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,  // 30: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	15, // 31: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	57, // 32: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	58, // 33: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	59, // 34: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	60, // 35: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	61, // 36: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	62, // 37: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	59, // 38: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	63, // 39: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	16, // 40: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	64, // 41: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	62, // 42: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	18, // 43: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	59, // 44: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 45: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 46: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 47: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 48: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 49: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	65, // 50: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 51: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 52: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 53: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	1,  // 54: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 55: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 56: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 57: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	66, // 58: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	66, // 59: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 60: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 61: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	65, // 62: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 63: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	61, // 64: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	65, // 65: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	65, // 66: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	65, // 67: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 68: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	13, // 69: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 70: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 71: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 72: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 73: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 74: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 75: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 76: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 77: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 78: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 79: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 80: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 81: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 82: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 83: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 84: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 85: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 86: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 87: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 88: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 89: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 90: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 91: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 92: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 93: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 94: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	83, // [83:95] is the sub-list for method output_type
+	71, // [71:83] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -4200,15 +4282,15 @@ func file_muster_node_v1_node_proto_init() {
 		return
 	}
 	file_muster_node_v1_node_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[27].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[32].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[28].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_node_proto_rawDesc), len(file_muster_node_v1_node_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   5,
 		},
