@@ -27,6 +27,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error { return a.clusterStatus(c.Context()) },
 	}
 	c.AddCommand(status, a.membersCommand(), a.transferCommand(), a.configureCommand(), a.configurationCommand(), a.levelCommand())
+	c.AddCommand(a.upgradeCommand())
 	return c
 }
 
@@ -91,17 +92,20 @@ func (a *app) printMembers(members []*apiv1.Member) {
 		right:  map[int]bool{4: true, 5: true},
 	}
 	for _, m := range members {
-		role := "learner"
-		switch {
-		case m.Leader:
-			role = "leader"
-		case m.Voter:
-			role = "voter"
-		}
-		t.add(m.Name, role, m.ApiAddress, m.RaftAddress, strconv.FormatUint(m.AppliedIndex, 10), strconv.Itoa(int(m.SupportedLevel)),
+		t.add(m.Name, controllerRole(m.Leader, m.Voter), m.ApiAddress, m.RaftAddress, strconv.FormatUint(m.AppliedIndex, 10), strconv.Itoa(int(m.SupportedLevel)),
 			m.Version, m.Id, strings.Join(append(m.Troubles, quarantine(m)...), "; "))
 	}
 	t.write(a.out, a.colour)
+}
+
+func controllerRole(leader, voter bool) string {
+	switch {
+	case leader:
+		return "leader"
+	case voter:
+		return "voter"
+	}
+	return "learner"
 }
 
 func quarantine(m *apiv1.Member) []string {
