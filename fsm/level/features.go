@@ -118,4 +118,6 @@ const (
 	NodeAdministration = 8
 	// HardwareShortfalls drains a node that comes back with less hardware, until an operator accepts that.
 	HardwareShortfalls = 8
+	// Hosts adds join tokens, the registry of hosts, and the rule that only trusted hosts authenticate operators.
+	Hosts = 8
 )

@@ -53,6 +53,10 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"change_backups": Backups,
 
 	"administer_nodes": 8,
+
+	"change_join_token": 8,
+	"register_host":     8,
+	"change_hosts":      8,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,

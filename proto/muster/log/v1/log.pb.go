@@ -125,6 +125,9 @@ type Command struct {
 	//	*Command_PublishOutputs
 	//	*Command_ChangeBackups
 	//	*Command_AdministerNodes
+	//	*Command_ChangeJoinToken
+	//	*Command_RegisterHost
+	//	*Command_ChangeHosts
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -513,6 +516,33 @@ func (x *Command) GetAdministerNodes() *AdministerNodes {
 	return nil
 }
 
+func (x *Command) GetChangeJoinToken() *ChangeJoinToken {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeJoinToken); ok {
+			return x.ChangeJoinToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRegisterHost() *RegisterHost {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RegisterHost); ok {
+			return x.RegisterHost
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeHosts() *ChangeHosts {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeHosts); ok {
+			return x.ChangeHosts
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -682,6 +712,21 @@ type Command_AdministerNodes struct {
 	AdministerNodes *AdministerNodes `protobuf:"bytes,71,opt,name=administer_nodes,json=administerNodes,proto3,oneof"`
 }
 
+type Command_ChangeJoinToken struct {
+	// Create or revoke a join token.
+	ChangeJoinToken *ChangeJoinToken `protobuf:"bytes,90,opt,name=change_join_token,json=changeJoinToken,proto3,oneof"`
+}
+
+type Command_RegisterHost struct {
+	// Register a host.
+	RegisterHost *RegisterHost `protobuf:"bytes,91,opt,name=register_host,json=registerHost,proto3,oneof"`
+}
+
+type Command_ChangeHosts struct {
+	// Trust or remove hosts, or change the rules for hosts.
+	ChangeHosts *ChangeHosts `protobuf:"bytes,92,opt,name=change_hosts,json=changeHosts,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -747,6 +792,12 @@ func (*Command_PublishOutputs) isCommand_Op() {}
 func (*Command_ChangeBackups) isCommand_Op() {}
 
 func (*Command_AdministerNodes) isCommand_Op() {}
+
+func (*Command_ChangeJoinToken) isCommand_Op() {}
+
+func (*Command_RegisterHost) isCommand_Op() {}
+
+func (*Command_ChangeHosts) isCommand_Op() {}
 
 // Result is the answer to one command, in the same order.
 type Result struct {
@@ -4185,6 +4236,194 @@ func (x *PublishOutputs) GetJsonBlob() string {
 	return ""
 }
 
+// ChangeJoinToken creates or revokes a join token.
+type ChangeJoinToken struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to do.
+	//
+	// Types that are valid to be assigned to Change:
+	//
+	//	*ChangeJoinToken_Create
+	//	*ChangeJoinToken_Revoke
+	Change        isChangeJoinToken_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeJoinToken) Reset() {
+	*x = ChangeJoinToken{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeJoinToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeJoinToken) ProtoMessage() {}
+
+func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
+func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *ChangeJoinToken) GetCreate() *v1.CreateJoinTokenRequest {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeJoinToken_Create); ok {
+			return x.Create
+		}
+	}
+	return nil
+}
+
+func (x *ChangeJoinToken) GetRevoke() string {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeJoinToken_Revoke); ok {
+			return x.Revoke
+		}
+	}
+	return ""
+}
+
+type isChangeJoinToken_Change interface {
+	isChangeJoinToken_Change()
+}
+
+type ChangeJoinToken_Create struct {
+	// Create one; the request_id is empty here.
+	Create *v1.CreateJoinTokenRequest `protobuf:"bytes,1,opt,name=create,proto3,oneof"`
+}
+
+type ChangeJoinToken_Revoke struct {
+	// Revoke the one with this id.
+	Revoke string `protobuf:"bytes,2,opt,name=revoke,proto3,oneof"`
+}
+
+func (*ChangeJoinToken_Create) isChangeJoinToken_Change() {}
+
+func (*ChangeJoinToken_Revoke) isChangeJoinToken_Change() {}
+
+// RegisterHost registers a host. The proposing controller has checked the token's secret, and that the host has its keys.
+type RegisterHost struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host; only name, role, agent_key, controller_key and token_id count. Without a token a controller registers its own host.
+	Host *v1.Host `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// Without a token: also set HostPolicy.require_trust, unless the host is registered already.
+	RequireTrust  bool `protobuf:"varint,2,opt,name=require_trust,json=requireTrust,proto3" json:"require_trust,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegisterHost) Reset() {
+	*x = RegisterHost{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterHost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterHost) ProtoMessage() {}
+
+func (x *RegisterHost) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
+func (*RegisterHost) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *RegisterHost) GetHost() *v1.Host {
+	if x != nil {
+		return x.Host
+	}
+	return nil
+}
+
+func (x *RegisterHost) GetRequireTrust() bool {
+	if x != nil {
+		return x.RequireTrust
+	}
+	return false
+}
+
+// ChangeHosts trusts or removes hosts, or changes the rules for hosts.
+type ChangeHosts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request; its request_id is empty here.
+	Request       *v1.ChangeHostsRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeHosts) Reset() {
+	*x = ChangeHosts{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeHosts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeHosts) ProtoMessage() {}
+
+func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
+func (*ChangeHosts) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
 // Entry is a record of the catalogue: what operators keep besides nodes and jobs.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4203,6 +4442,9 @@ type Entry struct {
 	//	*Entry_Reservation
 	//	*Entry_Backups
 	//	*Entry_ConfigurationHistory
+	//	*Entry_Host
+	//	*Entry_JoinToken
+	//	*Entry_HostPolicy
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4210,7 +4452,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4464,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4477,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Entry) GetKey() string {
@@ -4322,6 +4564,33 @@ func (x *Entry) GetConfigurationHistory() *v1.ConfigurationHistory {
 	return nil
 }
 
+func (x *Entry) GetHost() *v1.Host {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_Host); ok {
+			return x.Host
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetJoinToken() *v1.JoinToken {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_JoinToken); ok {
+			return x.JoinToken
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetHostPolicy() *v1.HostPolicy {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_HostPolicy); ok {
+			return x.HostPolicy
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -4361,6 +4630,21 @@ type Entry_ConfigurationHistory struct {
 	ConfigurationHistory *v1.ConfigurationHistory `protobuf:"bytes,20,opt,name=configuration_history,json=configurationHistory,proto3,oneof"`
 }
 
+type Entry_Host struct {
+	// Key "host/NAME".
+	Host *v1.Host `protobuf:"bytes,90,opt,name=host,proto3,oneof"`
+}
+
+type Entry_JoinToken struct {
+	// Key "jointoken/ID".
+	JoinToken *v1.JoinToken `protobuf:"bytes,91,opt,name=join_token,json=joinToken,proto3,oneof"`
+}
+
+type Entry_HostPolicy struct {
+	// Key "hostpolicy/cluster".
+	HostPolicy *v1.HostPolicy `protobuf:"bytes,92,opt,name=host_policy,json=hostPolicy,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -4374,6 +4658,12 @@ func (*Entry_Reservation) isEntry_Item() {}
 func (*Entry_Backups) isEntry_Item() {}
 
 func (*Entry_ConfigurationHistory) isEntry_Item() {}
+
+func (*Entry_Host) isEntry_Item() {}
+
+func (*Entry_JoinToken) isEntry_Item() {}
+
+func (*Entry_HostPolicy) isEntry_Item() {}
 
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
@@ -4394,7 +4684,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4406,7 +4696,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4419,7 +4709,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4480,7 +4770,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4492,7 +4782,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4505,7 +4795,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -4588,7 +4878,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4600,7 +4890,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4613,7 +4903,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -4720,7 +5010,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +5022,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +5035,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -4983,7 +5273,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4995,7 +5285,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5008,7 +5298,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -5047,7 +5337,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5059,7 +5349,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5072,7 +5362,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -5113,7 +5403,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5415,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5428,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5180,7 +5470,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5192,7 +5482,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5205,7 +5495,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -5219,9 +5509,9 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xe5\x12\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xb8\x14\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -5272,7 +5562,10 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x12change_reservation\x18- \x01(\v2 .muster.log.v1.ChangeReservationH\x00R\x11changeReservation\x12H\n" +
 	"\x0fpublish_outputs\x18. \x01(\v2\x1d.muster.log.v1.PublishOutputsH\x00R\x0epublishOutputs\x12E\n" +
 	"\x0echange_backups\x18F \x01(\v2\x1c.muster.log.v1.ChangeBackupsH\x00R\rchangeBackups\x12K\n" +
-	"\x10administer_nodes\x18G \x01(\v2\x1e.muster.log.v1.AdministerNodesH\x00R\x0fadministerNodesB\x04\n" +
+	"\x10administer_nodes\x18G \x01(\v2\x1e.muster.log.v1.AdministerNodesH\x00R\x0fadministerNodes\x12L\n" +
+	"\x11change_join_token\x18Z \x01(\v2\x1e.muster.log.v1.ChangeJoinTokenH\x00R\x0fchangeJoinToken\x12B\n" +
+	"\rregister_host\x18[ \x01(\v2\x1b.muster.log.v1.RegisterHostH\x00R\fregisterHost\x12?\n" +
+	"\fchange_hosts\x18\\ \x01(\v2\x1a.muster.log.v1.ChangeHostsH\x00R\vchangeHostsB\x04\n" +
 	"\x02op\"\xb5\x03\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
@@ -5547,7 +5840,16 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04json\x18\x03 \x01(\fR\x04json\x12\x1b\n" +
-	"\tjson_blob\x18\x04 \x01(\tR\bjsonBlob\"\xdb\x03\n" +
+	"\tjson_blob\x18\x04 \x01(\tR\bjsonBlob\"v\n" +
+	"\x0fChangeJoinToken\x12?\n" +
+	"\x06create\x18\x01 \x01(\v2%.muster.api.v1.CreateJoinTokenRequestH\x00R\x06create\x12\x18\n" +
+	"\x06revoke\x18\x02 \x01(\tH\x00R\x06revokeB\b\n" +
+	"\x06change\"\\\n" +
+	"\fRegisterHost\x12'\n" +
+	"\x04host\x18\x01 \x01(\v2\x13.muster.api.v1.HostR\x04host\x12#\n" +
+	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\"J\n" +
+	"\vChangeHosts\x12;\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xff\x04\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -5557,7 +5859,12 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05usage\x18\x06 \x01(\v2\x14.muster.api.v1.UsageH\x00R\x05usage\x12>\n" +
 	"\vreservation\x18\a \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\vreservation\x122\n" +
 	"\abackups\x18F \x01(\v2\x16.muster.log.v1.BackupsH\x00R\abackups\x12Z\n" +
-	"\x15configuration_history\x18\x14 \x01(\v2#.muster.api.v1.ConfigurationHistoryH\x00R\x14configurationHistoryB\x06\n" +
+	"\x15configuration_history\x18\x14 \x01(\v2#.muster.api.v1.ConfigurationHistoryH\x00R\x14configurationHistory\x12)\n" +
+	"\x04host\x18Z \x01(\v2\x13.muster.api.v1.HostH\x00R\x04host\x129\n" +
+	"\n" +
+	"join_token\x18[ \x01(\v2\x18.muster.api.v1.JoinTokenH\x00R\tjoinToken\x12<\n" +
+	"\vhost_policy\x18\\ \x01(\v2\x19.muster.api.v1.HostPolicyH\x00R\n" +
+	"hostPolicyB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -5638,7 +5945,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -5688,68 +5995,76 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*ChangeAccounts)(nil),              // 45: muster.log.v1.ChangeAccounts
 	(*ChangeReservation)(nil),           // 46: muster.log.v1.ChangeReservation
 	(*PublishOutputs)(nil),              // 47: muster.log.v1.PublishOutputs
-	(*Entry)(nil),                       // 48: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 49: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 50: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 51: muster.log.v1.Cluster
-	(*Record)(nil),                      // 52: muster.log.v1.Record
-	(*Ledger)(nil),                      // 53: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 54: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 55: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 56: muster.log.v1.SnapshotTrailer
-	(*timestamppb.Timestamp)(nil),       // 57: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 58: muster.api.v1.Principal
-	(*ChangeBackups)(nil),               // 59: muster.log.v1.ChangeBackups
-	(*v1.ErrorDetail)(nil),              // 60: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 61: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 62: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 63: muster.api.v1.Configuration
-	(*v1.JobSpec)(nil),                  // 64: muster.api.v1.JobSpec
-	(*v1.ArrayElements)(nil),            // 65: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 66: muster.api.v1.UpdateJobRequest
-	(*v1.Placement)(nil),                // 67: muster.api.v1.Placement
-	(*v1.Fence)(nil),                    // 68: muster.api.v1.Fence
-	(*v1.PreparedNode)(nil),             // 69: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 70: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 71: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 72: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 73: muster.api.v1.StepState
-	(*v1.Checkpoint)(nil),               // 74: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 75: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 76: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 77: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 78: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 79: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 80: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 81: muster.api.v1.NodeSpec
-	(*v1.UpdateCheckpointRequest)(nil),  // 82: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 83: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 84: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 85: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 86: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 87: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 88: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 89: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 90: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 91: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 92: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 93: muster.api.v1.ChangeReservationRequest
-	(*v1.Account)(nil),                  // 94: muster.api.v1.Account
-	(*v1.User)(nil),                     // 95: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 96: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 97: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 98: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 99: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 100: muster.api.v1.ConfigurationHistory
-	(*v1.Job)(nil),                      // 101: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 102: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 103: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 104: muster.api.v1.Node
+	(*ChangeJoinToken)(nil),             // 48: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 49: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 50: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 51: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 52: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 53: muster.log.v1.BlobRecord
+	(*Cluster)(nil),                     // 54: muster.log.v1.Cluster
+	(*Record)(nil),                      // 55: muster.log.v1.Record
+	(*Ledger)(nil),                      // 56: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 57: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 58: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 59: muster.log.v1.SnapshotTrailer
+	(*timestamppb.Timestamp)(nil),       // 60: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 61: muster.api.v1.Principal
+	(*ChangeBackups)(nil),               // 62: muster.log.v1.ChangeBackups
+	(*v1.ErrorDetail)(nil),              // 63: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 64: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 65: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 66: muster.api.v1.Configuration
+	(*v1.JobSpec)(nil),                  // 67: muster.api.v1.JobSpec
+	(*v1.ArrayElements)(nil),            // 68: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 69: muster.api.v1.UpdateJobRequest
+	(*v1.Placement)(nil),                // 70: muster.api.v1.Placement
+	(*v1.Fence)(nil),                    // 71: muster.api.v1.Fence
+	(*v1.PreparedNode)(nil),             // 72: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 73: muster.api.v1.JobStorage
+	(v1.FailureClass)(0),                // 74: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 75: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 76: muster.api.v1.StepState
+	(*v1.Checkpoint)(nil),               // 77: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 78: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 79: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 80: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 81: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 82: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 83: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 84: muster.api.v1.NodeSpec
+	(*v1.UpdateCheckpointRequest)(nil),  // 85: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 86: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 87: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 88: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 89: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 90: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 91: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 92: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 93: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 94: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 95: muster.api.v1.WaitReason
+	(*v1.ChangeReservationRequest)(nil), // 96: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 97: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 98: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 99: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 100: muster.api.v1.Account
+	(*v1.User)(nil),                     // 101: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 102: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 103: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 104: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 105: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 106: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 107: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 108: muster.api.v1.HostPolicy
+	(*v1.Job)(nil),                      // 109: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 110: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 111: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 112: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	57,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	58,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	60,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	61,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
 	7,   // 3: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	9,   // 4: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	10,  // 5: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -5781,122 +6096,131 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	45,  // 31: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	46,  // 32: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	47,  // 33: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	59,  // 34: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	62,  // 34: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
 	36,  // 35: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	60,  // 36: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	61,  // 37: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	62,  // 38: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	60,  // 39: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	63,  // 40: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	6,   // 41: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	57,  // 42: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	61,  // 43: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	4,   // 44: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	57,  // 45: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	5,   // 46: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	5,   // 47: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	64,  // 48: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	8,   // 49: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	65,  // 50: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	66,  // 51: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	61,  // 52: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	67,  // 53: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	67,  // 54: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	68,  // 55: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	69,  // 56: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 57: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	70,  // 58: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	68,  // 59: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	71,  // 60: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	57,  // 61: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	72,  // 62: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 63: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	68,  // 64: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	69,  // 65: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	68,  // 66: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	73,  // 67: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	68,  // 68: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 69: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 70: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 71: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 72: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 73: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 74: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	74,  // 75: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	75,  // 76: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	57,  // 77: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	76,  // 78: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	77,  // 79: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	78,  // 80: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	78,  // 81: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	79,  // 82: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 83: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	79,  // 84: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	80,  // 85: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	81,  // 86: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	79,  // 87: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	74,  // 88: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	82,  // 89: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	68,  // 90: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	83,  // 91: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	84,  // 92: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	85,  // 93: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	86,  // 94: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	87,  // 95: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	88,  // 96: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	63,  // 97: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	61,  // 98: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	89,  // 99: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	90,  // 100: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	91,  // 101: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	43,  // 102: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	92,  // 103: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	57,  // 104: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	89,  // 105: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	93,  // 106: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	61,  // 107: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	61,  // 108: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	94,  // 109: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	95,  // 110: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	96,  // 111: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	97,  // 112: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	98,  // 113: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	99,  // 114: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	100, // 115: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	58,  // 116: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 117: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	57,  // 118: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	57,  // 119: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	61,  // 120: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	63,  // 121: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	61,  // 122: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	57,  // 123: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	61,  // 124: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	57,  // 125: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 126: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 127: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	55,  // 128: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	51,  // 129: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	101, // 130: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	102, // 131: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	103, // 132: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	104, // 133: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	91,  // 134: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	50,  // 135: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	49,  // 136: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	56,  // 137: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	54,  // 138: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	53,  // 139: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	48,  // 140: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	61,  // 141: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	74,  // 142: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	61,  // 143: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	61,  // 144: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	145, // [145:145] is the sub-list for method output_type
-	145, // [145:145] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	48,  // 36: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	49,  // 37: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	50,  // 38: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	63,  // 39: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	64,  // 40: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	65,  // 41: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	63,  // 42: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	66,  // 43: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	6,   // 44: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	60,  // 45: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	64,  // 46: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	4,   // 47: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	60,  // 48: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	5,   // 49: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	5,   // 50: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	67,  // 51: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	8,   // 52: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	68,  // 53: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	69,  // 54: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	64,  // 55: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	70,  // 56: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	70,  // 57: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	71,  // 58: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	72,  // 59: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 60: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	73,  // 61: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	71,  // 62: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	74,  // 63: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	60,  // 64: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	75,  // 65: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 66: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	71,  // 67: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	72,  // 68: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	71,  // 69: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	76,  // 70: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	71,  // 71: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 72: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 73: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 74: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 75: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 76: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 77: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	77,  // 78: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	78,  // 79: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	60,  // 80: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	79,  // 81: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	80,  // 82: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	81,  // 83: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	81,  // 84: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	82,  // 85: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 86: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	82,  // 87: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	83,  // 88: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	84,  // 89: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	82,  // 90: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	77,  // 91: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	85,  // 92: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	71,  // 93: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	86,  // 94: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	87,  // 95: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	88,  // 96: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	89,  // 97: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	90,  // 98: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	91,  // 99: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	66,  // 100: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	64,  // 101: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	92,  // 102: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	93,  // 103: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	94,  // 104: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	43,  // 105: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	95,  // 106: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	60,  // 107: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	92,  // 108: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	96,  // 109: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	64,  // 110: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	97,  // 111: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	98,  // 112: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	99,  // 113: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	64,  // 114: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	100, // 115: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	101, // 116: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	102, // 117: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	103, // 118: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	104, // 119: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	105, // 120: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	106, // 121: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	98,  // 122: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	107, // 123: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	108, // 124: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	61,  // 125: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 126: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	60,  // 127: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	60,  // 128: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	64,  // 129: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	66,  // 130: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	64,  // 131: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	60,  // 132: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	64,  // 133: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	60,  // 134: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 135: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 136: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	58,  // 137: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	54,  // 138: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	109, // 139: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	110, // 140: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	111, // 141: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	112, // 142: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	94,  // 143: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	53,  // 144: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	52,  // 145: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	59,  // 146: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	57,  // 147: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	56,  // 148: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	51,  // 149: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	64,  // 150: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	77,  // 151: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	64,  // 152: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	64,  // 153: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	154, // [154:154] is the sub-list for method output_type
+	154, // [154:154] is the sub-list for method input_type
+	154, // [154:154] is the sub-list for extension type_name
+	154, // [154:154] is the sub-list for extension extendee
+	0,   // [0:154] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -5939,6 +6263,9 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_PublishOutputs)(nil),
 		(*Command_ChangeBackups)(nil),
 		(*Command_AdministerNodes)(nil),
+		(*Command_ChangeJoinToken)(nil),
+		(*Command_RegisterHost)(nil),
+		(*Command_ChangeHosts)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
@@ -5960,6 +6287,10 @@ func file_muster_log_v1_log_proto_init() {
 		(*AdministerNodes_AcceptHardware)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[48].OneofWrappers = []any{
+		(*ChangeJoinToken_Create)(nil),
+		(*ChangeJoinToken_Revoke)(nil),
+	}
+	file_muster_log_v1_log_proto_msgTypes[51].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -5967,8 +6298,11 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_Reservation)(nil),
 		(*Entry_Backups)(nil),
 		(*Entry_ConfigurationHistory)(nil),
+		(*Entry_Host)(nil),
+		(*Entry_JoinToken)(nil),
+		(*Entry_HostPolicy)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[52].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[55].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -5989,7 +6323,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   57,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

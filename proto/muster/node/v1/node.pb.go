@@ -1055,7 +1055,9 @@ type SyncRequest struct {
 	// The checks that follow on a failure have run since the node was last asked to (test_wanted).
 	Tested bool `protobuf:"varint,15,opt,name=tested,proto3" json:"tested,omitempty"`
 	// The newest position that the agent has seen. Left out for controllers whose answers have none.
-	Position      *v11.Position `protobuf:"bytes,16,opt,name=position,proto3" json:"position,omitempty"`
+	Position *v11.Position `protobuf:"bytes,16,opt,name=position,proto3" json:"position,omitempty"`
+	// Version of the HostAccess that the agent has; 0 if none.
+	HostAccess    uint64 `protobuf:"fixed64,90,opt,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1200,6 +1202,13 @@ func (x *SyncRequest) GetPosition() *v11.Position {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *SyncRequest) GetHostAccess() uint64 {
+	if x != nil {
+		return x.HostAccess
+	}
+	return 0
 }
 
 // Grant extends the lease.
@@ -1875,7 +1884,9 @@ type SyncResponse struct {
 	// Position of the cluster at the revision.
 	Position *v11.Position `protobuf:"bytes,15,opt,name=position,proto3" json:"position,omitempty"`
 	// Feature level of the cluster.
-	FeatureLevel  uint32 `protobuf:"varint,16,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	FeatureLevel uint32 `protobuf:"varint,16,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// Which other hosts to believe, when the agent's version is out of date.
+	HostAccess    *v1.HostAccess `protobuf:"bytes,90,opt,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2020,6 +2031,13 @@ func (x *SyncResponse) GetFeatureLevel() uint32 {
 		return x.FeatureLevel
 	}
 	return 0
+}
+
+func (x *SyncResponse) GetHostAccess() *v1.HostAccess {
+	if x != nil {
+		return x.HostAccess
+	}
+	return nil
 }
 
 // ReadOutputRequest reads what tasks of a step wrote on this node.
@@ -3754,7 +3772,7 @@ var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\"\xc6\x02\n" +
+	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\"\xc6\x02\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12$\n" +
@@ -3819,7 +3837,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x90\x05\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xb1\x05\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -3840,7 +3858,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\bfindings\x18\r \x03(\v2\x1b.muster.node.v1.PeerFindingR\bfindings\x12\x1b\n" +
 	"\tpeer_book\x18\x0e \x01(\x04R\bpeerBook\x12\x16\n" +
 	"\x06tested\x18\x0f \x01(\bR\x06tested\x123\n" +
-	"\bposition\x18\x10 \x01(\v2\x17.muster.log.v1.PositionR\bposition\"f\n" +
+	"\bposition\x18\x10 \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12\x1f\n" +
+	"\vhost_access\x18Z \x01(\x06R\n" +
+	"hostAccess\"f\n" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
@@ -3905,7 +3925,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fimex_channel\x18! \x01(\rR\vimexChannel\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe7\x05\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xa3\x06\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -3924,7 +3944,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"testWanted\x12\x18\n" +
 	"\aresumes\x18\x0e \x01(\rR\aresumes\x123\n" +
 	"\bposition\x18\x0f \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12#\n" +
-	"\rfeature_level\x18\x10 \x01(\rR\ffeatureLevel\"\xae\x02\n" +
+	"\rfeature_level\x18\x10 \x01(\rR\ffeatureLevel\x12:\n" +
+	"\vhost_access\x18Z \x01(\v2\x19.muster.api.v1.HostAccessR\n" +
+	"hostAccess\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4171,7 +4193,8 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v1.Progress)(nil),            // 63: muster.api.v1.Progress
 	(*v1.Suspension)(nil),          // 64: muster.api.v1.Suspension
 	(*timestamppb.Timestamp)(nil),  // 65: google.protobuf.Timestamp
-	(*v1.TaskExit)(nil),            // 66: muster.api.v1.TaskExit
+	(*v1.HostAccess)(nil),          // 66: muster.api.v1.HostAccess
+	(*v1.TaskExit)(nil),            // 67: muster.api.v1.TaskExit
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
 	44, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
@@ -4228,52 +4251,53 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	9,  // 51: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
 	11, // 52: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
 	46, // 53: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	1,  // 54: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 55: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 56: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 57: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	66, // 58: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	66, // 59: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 60: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 61: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	65, // 62: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 63: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	61, // 64: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	65, // 65: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	65, // 66: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	65, // 67: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 68: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	13, // 69: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 70: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 71: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 72: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 73: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 74: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 75: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 76: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 77: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 78: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 79: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 80: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 81: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 82: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 83: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 84: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 85: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 86: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 87: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 88: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 89: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 90: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 91: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 92: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 93: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 94: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	83, // [83:95] is the sub-list for method output_type
-	71, // [71:83] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	66, // 54: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	1,  // 55: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 56: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 57: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 58: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	67, // 59: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	67, // 60: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 61: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 62: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	65, // 63: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 64: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	61, // 65: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	65, // 66: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	65, // 67: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	65, // 68: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 69: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	13, // 70: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 71: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 72: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 73: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 74: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 75: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 76: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 77: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 78: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 79: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 80: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 81: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 82: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 83: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 84: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 85: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 86: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 87: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 88: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 89: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 90: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 91: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 92: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 93: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 94: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 95: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	84, // [84:96] is the sub-list for method output_type
+	72, // [72:84] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
