@@ -107,6 +107,8 @@ const (
 	AtomicConfiguration = 8
 	// Backups stores the key and the schedule of backups, and their outcomes.
 	Backups = 8
+	// Certificates records each daemon's certificate and the rotation of the CA, and adds the certificates' lifetime to the settings.
+	Certificates = 8
 	// UploadShares bounds each user's unfinished uploads.
 	UploadShares = 8
 	// StorageOutages records a job's mounts, and lets a job wait for storage or the name service without using up launch tries

@@ -50,6 +50,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"change_reservation": 4,
 	"publish_outputs":    4,
 
+	"change_certificates": 8,
+
 	"change_backups": Backups,
 
 	"administer_nodes": 8,
@@ -217,6 +219,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.NodeSpec.keeper_address": 8,
 
 	"muster.log.v1.UpdateJobs.hook_saw": 8,
+
+	"muster.api.v1.Settings.certificate_lifetime_s": 8,
 
 	"muster.log.v1.Configure.accounts":    8,
 	"muster.api.v1.Configuration.version": 8,

@@ -2013,8 +2013,10 @@ type Settings struct {
 	MaxSwitchWaitS uint32 `protobuf:"varint,38,opt,name=max_switch_wait_s,json=maxSwitchWaitS,proto3" json:"max_switch_wait_s,omitempty"`
 	// Seconds within which a node must be back after its reboot was issued; default 1,800 (feature level 8).
 	RebootTimeoutS uint32 `protobuf:"varint,39,opt,name=reboot_timeout_s,json=rebootTimeoutS,proto3" json:"reboot_timeout_s,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Lifetime of hosts' certificates in seconds, at least 10; default 31,536,000 (one year). Hosts renew after two thirds of it.
+	CertificateLifetimeS uint32 `protobuf:"varint,60,opt,name=certificate_lifetime_s,json=certificateLifetimeS,proto3" json:"certificate_lifetime_s,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2316,6 +2318,13 @@ func (x *Settings) GetMaxSwitchWaitS() uint32 {
 func (x *Settings) GetRebootTimeoutS() uint32 {
 	if x != nil {
 		return x.RebootTimeoutS
+	}
+	return 0
+}
+
+func (x *Settings) GetCertificateLifetimeS() uint32 {
+	if x != nil {
+		return x.CertificateLifetimeS
 	}
 	return 0
 }
@@ -3408,8 +3417,10 @@ type GetClusterResponse struct {
 	JobsByState map[string]uint64 `protobuf:"bytes,9,rep,name=jobs_by_state,json=jobsByState,proto3" json:"jobs_by_state,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Entries of the partitions' access lists that have no effect.
 	AccessWarnings []string `protobuf:"bytes,20,rep,name=access_warnings,json=accessWarnings,proto3" json:"access_warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Certificates that will expire without an admin's help, each with its remedy.
+	CertificateWarnings []string `protobuf:"bytes,60,rep,name=certificate_warnings,json=certificateWarnings,proto3" json:"certificate_warnings,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetClusterResponse) Reset() {
@@ -3508,6 +3519,13 @@ func (x *GetClusterResponse) GetJobsByState() map[string]uint64 {
 func (x *GetClusterResponse) GetAccessWarnings() []string {
 	if x != nil {
 		return x.AccessWarnings
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetCertificateWarnings() []string {
+	if x != nil {
+		return x.CertificateWarnings
 	}
 	return nil
 }
@@ -4311,7 +4329,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0eallow_accounts\x18\x0f \x03(\tR\rallowAccounts\x12#\n" +
 	"\rdeny_accounts\x18\x10 \x03(\tR\fdenyAccounts\x12\x1b\n" +
 	"\tallow_qos\x18\x11 \x03(\tR\ballowQos\x12\x1b\n" +
-	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\"\x8f\r\n" +
+	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\"\xc5\r\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -4358,7 +4376,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\bswitches\x18$ \x03(\v2\x15.muster.api.v1.SwitchR\bswitches\x12$\n" +
 	"\x0emax_array_size\x18% \x01(\rR\fmaxArraySize\x12)\n" +
 	"\x11max_switch_wait_s\x18& \x01(\rR\x0emaxSwitchWaitS\x12(\n" +
-	"\x10reboot_timeout_s\x18' \x01(\rR\x0erebootTimeoutS\"\xde\x02\n" +
+	"\x10reboot_timeout_s\x18' \x01(\rR\x0erebootTimeoutS\x124\n" +
+	"\x16certificate_lifetime_s\x18< \x01(\rR\x14certificateLifetimeS\"\xde\x02\n" +
 	"\x10PrioritySettings\x12\x1d\n" +
 	"\n" +
 	"age_weight\x18\x01 \x01(\rR\tageWeight\x12\x1a\n" +
@@ -4445,7 +4464,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"C\n" +
 	"\x11GetClusterRequest\x12.\n" +
-	"\x04read\x18\x01 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\x98\x04\n" +
+	"\x04read\x18\x01 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xcb\x04\n" +
 	"\x12GetClusterResponse\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x12/\n" +
 	"\amembers\x18\x02 \x03(\v2\x15.muster.api.v1.MemberR\amembers\x12\x14\n" +
@@ -4457,7 +4476,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"answeredBy\x12<\n" +
 	"\tscheduler\x18\b \x01(\v2\x1e.muster.api.v1.SchedulerStatusR\tscheduler\x12V\n" +
 	"\rjobs_by_state\x18\t \x03(\v22.muster.api.v1.GetClusterResponse.JobsByStateEntryR\vjobsByState\x12'\n" +
-	"\x0faccess_warnings\x18\x14 \x03(\tR\x0eaccessWarnings\x1a>\n" +
+	"\x0faccess_warnings\x18\x14 \x03(\tR\x0eaccessWarnings\x121\n" +
+	"\x14certificate_warnings\x18< \x03(\tR\x13certificateWarnings\x1a>\n" +
 	"\x10JobsByStateEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8b\x02\n" +

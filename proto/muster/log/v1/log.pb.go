@@ -128,6 +128,7 @@ type Command struct {
 	//	*Command_ChangeJoinToken
 	//	*Command_RegisterHost
 	//	*Command_ChangeHosts
+	//	*Command_ChangeCertificates
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -543,6 +544,15 @@ func (x *Command) GetChangeHosts() *ChangeHosts {
 	return nil
 }
 
+func (x *Command) GetChangeCertificates() *ChangeCertificates {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ChangeCertificates); ok {
+			return x.ChangeCertificates
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -727,6 +737,11 @@ type Command_ChangeHosts struct {
 	ChangeHosts *ChangeHosts `protobuf:"bytes,92,opt,name=change_hosts,json=changeHosts,proto3,oneof"`
 }
 
+type Command_ChangeCertificates struct {
+	// Records daemons' certificates and the rotation of the CA.
+	ChangeCertificates *ChangeCertificates `protobuf:"bytes,60,opt,name=change_certificates,json=changeCertificates,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -798,6 +813,8 @@ func (*Command_ChangeJoinToken) isCommand_Op() {}
 func (*Command_RegisterHost) isCommand_Op() {}
 
 func (*Command_ChangeHosts) isCommand_Op() {}
+
+func (*Command_ChangeCertificates) isCommand_Op() {}
 
 // Result is the answer to one command, in the same order.
 type Result struct {
@@ -4445,6 +4462,8 @@ type Entry struct {
 	//	*Entry_Host
 	//	*Entry_JoinToken
 	//	*Entry_HostPolicy
+	//	*Entry_CaRotation
+	//	*Entry_HostCertificate
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4591,6 +4610,24 @@ func (x *Entry) GetHostPolicy() *v1.HostPolicy {
 	return nil
 }
 
+func (x *Entry) GetCaRotation() *v1.CaRotation {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_CaRotation); ok {
+			return x.CaRotation
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetHostCertificate() *v1.HostCertificate {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_HostCertificate); ok {
+			return x.HostCertificate
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -4645,6 +4682,16 @@ type Entry_HostPolicy struct {
 	HostPolicy *v1.HostPolicy `protobuf:"bytes,92,opt,name=host_policy,json=hostPolicy,proto3,oneof"`
 }
 
+type Entry_CaRotation struct {
+	// Key "ca/rotation".
+	CaRotation *v1.CaRotation `protobuf:"bytes,60,opt,name=ca_rotation,json=caRotation,proto3,oneof"`
+}
+
+type Entry_HostCertificate struct {
+	// Key "certificate/controller/NAME" or "certificate/agent/NAME".
+	HostCertificate *v1.HostCertificate `protobuf:"bytes,61,opt,name=host_certificate,json=hostCertificate,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -4664,6 +4711,10 @@ func (*Entry_Host) isEntry_Item() {}
 func (*Entry_JoinToken) isEntry_Item() {}
 
 func (*Entry_HostPolicy) isEntry_Item() {}
+
+func (*Entry_CaRotation) isEntry_Item() {}
+
+func (*Entry_HostCertificate) isEntry_Item() {}
 
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
@@ -5509,9 +5560,9 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xb8\x14\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x8e\x15\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -5565,7 +5616,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x10administer_nodes\x18G \x01(\v2\x1e.muster.log.v1.AdministerNodesH\x00R\x0fadministerNodes\x12L\n" +
 	"\x11change_join_token\x18Z \x01(\v2\x1e.muster.log.v1.ChangeJoinTokenH\x00R\x0fchangeJoinToken\x12B\n" +
 	"\rregister_host\x18[ \x01(\v2\x1b.muster.log.v1.RegisterHostH\x00R\fregisterHost\x12?\n" +
-	"\fchange_hosts\x18\\ \x01(\v2\x1a.muster.log.v1.ChangeHostsH\x00R\vchangeHostsB\x04\n" +
+	"\fchange_hosts\x18\\ \x01(\v2\x1a.muster.log.v1.ChangeHostsH\x00R\vchangeHosts\x12T\n" +
+	"\x13change_certificates\x18< \x01(\v2!.muster.log.v1.ChangeCertificatesH\x00R\x12changeCertificatesB\x04\n" +
 	"\x02op\"\xb5\x03\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
@@ -5849,7 +5901,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\v2\x13.muster.api.v1.HostR\x04host\x12#\n" +
 	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\"J\n" +
 	"\vChangeHosts\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xff\x04\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\x8a\x06\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -5864,7 +5916,10 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"join_token\x18[ \x01(\v2\x18.muster.api.v1.JoinTokenH\x00R\tjoinToken\x12<\n" +
 	"\vhost_policy\x18\\ \x01(\v2\x19.muster.api.v1.HostPolicyH\x00R\n" +
-	"hostPolicyB\x06\n" +
+	"hostPolicy\x12<\n" +
+	"\vca_rotation\x18< \x01(\v2\x19.muster.api.v1.CaRotationH\x00R\n" +
+	"caRotation\x12K\n" +
+	"\x10host_certificate\x18= \x01(\v2\x1e.muster.api.v1.HostCertificateH\x00R\x0fhostCertificateB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -6010,56 +6065,59 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),       // 60: google.protobuf.Timestamp
 	(*v1.Principal)(nil),                // 61: muster.api.v1.Principal
 	(*ChangeBackups)(nil),               // 62: muster.log.v1.ChangeBackups
-	(*v1.ErrorDetail)(nil),              // 63: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 64: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 65: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 66: muster.api.v1.Configuration
-	(*v1.JobSpec)(nil),                  // 67: muster.api.v1.JobSpec
-	(*v1.ArrayElements)(nil),            // 68: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 69: muster.api.v1.UpdateJobRequest
-	(*v1.Placement)(nil),                // 70: muster.api.v1.Placement
-	(*v1.Fence)(nil),                    // 71: muster.api.v1.Fence
-	(*v1.PreparedNode)(nil),             // 72: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 73: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 74: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 75: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 76: muster.api.v1.StepState
-	(*v1.Checkpoint)(nil),               // 77: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 78: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 79: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 80: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 81: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 82: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 83: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 84: muster.api.v1.NodeSpec
-	(*v1.UpdateCheckpointRequest)(nil),  // 85: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 86: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 87: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 88: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 89: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 90: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 91: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 92: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 93: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 94: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 95: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 96: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 97: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 98: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 99: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 100: muster.api.v1.Account
-	(*v1.User)(nil),                     // 101: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 102: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 103: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 104: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 105: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 106: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 107: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 108: muster.api.v1.HostPolicy
-	(*v1.Job)(nil),                      // 109: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 110: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 111: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 112: muster.api.v1.Node
+	(*ChangeCertificates)(nil),          // 63: muster.log.v1.ChangeCertificates
+	(*v1.ErrorDetail)(nil),              // 64: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 65: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 66: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 67: muster.api.v1.Configuration
+	(*v1.JobSpec)(nil),                  // 68: muster.api.v1.JobSpec
+	(*v1.ArrayElements)(nil),            // 69: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 70: muster.api.v1.UpdateJobRequest
+	(*v1.Placement)(nil),                // 71: muster.api.v1.Placement
+	(*v1.Fence)(nil),                    // 72: muster.api.v1.Fence
+	(*v1.PreparedNode)(nil),             // 73: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 74: muster.api.v1.JobStorage
+	(v1.FailureClass)(0),                // 75: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 76: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 77: muster.api.v1.StepState
+	(*v1.Checkpoint)(nil),               // 78: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 79: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 80: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 81: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 82: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 83: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 84: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 85: muster.api.v1.NodeSpec
+	(*v1.UpdateCheckpointRequest)(nil),  // 86: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 87: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 88: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 89: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 90: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 91: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 92: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 93: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 94: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 95: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 96: muster.api.v1.WaitReason
+	(*v1.ChangeReservationRequest)(nil), // 97: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 98: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 99: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 100: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 101: muster.api.v1.Account
+	(*v1.User)(nil),                     // 102: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 103: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 104: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 105: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 106: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 107: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 108: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 109: muster.api.v1.HostPolicy
+	(*v1.CaRotation)(nil),               // 110: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 111: muster.api.v1.HostCertificate
+	(*v1.Job)(nil),                      // 112: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 113: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 114: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 115: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -6101,126 +6159,129 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	48,  // 36: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
 	49,  // 37: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
 	50,  // 38: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	63,  // 39: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	64,  // 40: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	65,  // 41: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	63,  // 42: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	66,  // 43: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	6,   // 44: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	60,  // 45: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	64,  // 46: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	4,   // 47: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	60,  // 48: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	5,   // 49: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	5,   // 50: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	67,  // 51: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	8,   // 52: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	68,  // 53: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	69,  // 54: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	64,  // 55: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	70,  // 56: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	70,  // 57: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	71,  // 58: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	72,  // 59: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 60: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	73,  // 61: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	71,  // 62: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	74,  // 63: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	60,  // 64: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	75,  // 65: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 66: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	71,  // 67: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	72,  // 68: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	71,  // 69: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	76,  // 70: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	71,  // 71: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 72: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 73: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 74: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 75: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 76: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 77: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	77,  // 78: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	78,  // 79: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	60,  // 80: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	79,  // 81: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	80,  // 82: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	81,  // 83: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	81,  // 84: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	82,  // 85: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 86: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	82,  // 87: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	83,  // 88: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	84,  // 89: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	82,  // 90: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	77,  // 91: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	85,  // 92: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	71,  // 93: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	86,  // 94: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	87,  // 95: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	88,  // 96: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	89,  // 97: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	90,  // 98: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	91,  // 99: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	66,  // 100: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	64,  // 101: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	92,  // 102: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	93,  // 103: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	94,  // 104: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	43,  // 105: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	95,  // 106: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	60,  // 107: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	92,  // 108: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	96,  // 109: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	64,  // 110: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	97,  // 111: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	98,  // 112: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	99,  // 113: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	64,  // 114: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	100, // 115: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	101, // 116: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	102, // 117: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	103, // 118: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	104, // 119: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	105, // 120: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	106, // 121: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	98,  // 122: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	107, // 123: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	108, // 124: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	61,  // 125: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 126: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	60,  // 127: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	60,  // 128: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	64,  // 129: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	66,  // 130: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	64,  // 131: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	60,  // 132: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	64,  // 133: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	60,  // 134: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 135: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 136: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	58,  // 137: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	54,  // 138: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	109, // 139: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	110, // 140: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	111, // 141: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	112, // 142: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	94,  // 143: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	53,  // 144: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	52,  // 145: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	59,  // 146: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	57,  // 147: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	56,  // 148: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	51,  // 149: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	64,  // 150: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	77,  // 151: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	64,  // 152: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	64,  // 153: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	154, // [154:154] is the sub-list for method output_type
-	154, // [154:154] is the sub-list for method input_type
-	154, // [154:154] is the sub-list for extension type_name
-	154, // [154:154] is the sub-list for extension extendee
-	0,   // [0:154] is the sub-list for field type_name
+	63,  // 39: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	64,  // 40: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	65,  // 41: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	66,  // 42: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	64,  // 43: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	67,  // 44: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	6,   // 45: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	60,  // 46: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	65,  // 47: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	4,   // 48: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	60,  // 49: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	5,   // 50: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	5,   // 51: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	68,  // 52: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	8,   // 53: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	69,  // 54: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	70,  // 55: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	65,  // 56: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	71,  // 57: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	71,  // 58: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	72,  // 59: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	73,  // 60: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 61: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	74,  // 62: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	72,  // 63: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	75,  // 64: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	60,  // 65: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	76,  // 66: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 67: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	72,  // 68: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	73,  // 69: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	72,  // 70: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	77,  // 71: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	72,  // 72: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 73: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 74: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 75: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 76: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 77: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 78: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	78,  // 79: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	79,  // 80: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	60,  // 81: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	80,  // 82: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	81,  // 83: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	82,  // 84: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	82,  // 85: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	83,  // 86: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 87: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	83,  // 88: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	84,  // 89: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	85,  // 90: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	83,  // 91: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	78,  // 92: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	86,  // 93: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	72,  // 94: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	87,  // 95: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	88,  // 96: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	89,  // 97: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	90,  // 98: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	91,  // 99: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	92,  // 100: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	67,  // 101: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	65,  // 102: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	93,  // 103: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	94,  // 104: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	95,  // 105: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	43,  // 106: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	96,  // 107: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	60,  // 108: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	93,  // 109: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	97,  // 110: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	65,  // 111: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	98,  // 112: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	99,  // 113: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	100, // 114: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	65,  // 115: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	101, // 116: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	102, // 117: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	103, // 118: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	104, // 119: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	105, // 120: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	106, // 121: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	107, // 122: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	99,  // 123: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	108, // 124: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	109, // 125: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	110, // 126: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	111, // 127: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	61,  // 128: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 129: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	60,  // 130: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	60,  // 131: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	65,  // 132: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	67,  // 133: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	65,  // 134: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	60,  // 135: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	65,  // 136: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	60,  // 137: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 138: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 139: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	58,  // 140: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	54,  // 141: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	112, // 142: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	113, // 143: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	114, // 144: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	115, // 145: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	95,  // 146: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	53,  // 147: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	52,  // 148: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	59,  // 149: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	57,  // 150: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	56,  // 151: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	51,  // 152: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	65,  // 153: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	78,  // 154: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	65,  // 155: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	65,  // 156: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	157, // [157:157] is the sub-list for method output_type
+	157, // [157:157] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	157, // [157:157] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -6228,6 +6289,7 @@ func file_muster_log_v1_log_proto_init() {
 	if File_muster_log_v1_log_proto != nil {
 		return
 	}
+	file_muster_log_v1_certificate_proto_init()
 	file_muster_log_v1_backup_proto_init()
 	file_muster_log_v1_log_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_SubmitJobs)(nil),
@@ -6266,6 +6328,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ChangeJoinToken)(nil),
 		(*Command_RegisterHost)(nil),
 		(*Command_ChangeHosts)(nil),
+		(*Command_ChangeCertificates)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
@@ -6301,6 +6364,8 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_Host)(nil),
 		(*Entry_JoinToken)(nil),
 		(*Entry_HostPolicy)(nil),
+		(*Entry_CaRotation)(nil),
+		(*Entry_HostCertificate)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[55].OneofWrappers = []any{
 		(*Record_Header)(nil),
