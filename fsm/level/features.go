@@ -93,6 +93,8 @@ const (
 	CheckpointOrigins = 8
 	// History records where leader terms begin, and rollbacks of the state.
 	History = 8
+	// Restores records a restore, stops placement until nodes have reported, adopts their work, and holds jobs that may have run.
+	Restores = 8
 	// KeeperAddress lets a node announce where its lease keeper answers.
 	KeeperAddress = 8
 	// Roles keeps steps, outputs and checkpoints to a job's owner, and the configuration, the level and operator rights to admins.

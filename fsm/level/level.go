@@ -50,6 +50,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"change_reservation": 4,
 	"publish_outputs":    4,
 
+	"settle_restore": 8,
+
 	"change_certificates": 8,
 
 	"change_backups": Backups,
@@ -215,6 +217,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.log.v1.TermStart.term":       8,
 	"muster.log.v1.TermStart.index":      8,
 	"muster.log.v1.TermStart.time":       8,
+
+	"muster.api.v1.WAIT_REASON_RESTORE":          8,
+	"muster.api.v1.WAIT_REASON_JOB_HELD_RESTORE": 8,
 
 	"muster.api.v1.NodeSpec.keeper_address": 8,
 

@@ -232,39 +232,45 @@ const (
 	WaitReason_WAIT_REASON_QOS_LIMIT WaitReason = 26
 	// It can't end before its deadline.
 	WaitReason_WAIT_REASON_DEADLINE WaitReason = 27
+	// The state was restored, and some nodes have not reported yet.
+	WaitReason_WAIT_REASON_RESTORE WaitReason = 110
+	// Held after a restore, because it may have run already.
+	WaitReason_WAIT_REASON_JOB_HELD_RESTORE WaitReason = 111
 )
 
 // Enum value maps for WaitReason.
 var (
 	WaitReason_name = map[int32]string{
-		0:  "WAIT_REASON_UNSPECIFIED",
-		1:  "WAIT_REASON_RESOURCES",
-		2:  "WAIT_REASON_PRIORITY",
-		3:  "WAIT_REASON_JOB_HELD_USER",
-		4:  "WAIT_REASON_JOB_HELD_ADMIN",
-		5:  "WAIT_REASON_BEGIN_TIME",
-		6:  "WAIT_REASON_REQ_NODE_NOT_AVAIL",
-		7:  "WAIT_REASON_PARTITION_DOWN",
-		8:  "WAIT_REASON_PARTITION_NODE_LIMIT",
-		9:  "WAIT_REASON_PARTITION_TIME_LIMIT",
-		10: "WAIT_REASON_LAUNCH_BACKOFF",
-		11: "WAIT_REASON_CLEANING",
-		12: "WAIT_REASON_NON_ZERO_EXIT_CODE",
-		13: "WAIT_REASON_TIME_LIMIT",
-		14: "WAIT_REASON_NODE_DOWN",
-		15: "WAIT_REASON_JOB_LAUNCH_FAILURE",
-		16: "WAIT_REASON_OUT_OF_MEMORY",
-		17: "WAIT_REASON_RAISED_SIGNAL",
-		18: "WAIT_REASON_DEPENDENCY",
-		19: "WAIT_REASON_BAD_CONSTRAINTS",
-		20: "WAIT_REASON_DEPENDENCY_NEVER_SATISFIED",
-		21: "WAIT_REASON_LICENSES",
-		22: "WAIT_REASON_RESERVATION",
-		23: "WAIT_REASON_RESERVATION_DELETED",
-		24: "WAIT_REASON_JOB_ARRAY_TASK_LIMIT",
-		25: "WAIT_REASON_ASSOCIATION_LIMIT",
-		26: "WAIT_REASON_QOS_LIMIT",
-		27: "WAIT_REASON_DEADLINE",
+		0:   "WAIT_REASON_UNSPECIFIED",
+		1:   "WAIT_REASON_RESOURCES",
+		2:   "WAIT_REASON_PRIORITY",
+		3:   "WAIT_REASON_JOB_HELD_USER",
+		4:   "WAIT_REASON_JOB_HELD_ADMIN",
+		5:   "WAIT_REASON_BEGIN_TIME",
+		6:   "WAIT_REASON_REQ_NODE_NOT_AVAIL",
+		7:   "WAIT_REASON_PARTITION_DOWN",
+		8:   "WAIT_REASON_PARTITION_NODE_LIMIT",
+		9:   "WAIT_REASON_PARTITION_TIME_LIMIT",
+		10:  "WAIT_REASON_LAUNCH_BACKOFF",
+		11:  "WAIT_REASON_CLEANING",
+		12:  "WAIT_REASON_NON_ZERO_EXIT_CODE",
+		13:  "WAIT_REASON_TIME_LIMIT",
+		14:  "WAIT_REASON_NODE_DOWN",
+		15:  "WAIT_REASON_JOB_LAUNCH_FAILURE",
+		16:  "WAIT_REASON_OUT_OF_MEMORY",
+		17:  "WAIT_REASON_RAISED_SIGNAL",
+		18:  "WAIT_REASON_DEPENDENCY",
+		19:  "WAIT_REASON_BAD_CONSTRAINTS",
+		20:  "WAIT_REASON_DEPENDENCY_NEVER_SATISFIED",
+		21:  "WAIT_REASON_LICENSES",
+		22:  "WAIT_REASON_RESERVATION",
+		23:  "WAIT_REASON_RESERVATION_DELETED",
+		24:  "WAIT_REASON_JOB_ARRAY_TASK_LIMIT",
+		25:  "WAIT_REASON_ASSOCIATION_LIMIT",
+		26:  "WAIT_REASON_QOS_LIMIT",
+		27:  "WAIT_REASON_DEADLINE",
+		110: "WAIT_REASON_RESTORE",
+		111: "WAIT_REASON_JOB_HELD_RESTORE",
 	}
 	WaitReason_value = map[string]int32{
 		"WAIT_REASON_UNSPECIFIED":                0,
@@ -295,6 +301,8 @@ var (
 		"WAIT_REASON_ASSOCIATION_LIMIT":          25,
 		"WAIT_REASON_QOS_LIMIT":                  26,
 		"WAIT_REASON_DEADLINE":                   27,
+		"WAIT_REASON_RESTORE":                    110,
+		"WAIT_REASON_JOB_HELD_RESTORE":           111,
 	}
 )
 
@@ -735,6 +743,59 @@ func (x StepState) Number() protoreflect.EnumNumber {
 // Deprecated: Use StepState.Descriptor instead.
 func (StepState) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
+}
+
+// RestoreHold says what is known of a job that was held after a restore.
+type RestoreHold int32
+
+const (
+	// It was not held by a restore.
+	RestoreHold_RESTORE_HOLD_UNSPECIFIED RestoreHold = 0
+	// No node reported that it started, but the reports are incomplete.
+	RestoreHold_RESTORE_HOLD_UNKNOWN RestoreHold = 1
+	// It started, and its outcome is not in the state.
+	RestoreHold_RESTORE_HOLD_STARTED RestoreHold = 2
+)
+
+// Enum value maps for RestoreHold.
+var (
+	RestoreHold_name = map[int32]string{
+		0: "RESTORE_HOLD_UNSPECIFIED",
+		1: "RESTORE_HOLD_UNKNOWN",
+		2: "RESTORE_HOLD_STARTED",
+	}
+	RestoreHold_value = map[string]int32{
+		"RESTORE_HOLD_UNSPECIFIED": 0,
+		"RESTORE_HOLD_UNKNOWN":     1,
+		"RESTORE_HOLD_STARTED":     2,
+	}
+)
+
+func (x RestoreHold) Enum() *RestoreHold {
+	p := new(RestoreHold)
+	*p = x
+	return p
+}
+
+func (x RestoreHold) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RestoreHold) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_api_v1_job_proto_enumTypes[9].Descriptor()
+}
+
+func (RestoreHold) Type() protoreflect.EnumType {
+	return &file_muster_api_v1_job_proto_enumTypes[9]
+}
+
+func (x RestoreHold) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RestoreHold.Descriptor instead.
+func (RestoreHold) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 // RecoveryRule is what follows on a class of failures.
@@ -2754,7 +2815,9 @@ type JobStatus struct {
 	// Attempts in a row that ended because of such an outage; they use up no launch tries (feature level 8).
 	StorageFailures uint32 `protobuf:"varint,54,opt,name=storage_failures,json=storageFailures,proto3" json:"storage_failures,omitempty"`
 	// Preemption times of the current or last attempt; unset if the attempt cannot be preempted. From feature level 8.
-	Preemption    *PreemptionTimes `protobuf:"bytes,55,opt,name=preemption,proto3" json:"preemption,omitempty"`
+	Preemption *PreemptionTimes `protobuf:"bytes,55,opt,name=preemption,proto3" json:"preemption,omitempty"`
+	// Why it was held after a restore; unspecified once it is released.
+	RestoreHold   RestoreHold `protobuf:"varint,110,opt,name=restore_hold,json=restoreHold,proto3,enum=muster.api.v1.RestoreHold" json:"restore_hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3088,6 +3151,13 @@ func (x *JobStatus) GetPreemption() *PreemptionTimes {
 		return x.Preemption
 	}
 	return nil
+}
+
+func (x *JobStatus) GetRestoreHold() RestoreHold {
+	if x != nil {
+		return x.RestoreHold
+	}
+	return RestoreHold_RESTORE_HOLD_UNSPECIFIED
 }
 
 // JobInput is what a job published, for one that depends on it.
@@ -7425,7 +7495,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xfa\r\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xb9\x0e\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -7484,7 +7554,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10storage_failures\x186 \x01(\rR\x0fstorageFailures\x12>\n" +
 	"\n" +
 	"preemption\x187 \x01(\v2\x1e.muster.api.v1.PreemptionTimesR\n" +
-	"preemption\"k\n" +
+	"preemption\x12=\n" +
+	"\frestore_hold\x18n \x01(\x0e2\x1a.muster.api.v1.RestoreHoldR\vrestoreHold\"k\n" +
 	"\bJobInput\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12$\n" +
 	"\varray_index\x18\x02 \x01(\rH\x00R\n" +
@@ -7881,7 +7952,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x12JOB_STATE_DEADLINE\x10\n" +
 	"\x12\x17\n" +
 	"\x13JOB_STATE_PREEMPTED\x10\v\x12\x17\n" +
-	"\x13JOB_STATE_BOOT_FAIL\x10\f*\x83\a\n" +
+	"\x13JOB_STATE_BOOT_FAIL\x10\f*\xbe\a\n" +
 	"\n" +
 	"WaitReason\x12\x1b\n" +
 	"\x17WAIT_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -7912,7 +7983,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	" WAIT_REASON_JOB_ARRAY_TASK_LIMIT\x10\x18\x12!\n" +
 	"\x1dWAIT_REASON_ASSOCIATION_LIMIT\x10\x19\x12\x19\n" +
 	"\x15WAIT_REASON_QOS_LIMIT\x10\x1a\x12\x18\n" +
-	"\x14WAIT_REASON_DEADLINE\x10\x1b*\xae\x02\n" +
+	"\x14WAIT_REASON_DEADLINE\x10\x1b\x12\x17\n" +
+	"\x13WAIT_REASON_RESTORE\x10n\x12 \n" +
+	"\x1cWAIT_REASON_JOB_HELD_RESTORE\x10o*\xae\x02\n" +
 	"\fFailureClass\x12\x1d\n" +
 	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FAILURE_CLASS_HARDWARE\x10\x01\x12\x18\n" +
@@ -7959,7 +8032,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14STEP_STATE_CANCELLED\x10\x05\x12\x16\n" +
 	"\x12STEP_STATE_TIMEOUT\x10\x06\x12\x18\n" +
 	"\x14STEP_STATE_NODE_FAIL\x10\a\x12\x1c\n" +
-	"\x18STEP_STATE_OUT_OF_MEMORY\x10\b2\xcb\x06\n" +
+	"\x18STEP_STATE_OUT_OF_MEMORY\x10\b*_\n" +
+	"\vRestoreHold\x12\x1c\n" +
+	"\x18RESTORE_HOLD_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14RESTORE_HOLD_UNKNOWN\x10\x01\x12\x18\n" +
+	"\x14RESTORE_HOLD_STARTED\x10\x022\xcb\x06\n" +
 	"\n" +
 	"JobService\x12Q\n" +
 	"\n" +
@@ -7989,7 +8066,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
 var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
@@ -8001,245 +8078,247 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(DependencyKind)(0),            // 6: muster.api.v1.DependencyKind
 	(AttemptState)(0),              // 7: muster.api.v1.AttemptState
 	(StepState)(0),                 // 8: muster.api.v1.StepState
-	(*RecoveryRule)(nil),           // 9: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 10: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 11: muster.api.v1.RecoveryPolicy
-	(*Notice)(nil),                 // 12: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 13: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 14: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 15: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 16: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 17: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 18: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 19: muster.api.v1.TaskOptions
-	(*RankProgram)(nil),            // 20: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 21: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 22: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 23: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 24: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 25: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 26: muster.api.v1.JobStatus
-	(*JobInput)(nil),               // 27: muster.api.v1.JobInput
-	(*Job)(nil),                    // 28: muster.api.v1.Job
-	(*NodeGroup)(nil),              // 29: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 30: muster.api.v1.GresShare
-	(*Placement)(nil),              // 31: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 32: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 33: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 34: muster.api.v1.Attempt
-	(*UnpreparedNode)(nil),         // 35: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 36: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 37: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 38: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 39: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 40: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 41: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 42: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 43: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 44: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 45: muster.api.v1.UpdateJobRequest
-	(*DependencyChange)(nil),       // 46: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 47: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 48: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 49: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 50: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 51: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 52: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 53: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 54: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 55: muster.api.v1.StepSpec
-	(*StepUsage)(nil),              // 56: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 57: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 58: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 59: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 60: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 61: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 62: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 63: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 64: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 65: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 66: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 67: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 68: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 69: muster.api.v1.PreemptionTimes
-	nil,                            // 70: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 71: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 72: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 73: muster.api.v1.Revision
-	(*Fence)(nil),                  // 74: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 75: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 76: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 77: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 78: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 79: muster.api.v1.Page
-	(*TaskExit)(nil),               // 80: muster.api.v1.TaskExit
+	(RestoreHold)(0),               // 9: muster.api.v1.RestoreHold
+	(*RecoveryRule)(nil),           // 10: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 11: muster.api.v1.HangDetection
+	(*RecoveryPolicy)(nil),         // 12: muster.api.v1.RecoveryPolicy
+	(*Notice)(nil),                 // 13: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 14: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 15: muster.api.v1.Progress
+	(*FailedTask)(nil),             // 16: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 17: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 18: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 19: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 20: muster.api.v1.TaskOptions
+	(*RankProgram)(nil),            // 21: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 22: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 23: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 24: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 25: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 26: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 27: muster.api.v1.JobStatus
+	(*JobInput)(nil),               // 28: muster.api.v1.JobInput
+	(*Job)(nil),                    // 29: muster.api.v1.Job
+	(*NodeGroup)(nil),              // 30: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 31: muster.api.v1.GresShare
+	(*Placement)(nil),              // 32: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 33: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 34: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 35: muster.api.v1.Attempt
+	(*UnpreparedNode)(nil),         // 36: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 37: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 38: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 39: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 40: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 41: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 42: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 43: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 44: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 45: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 46: muster.api.v1.UpdateJobRequest
+	(*DependencyChange)(nil),       // 47: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 48: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 49: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 50: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 51: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 52: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 53: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 54: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 55: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 56: muster.api.v1.StepSpec
+	(*StepUsage)(nil),              // 57: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 58: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 59: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 60: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 61: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 62: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 63: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 64: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 65: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 66: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 67: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 68: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 69: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 70: muster.api.v1.PreemptionTimes
+	nil,                            // 71: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 72: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 73: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 74: muster.api.v1.Revision
+	(*Fence)(nil),                  // 75: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 76: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 77: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 78: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 79: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 80: muster.api.v1.Page
+	(*TaskExit)(nil),               // 81: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	9,   // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	10,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	10,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	11,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	5,   // 4: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	71,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	71,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	72,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	72,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 7: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	71,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	71,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	71,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	18,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	17,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	16,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	20,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	21,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	72,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	72,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	72,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	19,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	18,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	17,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	21,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	22,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
 	0,   // 16: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	16,  // 17: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	19,  // 18: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	71,  // 19: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	22,  // 20: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	11,  // 21: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	72,  // 22: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	24,  // 23: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	71,  // 24: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	17,  // 17: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	20,  // 18: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	72,  // 19: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	23,  // 20: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	12,  // 21: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	73,  // 22: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	25,  // 23: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	72,  // 24: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	6,   // 25: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 26: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 27: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	71,  // 28: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	71,  // 29: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	71,  // 30: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	71,  // 31: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	71,  // 32: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	13,  // 33: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	27,  // 34: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	66,  // 35: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	73,  // 36: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	67,  // 37: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	68,  // 38: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	69,  // 39: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	73,  // 40: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	23,  // 41: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	25,  // 42: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	26,  // 43: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	30,  // 44: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	29,  // 45: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	73,  // 46: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	74,  // 47: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	7,   // 48: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	31,  // 49: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	32,  // 50: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	71,  // 51: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	71,  // 52: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	71,  // 53: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 54: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	33,  // 55: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 56: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	36,  // 57: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	35,  // 58: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	36,  // 59: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	71,  // 60: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	75,  // 61: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 62: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	71,  // 63: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	12,  // 64: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	14,  // 65: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	71,  // 66: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	66,  // 67: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	30,  // 68: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	38,  // 69: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	23,  // 70: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	40,  // 71: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	73,  // 72: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	76,  // 73: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	44,  // 74: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	76,  // 75: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	73,  // 76: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 77: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	71,  // 78: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	71,  // 79: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	43,  // 80: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	46,  // 81: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	71,  // 82: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	71,  // 83: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	16,  // 84: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	43,  // 85: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	24,  // 86: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	76,  // 87: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	73,  // 88: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	77,  // 89: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	28,  // 90: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	34,  // 91: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	57,  // 92: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	78,  // 93: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	50,  // 94: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	70,  // 95: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	44,  // 96: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	79,  // 97: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	77,  // 98: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	28,  // 99: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	57,  // 100: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	78,  // 101: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	44,  // 102: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	73,  // 103: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	28,  // 104: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	57,  // 105: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	73,  // 106: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	16,  // 107: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	19,  // 108: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	55,  // 109: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	22,  // 110: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	73,  // 111: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	55,  // 112: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 113: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	31,  // 114: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	80,  // 115: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	71,  // 116: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	71,  // 117: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	71,  // 118: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	32,  // 119: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	8,   // 120: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	56,  // 121: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	71,  // 122: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	71,  // 123: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	15,  // 124: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	55,  // 125: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	57,  // 126: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	50,  // 127: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	73,  // 128: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	77,  // 129: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	57,  // 130: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	50,  // 131: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	78,  // 132: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	73,  // 133: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	77,  // 134: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	78,  // 135: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 136: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	71,  // 137: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	71,  // 138: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	71,  // 139: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	37,  // 140: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	41,  // 141: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	45,  // 142: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	48,  // 143: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	51,  // 144: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	53,  // 145: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	58,  // 146: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	60,  // 147: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	62,  // 148: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	64,  // 149: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	39,  // 150: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	42,  // 151: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	47,  // 152: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	49,  // 153: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	52,  // 154: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	54,  // 155: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	59,  // 156: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	61,  // 157: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	63,  // 158: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	65,  // 159: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	150, // [150:160] is the sub-list for method output_type
-	140, // [140:150] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	72,  // 28: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	72,  // 29: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	72,  // 30: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 31: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	72,  // 32: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	14,  // 33: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	28,  // 34: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	67,  // 35: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	74,  // 36: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	68,  // 37: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	69,  // 38: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	70,  // 39: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	9,   // 40: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	74,  // 41: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	24,  // 42: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	26,  // 43: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	27,  // 44: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	31,  // 45: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	30,  // 46: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	74,  // 47: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	75,  // 48: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	7,   // 49: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	32,  // 50: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	33,  // 51: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	72,  // 52: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	72,  // 53: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 54: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 55: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	34,  // 56: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 57: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	37,  // 58: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	36,  // 59: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	37,  // 60: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	72,  // 61: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	76,  // 62: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 63: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	72,  // 64: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	13,  // 65: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	15,  // 66: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	72,  // 67: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	67,  // 68: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	31,  // 69: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	39,  // 70: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	24,  // 71: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	41,  // 72: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	74,  // 73: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	77,  // 74: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	45,  // 75: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	77,  // 76: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	74,  // 77: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 78: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	72,  // 79: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	72,  // 80: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	44,  // 81: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	47,  // 82: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	72,  // 83: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	72,  // 84: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	17,  // 85: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	44,  // 86: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	25,  // 87: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	77,  // 88: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	74,  // 89: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	78,  // 90: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	29,  // 91: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	35,  // 92: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	58,  // 93: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	79,  // 94: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	51,  // 95: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	71,  // 96: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	45,  // 97: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	80,  // 98: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	78,  // 99: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	29,  // 100: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	58,  // 101: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	79,  // 102: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	45,  // 103: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	74,  // 104: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	29,  // 105: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	58,  // 106: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	74,  // 107: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	17,  // 108: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	20,  // 109: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	56,  // 110: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	23,  // 111: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	74,  // 112: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	56,  // 113: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 114: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	32,  // 115: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	81,  // 116: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	72,  // 117: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	72,  // 118: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	72,  // 119: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	33,  // 120: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	8,   // 121: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	57,  // 122: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	72,  // 123: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	72,  // 124: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	16,  // 125: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	56,  // 126: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	58,  // 127: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	51,  // 128: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	74,  // 129: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	78,  // 130: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	58,  // 131: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	51,  // 132: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	79,  // 133: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	74,  // 134: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	78,  // 135: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	79,  // 136: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	72,  // 137: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	72,  // 138: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	72,  // 139: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	72,  // 140: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	38,  // 141: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	42,  // 142: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	46,  // 143: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	49,  // 144: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	52,  // 145: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	54,  // 146: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	59,  // 147: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	61,  // 148: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	63,  // 149: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	65,  // 150: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	40,  // 151: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	43,  // 152: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	48,  // 153: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	50,  // 154: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	53,  // 155: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	55,  // 156: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	60,  // 157: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	62,  // 158: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	64,  // 159: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	66,  // 160: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	151, // [151:161] is the sub-list for method output_type
+	141, // [141:151] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_muster_api_v1_job_proto_init() }
@@ -8282,7 +8361,7 @@ func file_muster_api_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      9,
+			NumEnums:      10,
 			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -123,6 +123,7 @@ type Command struct {
 	//	*Command_ChangeAccounts
 	//	*Command_ChangeReservation
 	//	*Command_PublishOutputs
+	//	*Command_SettleRestore
 	//	*Command_ChangeBackups
 	//	*Command_AdministerNodes
 	//	*Command_ChangeJoinToken
@@ -499,6 +500,15 @@ func (x *Command) GetPublishOutputs() *PublishOutputs {
 	return nil
 }
 
+func (x *Command) GetSettleRestore() *SettleRestore {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SettleRestore); ok {
+			return x.SettleRestore
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetChangeBackups() *ChangeBackups {
 	if x != nil {
 		if x, ok := x.Op.(*Command_ChangeBackups); ok {
@@ -712,6 +722,11 @@ type Command_PublishOutputs struct {
 	PublishOutputs *PublishOutputs `protobuf:"bytes,46,opt,name=publish_outputs,json=publishOutputs,proto3,oneof"`
 }
 
+type Command_SettleRestore struct {
+	// Bring a restored state in line with what nodes report.
+	SettleRestore *SettleRestore `protobuf:"bytes,110,opt,name=settle_restore,json=settleRestore,proto3,oneof"`
+}
+
 type Command_ChangeBackups struct {
 	// Change the key, the schedule or the record of backups.
 	ChangeBackups *ChangeBackups `protobuf:"bytes,70,opt,name=change_backups,json=changeBackups,proto3,oneof"`
@@ -803,6 +818,8 @@ func (*Command_ChangeAccounts) isCommand_Op() {}
 func (*Command_ChangeReservation) isCommand_Op() {}
 
 func (*Command_PublishOutputs) isCommand_Op() {}
+
+func (*Command_SettleRestore) isCommand_Op() {}
 
 func (*Command_ChangeBackups) isCommand_Op() {}
 
@@ -1109,9 +1126,13 @@ type Position struct {
 	// Term of that revision; unset below feature level 8.
 	Term *TermStart `protobuf:"bytes,3,opt,name=term,proto3" json:"term,omitempty"`
 	// Highest job id given out up to that revision.
-	LastJobId     uint32 `protobuf:"varint,4,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastJobId uint32 `protobuf:"varint,4,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
+	// Incarnation that the last restore began; 0 if there was none.
+	RestoredIncarnation uint64 `protobuf:"varint,5,opt,name=restored_incarnation,json=restoredIncarnation,proto3" json:"restored_incarnation,omitempty"`
+	// Highest node number given out.
+	LastNodeNumber uint32 `protobuf:"varint,6,opt,name=last_node_number,json=lastNodeNumber,proto3" json:"last_node_number,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Position) Reset() {
@@ -1172,6 +1193,20 @@ func (x *Position) GetLastJobId() uint32 {
 	return 0
 }
 
+func (x *Position) GetRestoredIncarnation() uint64 {
+	if x != nil {
+		return x.RestoredIncarnation
+	}
+	return 0
+}
+
+func (x *Position) GetLastNodeNumber() uint32 {
+	if x != nil {
+		return x.LastNodeNumber
+	}
+	return 0
+}
+
 // Rollback records that a node had seen a state that the controllers have lost.
 type Rollback struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1184,7 +1219,9 @@ type Rollback struct {
 	// Where the controllers were.
 	Found *Position `protobuf:"bytes,4,opt,name=found,proto3" json:"found,omitempty"`
 	// The next job id after the skipped ones.
-	NextJobId     uint32 `protobuf:"varint,5,opt,name=next_job_id,json=nextJobId,proto3" json:"next_job_id,omitempty"`
+	NextJobId uint32 `protobuf:"varint,5,opt,name=next_job_id,json=nextJobId,proto3" json:"next_job_id,omitempty"`
+	// The last restore. If node is empty, that restore is this rollback.
+	Restore       *Restore `protobuf:"bytes,6,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1252,6 +1289,13 @@ func (x *Rollback) GetNextJobId() uint32 {
 		return x.NextJobId
 	}
 	return 0
+}
+
+func (x *Rollback) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
 }
 
 // SubmitJobs stores jobs with blobs that are small enough to come along.
@@ -5560,9 +5604,9 @@ var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1amuster/log/v1/backup.proto\";\n" +
+	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1bmuster/log/v1/restore.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x8e\x15\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xd5\x15\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -5612,6 +5656,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0fchange_accounts\x18, \x01(\v2\x1d.muster.log.v1.ChangeAccountsH\x00R\x0echangeAccounts\x12Q\n" +
 	"\x12change_reservation\x18- \x01(\v2 .muster.log.v1.ChangeReservationH\x00R\x11changeReservation\x12H\n" +
 	"\x0fpublish_outputs\x18. \x01(\v2\x1d.muster.log.v1.PublishOutputsH\x00R\x0epublishOutputs\x12E\n" +
+	"\x0esettle_restore\x18n \x01(\v2\x1c.muster.log.v1.SettleRestoreH\x00R\rsettleRestore\x12E\n" +
 	"\x0echange_backups\x18F \x01(\v2\x1c.muster.log.v1.ChangeBackupsH\x00R\rchangeBackups\x12K\n" +
 	"\x10administer_nodes\x18G \x01(\v2\x1e.muster.log.v1.AdministerNodesH\x00R\x0fadministerNodes\x12L\n" +
 	"\x11change_join_token\x18Z \x01(\v2\x1e.muster.log.v1.ChangeJoinTokenH\x00R\x0fchangeJoinToken\x12B\n" +
@@ -5644,19 +5689,22 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\tTermStart\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xac\x01\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x89\x02\n" +
 	"\bPosition\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12,\n" +
 	"\x04term\x18\x03 \x01(\v2\x18.muster.log.v1.TermStartR\x04term\x12\x1e\n" +
-	"\vlast_job_id\x18\x04 \x01(\rR\tlastJobId\"\xca\x01\n" +
+	"\vlast_job_id\x18\x04 \x01(\rR\tlastJobId\x121\n" +
+	"\x14restored_incarnation\x18\x05 \x01(\x04R\x13restoredIncarnation\x12(\n" +
+	"\x10last_node_number\x18\x06 \x01(\rR\x0elastNodeNumber\"\xfc\x01\n" +
 	"\bRollback\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12+\n" +
 	"\x04seen\x18\x03 \x01(\v2\x17.muster.log.v1.PositionR\x04seen\x12-\n" +
 	"\x05found\x18\x04 \x01(\v2\x17.muster.log.v1.PositionR\x05found\x12\x1e\n" +
-	"\vnext_job_id\x18\x05 \x01(\rR\tnextJobId\"l\n" +
+	"\vnext_job_id\x18\x05 \x01(\rR\tnextJobId\x120\n" +
+	"\arestore\x18\x06 \x01(\v2\x16.muster.log.v1.RestoreR\arestore\"l\n" +
 	"\n" +
 	"SubmitJobs\x12,\n" +
 	"\x05specs\x18\x01 \x03(\v2\x16.muster.api.v1.JobSpecR\x05specs\x120\n" +
@@ -6064,60 +6112,62 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*SnapshotTrailer)(nil),             // 59: muster.log.v1.SnapshotTrailer
 	(*timestamppb.Timestamp)(nil),       // 60: google.protobuf.Timestamp
 	(*v1.Principal)(nil),                // 61: muster.api.v1.Principal
-	(*ChangeBackups)(nil),               // 62: muster.log.v1.ChangeBackups
-	(*ChangeCertificates)(nil),          // 63: muster.log.v1.ChangeCertificates
-	(*v1.ErrorDetail)(nil),              // 64: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 65: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 66: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 67: muster.api.v1.Configuration
-	(*v1.JobSpec)(nil),                  // 68: muster.api.v1.JobSpec
-	(*v1.ArrayElements)(nil),            // 69: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 70: muster.api.v1.UpdateJobRequest
-	(*v1.Placement)(nil),                // 71: muster.api.v1.Placement
-	(*v1.Fence)(nil),                    // 72: muster.api.v1.Fence
-	(*v1.PreparedNode)(nil),             // 73: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 74: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 75: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 76: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 77: muster.api.v1.StepState
-	(*v1.Checkpoint)(nil),               // 78: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 79: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 80: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 81: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 82: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 83: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 84: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 85: muster.api.v1.NodeSpec
-	(*v1.UpdateCheckpointRequest)(nil),  // 86: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 87: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 88: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 89: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 90: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 91: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 92: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 93: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 94: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 95: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 96: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 97: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 98: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 99: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 100: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 101: muster.api.v1.Account
-	(*v1.User)(nil),                     // 102: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 103: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 104: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 105: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 106: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 107: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 108: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 109: muster.api.v1.HostPolicy
-	(*v1.CaRotation)(nil),               // 110: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 111: muster.api.v1.HostCertificate
-	(*v1.Job)(nil),                      // 112: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 113: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 114: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 115: muster.api.v1.Node
+	(*SettleRestore)(nil),               // 62: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 63: muster.log.v1.ChangeBackups
+	(*ChangeCertificates)(nil),          // 64: muster.log.v1.ChangeCertificates
+	(*v1.ErrorDetail)(nil),              // 65: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 66: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 67: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 68: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 69: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 70: muster.api.v1.JobSpec
+	(*v1.ArrayElements)(nil),            // 71: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 72: muster.api.v1.UpdateJobRequest
+	(*v1.Placement)(nil),                // 73: muster.api.v1.Placement
+	(*v1.Fence)(nil),                    // 74: muster.api.v1.Fence
+	(*v1.PreparedNode)(nil),             // 75: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 76: muster.api.v1.JobStorage
+	(v1.FailureClass)(0),                // 77: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 78: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 79: muster.api.v1.StepState
+	(*v1.Checkpoint)(nil),               // 80: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 81: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 82: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 83: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 84: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 85: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 86: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 87: muster.api.v1.NodeSpec
+	(*v1.UpdateCheckpointRequest)(nil),  // 88: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 89: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 90: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 91: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 92: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 93: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 94: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 95: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 96: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 97: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 98: muster.api.v1.WaitReason
+	(*v1.ChangeReservationRequest)(nil), // 99: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 100: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 101: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 102: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 103: muster.api.v1.Account
+	(*v1.User)(nil),                     // 104: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 105: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 106: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 107: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 108: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 109: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 110: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 111: muster.api.v1.HostPolicy
+	(*v1.CaRotation)(nil),               // 112: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 113: muster.api.v1.HostCertificate
+	(*v1.Job)(nil),                      // 114: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 115: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 116: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 117: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -6154,134 +6204,136 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	45,  // 31: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	46,  // 32: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	47,  // 33: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	62,  // 34: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	36,  // 35: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	48,  // 36: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	49,  // 37: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	50,  // 38: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	63,  // 39: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	64,  // 40: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	65,  // 41: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	66,  // 42: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	64,  // 43: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	67,  // 44: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	6,   // 45: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	60,  // 46: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	65,  // 47: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	4,   // 48: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	60,  // 49: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	5,   // 50: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	5,   // 51: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	68,  // 52: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	8,   // 53: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	69,  // 54: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	70,  // 55: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	65,  // 56: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	71,  // 57: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	71,  // 58: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	72,  // 59: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	73,  // 60: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 61: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	74,  // 62: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	72,  // 63: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	75,  // 64: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	60,  // 65: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	76,  // 66: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 67: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	72,  // 68: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	73,  // 69: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	72,  // 70: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	77,  // 71: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	72,  // 72: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 73: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 74: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 75: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 76: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 77: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 78: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	78,  // 79: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	79,  // 80: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	60,  // 81: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	80,  // 82: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	81,  // 83: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	82,  // 84: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	82,  // 85: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	83,  // 86: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 87: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	83,  // 88: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	84,  // 89: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	85,  // 90: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	83,  // 91: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	78,  // 92: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	86,  // 93: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	72,  // 94: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	87,  // 95: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	88,  // 96: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	89,  // 97: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	90,  // 98: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	91,  // 99: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	92,  // 100: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	67,  // 101: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	65,  // 102: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	93,  // 103: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	94,  // 104: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	95,  // 105: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	43,  // 106: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	96,  // 107: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	60,  // 108: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	93,  // 109: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	97,  // 110: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	65,  // 111: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	98,  // 112: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	99,  // 113: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	100, // 114: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	65,  // 115: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	101, // 116: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	102, // 117: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	103, // 118: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	104, // 119: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	105, // 120: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	106, // 121: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	107, // 122: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	99,  // 123: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	108, // 124: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	109, // 125: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	110, // 126: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	111, // 127: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	61,  // 128: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 129: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	60,  // 130: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	60,  // 131: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	65,  // 132: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	67,  // 133: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	65,  // 134: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	60,  // 135: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	65,  // 136: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	60,  // 137: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 138: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 139: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	58,  // 140: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	54,  // 141: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	112, // 142: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	113, // 143: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	114, // 144: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	115, // 145: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	95,  // 146: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	53,  // 147: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	52,  // 148: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	59,  // 149: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	57,  // 150: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	56,  // 151: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	51,  // 152: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	65,  // 153: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	78,  // 154: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	65,  // 155: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	65,  // 156: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	157, // [157:157] is the sub-list for method output_type
-	157, // [157:157] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	157, // [157:157] is the sub-list for extension extendee
-	0,   // [0:157] is the sub-list for field type_name
+	62,  // 34: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	63,  // 35: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	36,  // 36: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	48,  // 37: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	49,  // 38: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	50,  // 39: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	64,  // 40: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	65,  // 41: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	66,  // 42: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	67,  // 43: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	65,  // 44: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	68,  // 45: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	6,   // 46: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	60,  // 47: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	66,  // 48: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	4,   // 49: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	60,  // 50: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	5,   // 51: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	5,   // 52: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	69,  // 53: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	70,  // 54: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	8,   // 55: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	71,  // 56: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	72,  // 57: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	66,  // 58: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	73,  // 59: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	73,  // 60: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	74,  // 61: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	75,  // 62: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 63: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	76,  // 64: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	74,  // 65: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	77,  // 66: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	60,  // 67: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	78,  // 68: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 69: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	74,  // 70: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	75,  // 71: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	74,  // 72: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	79,  // 73: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	74,  // 74: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 75: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 76: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 77: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 78: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 79: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 80: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	80,  // 81: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	81,  // 82: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	60,  // 83: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	82,  // 84: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	83,  // 85: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	84,  // 86: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	84,  // 87: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	85,  // 88: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 89: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	85,  // 90: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	86,  // 91: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	87,  // 92: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	85,  // 93: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	80,  // 94: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	88,  // 95: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	74,  // 96: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	89,  // 97: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	90,  // 98: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	91,  // 99: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	92,  // 100: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	93,  // 101: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	94,  // 102: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	68,  // 103: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	66,  // 104: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	95,  // 105: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	96,  // 106: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	97,  // 107: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	43,  // 108: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	98,  // 109: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	60,  // 110: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	95,  // 111: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	99,  // 112: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	66,  // 113: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	100, // 114: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	101, // 115: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	102, // 116: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	66,  // 117: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	103, // 118: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	104, // 119: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	105, // 120: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	106, // 121: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	107, // 122: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	108, // 123: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	109, // 124: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	101, // 125: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	110, // 126: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	111, // 127: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	112, // 128: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	113, // 129: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	61,  // 130: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 131: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	60,  // 132: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	60,  // 133: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	66,  // 134: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	68,  // 135: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	66,  // 136: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	60,  // 137: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	66,  // 138: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	60,  // 139: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 140: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 141: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	58,  // 142: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	54,  // 143: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	114, // 144: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	115, // 145: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	116, // 146: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	117, // 147: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	97,  // 148: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	53,  // 149: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	52,  // 150: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	59,  // 151: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	57,  // 152: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	56,  // 153: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	51,  // 154: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	66,  // 155: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	80,  // 156: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	66,  // 157: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	66,  // 158: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	159, // [159:159] is the sub-list for method output_type
+	159, // [159:159] is the sub-list for method input_type
+	159, // [159:159] is the sub-list for extension type_name
+	159, // [159:159] is the sub-list for extension extendee
+	0,   // [0:159] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -6289,8 +6341,9 @@ func file_muster_log_v1_log_proto_init() {
 	if File_muster_log_v1_log_proto != nil {
 		return
 	}
-	file_muster_log_v1_certificate_proto_init()
 	file_muster_log_v1_backup_proto_init()
+	file_muster_log_v1_certificate_proto_init()
+	file_muster_log_v1_restore_proto_init()
 	file_muster_log_v1_log_proto_msgTypes[1].OneofWrappers = []any{
 		(*Command_SubmitJobs)(nil),
 		(*Command_CancelJobs)(nil),
@@ -6323,6 +6376,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ChangeAccounts)(nil),
 		(*Command_ChangeReservation)(nil),
 		(*Command_PublishOutputs)(nil),
+		(*Command_SettleRestore)(nil),
 		(*Command_ChangeBackups)(nil),
 		(*Command_AdministerNodes)(nil),
 		(*Command_ChangeJoinToken)(nil),

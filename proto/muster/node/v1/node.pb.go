@@ -1057,7 +1057,9 @@ type SyncRequest struct {
 	// The newest position that the agent has seen. Left out for controllers whose answers have none.
 	Position *v11.Position `protobuf:"bytes,16,opt,name=position,proto3" json:"position,omitempty"`
 	// Version of the HostAccess that the agent has; 0 if none.
-	HostAccess    uint64 `protobuf:"fixed64,90,opt,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
+	HostAccess uint64 `protobuf:"fixed64,90,opt,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
+	// What the node runs and has run; sent now and then while responses name a restore.
+	Inventory     *v11.Inventory `protobuf:"bytes,110,opt,name=inventory,proto3" json:"inventory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1209,6 +1211,13 @@ func (x *SyncRequest) GetHostAccess() uint64 {
 		return x.HostAccess
 	}
 	return 0
+}
+
+func (x *SyncRequest) GetInventory() *v11.Inventory {
+	if x != nil {
+		return x.Inventory
+	}
+	return nil
 }
 
 // Grant extends the lease.
@@ -1886,7 +1895,9 @@ type SyncResponse struct {
 	// Feature level of the cluster.
 	FeatureLevel uint32 `protobuf:"varint,16,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Which other hosts to believe, when the agent's version is out of date.
-	HostAccess    *v1.HostAccess `protobuf:"bytes,90,opt,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
+	HostAccess *v1.HostAccess `protobuf:"bytes,90,opt,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
+	// The restore that waits for nodes to report; unset if there is none. Meanwhile the agent ends no work for being unknown.
+	Restore       *v11.Restore `protobuf:"bytes,110,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2036,6 +2047,13 @@ func (x *SyncResponse) GetFeatureLevel() uint32 {
 func (x *SyncResponse) GetHostAccess() *v1.HostAccess {
 	if x != nil {
 		return x.HostAccess
+	}
+	return nil
+}
+
+func (x *SyncResponse) GetRestore() *v11.Restore {
+	if x != nil {
+		return x.Restore
 	}
 	return nil
 }
@@ -3428,9 +3446,11 @@ type VouchResponse struct {
 	// Name of the node.
 	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
 	// Signed token for the Authorization header of calls to agents; controllers refuse it.
-	AgentToken    string `protobuf:"bytes,7,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AgentToken string `protobuf:"bytes,7,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
+	// Incarnation of the last restore that the node has seen. Controllers of a lower one must not be used.
+	RestoredIncarnation uint64 `protobuf:"varint,110,opt,name=restored_incarnation,json=restoredIncarnation,proto3" json:"restored_incarnation,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *VouchResponse) Reset() {
@@ -3510,6 +3530,13 @@ func (x *VouchResponse) GetAgentToken() string {
 		return x.AgentToken
 	}
 	return ""
+}
+
+func (x *VouchResponse) GetRestoredIncarnation() uint64 {
+	if x != nil {
+		return x.RestoredIncarnation
+	}
+	return 0
 }
 
 // UserToken is the signed content of a token.
@@ -3772,7 +3799,7 @@ var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\"\xc6\x02\n" +
+	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\"\xc6\x02\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12$\n" +
@@ -3837,7 +3864,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xb1\x05\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xe9\x05\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -3860,7 +3887,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x06tested\x18\x0f \x01(\bR\x06tested\x123\n" +
 	"\bposition\x18\x10 \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12\x1f\n" +
 	"\vhost_access\x18Z \x01(\x06R\n" +
-	"hostAccess\"f\n" +
+	"hostAccess\x126\n" +
+	"\tinventory\x18n \x01(\v2\x18.muster.log.v1.InventoryR\tinventory\"f\n" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
@@ -3925,7 +3953,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fimex_channel\x18! \x01(\rR\vimexChannel\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xa3\x06\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xd5\x06\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -3946,7 +3974,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\bposition\x18\x0f \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12#\n" +
 	"\rfeature_level\x18\x10 \x01(\rR\ffeatureLevel\x12:\n" +
 	"\vhost_access\x18Z \x01(\v2\x19.muster.api.v1.HostAccessR\n" +
-	"hostAccess\"\xae\x02\n" +
+	"hostAccess\x120\n" +
+	"\arestore\x18n \x01(\v2\x16.muster.log.v1.RestoreR\arestore\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4051,7 +4080,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05_rank\"B\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x06notice\x18\x01 \x01(\v2\x15.muster.api.v1.NoticeR\x06notice\"\x0e\n" +
-	"\fVouchRequest\"\xec\x01\n" +
+	"\fVouchRequest\"\x9f\x02\n" +
 	"\rVouchResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x124\n" +
 	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12 \n" +
@@ -4060,7 +4089,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fcluster_name\x18\x05 \x01(\tR\vclusterName\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x1f\n" +
 	"\vagent_token\x18\a \x01(\tR\n" +
-	"agentToken\"\xfc\x01\n" +
+	"agentToken\x121\n" +
+	"\x14restored_incarnation\x18n \x01(\x04R\x13restoredIncarnation\"\xfc\x01\n" +
 	"\tUserToken\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
@@ -4182,19 +4212,21 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v1.JobStorage)(nil),          // 52: muster.api.v1.JobStorage
 	(*v11.TaskReport)(nil),         // 53: muster.log.v1.TaskReport
 	(*v1.Condition)(nil),           // 54: muster.api.v1.Condition
-	(*v1.Step)(nil),                // 55: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 56: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 57: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 58: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 59: muster.api.v1.Checkpoint
-	(*v1.ResumePoint)(nil),         // 60: muster.api.v1.ResumePoint
-	(*v1.Notice)(nil),              // 61: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 62: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 63: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 64: muster.api.v1.Suspension
-	(*timestamppb.Timestamp)(nil),  // 65: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 66: muster.api.v1.HostAccess
-	(*v1.TaskExit)(nil),            // 67: muster.api.v1.TaskExit
+	(*v11.Inventory)(nil),          // 55: muster.log.v1.Inventory
+	(*v1.Step)(nil),                // 56: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 57: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 58: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 59: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 60: muster.api.v1.Checkpoint
+	(*v1.ResumePoint)(nil),         // 61: muster.api.v1.ResumePoint
+	(*v1.Notice)(nil),              // 62: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 63: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 64: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 65: muster.api.v1.Suspension
+	(*timestamppb.Timestamp)(nil),  // 66: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 67: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 68: muster.log.v1.Restore
+	(*v1.TaskExit)(nil),            // 69: muster.api.v1.TaskExit
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
 	44, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
@@ -4223,81 +4255,83 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	54, // 23: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
 	10, // 24: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
 	46, // 25: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	55, // 26: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,  // 27: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	56, // 28: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	50, // 29: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 30: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	15, // 31: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	57, // 32: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	58, // 33: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	59, // 34: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	60, // 35: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	61, // 36: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	62, // 37: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	59, // 38: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	63, // 39: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	16, // 40: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	64, // 41: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	62, // 42: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	18, // 43: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	59, // 44: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 45: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 46: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 47: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 48: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 49: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	65, // 50: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 51: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 52: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 53: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	66, // 54: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	1,  // 55: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 56: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 57: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 58: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	67, // 59: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	67, // 60: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 61: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 62: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	65, // 63: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 64: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	61, // 65: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	65, // 66: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	65, // 67: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	65, // 68: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 69: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	13, // 70: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 71: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 72: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 73: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 74: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 75: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 76: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 77: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 78: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 79: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 80: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 81: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 82: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 83: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 84: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 85: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 86: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 87: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 88: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 89: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 90: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 91: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 92: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 93: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 94: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 95: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	84, // [84:96] is the sub-list for method output_type
-	72, // [72:84] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	55, // 26: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	56, // 27: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,  // 28: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	57, // 29: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	50, // 30: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,  // 31: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	15, // 32: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	58, // 33: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	59, // 34: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	60, // 35: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	61, // 36: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	62, // 37: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	63, // 38: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	60, // 39: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	64, // 40: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	16, // 41: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	65, // 42: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	63, // 43: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	18, // 44: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	60, // 45: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 46: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 47: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 48: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 49: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 50: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	66, // 51: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 52: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 53: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 54: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	67, // 55: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	68, // 56: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	1,  // 57: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 58: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 59: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 60: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	69, // 61: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	69, // 62: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 63: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 64: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	66, // 65: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 66: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	62, // 67: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	66, // 68: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	66, // 69: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	66, // 70: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 71: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	13, // 72: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 73: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 74: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 75: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 76: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 77: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 78: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 79: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 80: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 81: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 82: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 83: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 84: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 85: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 86: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 87: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 88: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 89: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 90: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 91: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 92: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 93: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 94: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 95: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 96: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 97: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	86, // [86:98] is the sub-list for method output_type
+	74, // [74:86] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -643,9 +643,13 @@ type ClusterRecord struct {
 	// API addresses of its controllers (host:port), sorted.
 	Controllers []string `protobuf:"bytes,3,rep,name=controllers,proto3" json:"controllers,omitempty"`
 	// Ids of its controllers, sorted.
-	MemberIds     []string `protobuf:"bytes,4,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemberIds []string `protobuf:"bytes,4,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
+	// Incarnation of the last restore that the node has seen. Controllers of a lower one are refused.
+	RestoredIncarnation uint64 `protobuf:"varint,110,opt,name=restored_incarnation,json=restoredIncarnation,proto3" json:"restored_incarnation,omitempty"`
+	// Highest node number that the node has heard of.
+	LastNodeNumber uint32 `protobuf:"varint,111,opt,name=last_node_number,json=lastNodeNumber,proto3" json:"last_node_number,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterRecord) Reset() {
@@ -704,6 +708,20 @@ func (x *ClusterRecord) GetMemberIds() []string {
 		return x.MemberIds
 	}
 	return nil
+}
+
+func (x *ClusterRecord) GetRestoredIncarnation() uint64 {
+	if x != nil {
+		return x.RestoredIncarnation
+	}
+	return 0
+}
+
+func (x *ClusterRecord) GetLastNodeNumber() uint32 {
+	if x != nil {
+		return x.LastNodeNumber
+	}
+	return 0
 }
 
 // KeeperRecord is what an agent leaves in "keeper/record" for the lease keeper, which stands in while the agent is away.
@@ -867,13 +885,15 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\rWitnessRecord\x12,\n" +
 	"\x04book\x18\x01 \x01(\v2\x18.muster.node.v1.PeerBookR\x04book\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
-	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"t\n" +
+	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\xd1\x01\n" +
 	"\rClusterRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
 	"\vcontrollers\x18\x03 \x03(\tR\vcontrollers\x12\x1d\n" +
 	"\n" +
-	"member_ids\x18\x04 \x03(\tR\tmemberIds\"\x9f\x02\n" +
+	"member_ids\x18\x04 \x03(\tR\tmemberIds\x121\n" +
+	"\x14restored_incarnation\x18n \x01(\x04R\x13restoredIncarnation\x12(\n" +
+	"\x10last_node_number\x18o \x01(\rR\x0elastNodeNumber\"\x9f\x02\n" +
 	"\fKeeperRecord\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12 \n" +

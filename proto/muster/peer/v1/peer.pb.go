@@ -920,7 +920,9 @@ func (x *ChangeMemberResponse) GetChange() *v11.ChangeMemberResponse {
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Tell the silent nodes too.
-	SilentNodes   bool `protobuf:"varint,1,opt,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"`
+	SilentNodes bool `protobuf:"varint,1,opt,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"`
+	// The controller that asks, with its present addresses; unset if it does not tell.
+	Caller        *v11.Member `protobuf:"bytes,110,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -962,6 +964,13 @@ func (x *StatusRequest) GetSilentNodes() bool {
 	return false
 }
 
+func (x *StatusRequest) GetCaller() *v11.Member {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
 // StatusResponse is how a member is.
 type StatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -982,7 +991,13 @@ type StatusResponse struct {
 	// Id of the cluster that it belongs to, or belonged to before it lost its state; empty if none.
 	ClusterId string `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// It was started with --bootstrap and founds a cluster unless it finds one.
-	MayBootstrap  bool `protobuf:"varint,9,opt,name=may_bootstrap,json=mayBootstrap,proto3" json:"may_bootstrap,omitempty"`
+	MayBootstrap bool `protobuf:"varint,9,opt,name=may_bootstrap,json=mayBootstrap,proto3" json:"may_bootstrap,omitempty"`
+	// Incarnation of the last restore of its cluster that it knows of; 0 if none.
+	RestoredIncarnation uint64 `protobuf:"varint,110,opt,name=restored_incarnation,json=restoredIncarnation,proto3" json:"restored_incarnation,omitempty"`
+	// Index and term of the last entry in its log, committed or not.
+	LastLogIndex uint64 `protobuf:"varint,111,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
+	// See last_log_index.
+	LastLogTerm   uint64 `protobuf:"varint,112,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1078,6 +1093,27 @@ func (x *StatusResponse) GetMayBootstrap() bool {
 		return x.MayBootstrap
 	}
 	return false
+}
+
+func (x *StatusResponse) GetRestoredIncarnation() uint64 {
+	if x != nil {
+		return x.RestoredIncarnation
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLastLogIndex() uint64 {
+	if x != nil {
+		return x.LastLogIndex
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLastLogTerm() uint64 {
+	if x != nil {
+		return x.LastLogTerm
+	}
+	return 0
 }
 
 // AskPlanRequest asks the leader's planner. The sender has authenticated and authorised the caller, and looked whether the request is valid.
@@ -1383,9 +1419,10 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\x13ChangeMemberRequest\x12:\n" +
 	"\x06change\x18\x01 \x01(\v2\".muster.api.v1.ChangeMemberRequestR\x06change\"S\n" +
 	"\x14ChangeMemberResponse\x12;\n" +
-	"\x06change\x18\x01 \x01(\v2#.muster.api.v1.ChangeMemberResponseR\x06change\"2\n" +
+	"\x06change\x18\x01 \x01(\v2#.muster.api.v1.ChangeMemberResponseR\x06change\"a\n" +
 	"\rStatusRequest\x12!\n" +
-	"\fsilent_nodes\x18\x01 \x01(\bR\vsilentNodes\"\xf7\x02\n" +
+	"\fsilent_nodes\x18\x01 \x01(\bR\vsilentNodes\x12-\n" +
+	"\x06caller\x18n \x01(\v2\x15.muster.api.v1.MemberR\x06caller\"\xf4\x03\n" +
 	"\x0eStatusResponse\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.muster.api.v1.MemberR\x06member\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12<\n" +
@@ -1396,7 +1433,10 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\x06silent\x18\a \x03(\v2\x19.muster.api.v1.SilentNodeR\x06silent\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\b \x01(\tR\tclusterId\x12#\n" +
-	"\rmay_bootstrap\x18\t \x01(\bR\fmayBootstrap\"\xb9\x02\n" +
+	"\rmay_bootstrap\x18\t \x01(\bR\fmayBootstrap\x121\n" +
+	"\x14restored_incarnation\x18n \x01(\x04R\x13restoredIncarnation\x12$\n" +
+	"\x0elast_log_index\x18o \x01(\x04R\flastLogIndex\x12\"\n" +
+	"\rlast_log_term\x18p \x01(\x04R\vlastLogTerm\"\xb9\x02\n" +
 	"\x0eAskPlanRequest\x126\n" +
 	"\tprincipal\x18\x01 \x01(\v2\x18.muster.api.v1.PrincipalR\tprincipal\x12:\n" +
 	"\x06starts\x18\x02 \x01(\v2 .muster.api.v1.ListStartsRequestH\x00R\x06starts\x12<\n" +
@@ -1496,44 +1536,45 @@ var file_muster_peer_v1_peer_proto_depIdxs = []int32{
 	28, // 8: muster.peer.v1.CheckHistoryRequest.seen:type_name -> muster.log.v1.Position
 	29, // 9: muster.peer.v1.ChangeMemberRequest.change:type_name -> muster.api.v1.ChangeMemberRequest
 	30, // 10: muster.peer.v1.ChangeMemberResponse.change:type_name -> muster.api.v1.ChangeMemberResponse
-	31, // 11: muster.peer.v1.StatusResponse.member:type_name -> muster.api.v1.Member
-	32, // 12: muster.peer.v1.StatusResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	33, // 13: muster.peer.v1.StatusResponse.revision:type_name -> muster.api.v1.Revision
-	34, // 14: muster.peer.v1.StatusResponse.silent:type_name -> muster.api.v1.SilentNode
-	35, // 15: muster.peer.v1.AskPlanRequest.principal:type_name -> muster.api.v1.Principal
-	36, // 16: muster.peer.v1.AskPlanRequest.starts:type_name -> muster.api.v1.ListStartsRequest
-	37, // 17: muster.peer.v1.AskPlanRequest.explain:type_name -> muster.api.v1.ExplainJobRequest
-	38, // 18: muster.peer.v1.AskPlanRequest.try:type_name -> muster.api.v1.TryJobRequest
-	39, // 19: muster.peer.v1.AskPlanRequest.drain:type_name -> muster.api.v1.PlanDrainRequest
-	40, // 20: muster.peer.v1.AskPlanResponse.starts:type_name -> muster.api.v1.ListStartsResponse
-	41, // 21: muster.peer.v1.AskPlanResponse.explain:type_name -> muster.api.v1.ExplainJobResponse
-	42, // 22: muster.peer.v1.AskPlanResponse.try:type_name -> muster.api.v1.TryJobResponse
-	43, // 23: muster.peer.v1.AskPlanResponse.drain:type_name -> muster.api.v1.PlanDrainResponse
-	0,  // 24: muster.peer.v1.PeerService.Propose:input_type -> muster.peer.v1.ProposeRequest
-	2,  // 25: muster.peer.v1.PeerService.ReadIndex:input_type -> muster.peer.v1.ReadIndexRequest
-	5,  // 26: muster.peer.v1.PeerService.ReportLiveness:input_type -> muster.peer.v1.ReportLivenessRequest
-	7,  // 27: muster.peer.v1.PeerService.JoinNode:input_type -> muster.peer.v1.JoinNodeRequest
-	11, // 28: muster.peer.v1.PeerService.Digest:input_type -> muster.peer.v1.DigestRequest
-	13, // 29: muster.peer.v1.PeerService.Quarantine:input_type -> muster.peer.v1.QuarantineRequest
-	15, // 30: muster.peer.v1.PeerService.ChangeMember:input_type -> muster.peer.v1.ChangeMemberRequest
-	19, // 31: muster.peer.v1.PeerService.AskPlan:input_type -> muster.peer.v1.AskPlanRequest
-	17, // 32: muster.peer.v1.PeerService.Status:input_type -> muster.peer.v1.StatusRequest
-	9,  // 33: muster.peer.v1.HistoryService.CheckHistory:input_type -> muster.peer.v1.CheckHistoryRequest
-	1,  // 34: muster.peer.v1.PeerService.Propose:output_type -> muster.peer.v1.ProposeResponse
-	3,  // 35: muster.peer.v1.PeerService.ReadIndex:output_type -> muster.peer.v1.ReadIndexResponse
-	6,  // 36: muster.peer.v1.PeerService.ReportLiveness:output_type -> muster.peer.v1.ReportLivenessResponse
-	8,  // 37: muster.peer.v1.PeerService.JoinNode:output_type -> muster.peer.v1.JoinNodeResponse
-	12, // 38: muster.peer.v1.PeerService.Digest:output_type -> muster.peer.v1.DigestResponse
-	14, // 39: muster.peer.v1.PeerService.Quarantine:output_type -> muster.peer.v1.QuarantineResponse
-	16, // 40: muster.peer.v1.PeerService.ChangeMember:output_type -> muster.peer.v1.ChangeMemberResponse
-	20, // 41: muster.peer.v1.PeerService.AskPlan:output_type -> muster.peer.v1.AskPlanResponse
-	18, // 42: muster.peer.v1.PeerService.Status:output_type -> muster.peer.v1.StatusResponse
-	10, // 43: muster.peer.v1.HistoryService.CheckHistory:output_type -> muster.peer.v1.CheckHistoryResponse
-	34, // [34:44] is the sub-list for method output_type
-	24, // [24:34] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	31, // 11: muster.peer.v1.StatusRequest.caller:type_name -> muster.api.v1.Member
+	31, // 12: muster.peer.v1.StatusResponse.member:type_name -> muster.api.v1.Member
+	32, // 13: muster.peer.v1.StatusResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	33, // 14: muster.peer.v1.StatusResponse.revision:type_name -> muster.api.v1.Revision
+	34, // 15: muster.peer.v1.StatusResponse.silent:type_name -> muster.api.v1.SilentNode
+	35, // 16: muster.peer.v1.AskPlanRequest.principal:type_name -> muster.api.v1.Principal
+	36, // 17: muster.peer.v1.AskPlanRequest.starts:type_name -> muster.api.v1.ListStartsRequest
+	37, // 18: muster.peer.v1.AskPlanRequest.explain:type_name -> muster.api.v1.ExplainJobRequest
+	38, // 19: muster.peer.v1.AskPlanRequest.try:type_name -> muster.api.v1.TryJobRequest
+	39, // 20: muster.peer.v1.AskPlanRequest.drain:type_name -> muster.api.v1.PlanDrainRequest
+	40, // 21: muster.peer.v1.AskPlanResponse.starts:type_name -> muster.api.v1.ListStartsResponse
+	41, // 22: muster.peer.v1.AskPlanResponse.explain:type_name -> muster.api.v1.ExplainJobResponse
+	42, // 23: muster.peer.v1.AskPlanResponse.try:type_name -> muster.api.v1.TryJobResponse
+	43, // 24: muster.peer.v1.AskPlanResponse.drain:type_name -> muster.api.v1.PlanDrainResponse
+	0,  // 25: muster.peer.v1.PeerService.Propose:input_type -> muster.peer.v1.ProposeRequest
+	2,  // 26: muster.peer.v1.PeerService.ReadIndex:input_type -> muster.peer.v1.ReadIndexRequest
+	5,  // 27: muster.peer.v1.PeerService.ReportLiveness:input_type -> muster.peer.v1.ReportLivenessRequest
+	7,  // 28: muster.peer.v1.PeerService.JoinNode:input_type -> muster.peer.v1.JoinNodeRequest
+	11, // 29: muster.peer.v1.PeerService.Digest:input_type -> muster.peer.v1.DigestRequest
+	13, // 30: muster.peer.v1.PeerService.Quarantine:input_type -> muster.peer.v1.QuarantineRequest
+	15, // 31: muster.peer.v1.PeerService.ChangeMember:input_type -> muster.peer.v1.ChangeMemberRequest
+	19, // 32: muster.peer.v1.PeerService.AskPlan:input_type -> muster.peer.v1.AskPlanRequest
+	17, // 33: muster.peer.v1.PeerService.Status:input_type -> muster.peer.v1.StatusRequest
+	9,  // 34: muster.peer.v1.HistoryService.CheckHistory:input_type -> muster.peer.v1.CheckHistoryRequest
+	1,  // 35: muster.peer.v1.PeerService.Propose:output_type -> muster.peer.v1.ProposeResponse
+	3,  // 36: muster.peer.v1.PeerService.ReadIndex:output_type -> muster.peer.v1.ReadIndexResponse
+	6,  // 37: muster.peer.v1.PeerService.ReportLiveness:output_type -> muster.peer.v1.ReportLivenessResponse
+	8,  // 38: muster.peer.v1.PeerService.JoinNode:output_type -> muster.peer.v1.JoinNodeResponse
+	12, // 39: muster.peer.v1.PeerService.Digest:output_type -> muster.peer.v1.DigestResponse
+	14, // 40: muster.peer.v1.PeerService.Quarantine:output_type -> muster.peer.v1.QuarantineResponse
+	16, // 41: muster.peer.v1.PeerService.ChangeMember:output_type -> muster.peer.v1.ChangeMemberResponse
+	20, // 42: muster.peer.v1.PeerService.AskPlan:output_type -> muster.peer.v1.AskPlanResponse
+	18, // 43: muster.peer.v1.PeerService.Status:output_type -> muster.peer.v1.StatusResponse
+	10, // 44: muster.peer.v1.HistoryService.CheckHistory:output_type -> muster.peer.v1.CheckHistoryResponse
+	35, // [35:45] is the sub-list for method output_type
+	25, // [25:35] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_muster_peer_v1_peer_proto_init() }
