@@ -63,7 +63,7 @@ func CheckingTLS(roots *x509.CertPool, role Role, name string) *tls.Config {
 		RootCAs:            roots,
 		InsecureSkipVerify: true, // VerifyConnection checks the chain; only the host name is not checked
 		VerifyConnection: func(state tls.ConnectionState) error {
-			return checkPeer(state.PeerCertificates, roots, role, name)
+			return CheckPeer(state.PeerCertificates, roots, role, name)
 		},
 	}
 }
@@ -71,7 +71,8 @@ func CheckingTLS(roots *x509.CertPool, role Role, name string) *tls.Config {
 // ErrWrongPeer is wrapped by the errors of CheckingTLS: another try at the same address will not help.
 var ErrWrongPeer = errors.New("peer identity mismatch")
 
-func checkPeer(chain []*x509.Certificate, roots *x509.CertPool, role Role, name string) error {
+// CheckPeer is the check of CheckingTLS, for callers whose CAs change.
+func CheckPeer(chain []*x509.Certificate, roots *x509.CertPool, role Role, name string) error {
 	if len(chain) == 0 {
 		return fmt.Errorf("%w: it presented no certificate", ErrWrongPeer)
 	}

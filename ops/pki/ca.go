@@ -47,6 +47,9 @@ const (
 // ErrNoCA is returned by LoadCA for a directory that holds no certificate authority.
 var ErrNoCA = errors.New("there is no certificate authority here")
 
+// ErrKeyMismatch is wrapped by the errors of ParseCA and ImportCA for a key that matches none of the certificates.
+var ErrKeyMismatch = errors.New("the certificate and the key do not belong together")
+
 // CA is a certificate authority: its certificate and its private key.
 type CA struct {
 	cert    *x509.Certificate
@@ -120,7 +123,7 @@ func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 	}
 	cert := findCertificateOfKey(certs, key)
 	if cert == nil {
-		return nil, errors.New("the certificate and the key do not belong together")
+		return nil, ErrKeyMismatch
 	}
 	return &CA{cert: cert, key: key, certPEM: certPEM}, nil
 }
@@ -192,13 +195,15 @@ func NewIdentity(caPEM, certPEM, keyPEM []byte) (*Identity, error) {
 	return identity, nil
 }
 
+const keyTypeRemedy = "create one with `openssl ecparam -name prime256v1 -genkey -noout -out key.pem` and issue a certificate for it, " +
+	"or use `muster join`"
+
 func (i *Identity) checkKeyType() error {
 	algorithm := i.Certificate.Leaf.PublicKeyAlgorithm
 	if algorithm == x509.ECDSA {
 		return nil
 	}
-	return fmt.Errorf("the host key is an %s key, but Muster needs ECDSA: create one with "+
-		"`openssl ecparam -name prime256v1 -genkey -noout -out key.pem` and issue a certificate for it, or use `muster join`", algorithm)
+	return fmt.Errorf("the host key is an %s key, but Muster needs ECDSA: %s", algorithm, keyTypeRemedy)
 }
 
 // Issuer returns the trusted CA at which the certificate's chain ends, whether or not the certificate has expired.
@@ -261,17 +266,28 @@ func newIdentity(caPEM, certPEM, keyPEM []byte) (*Identity, error) {
 	return &Identity{CAPEM: caPEM, CertPEM: certPEM, KeyPEM: keyPEM, Certificate: certificate, Roots: roots}, nil
 }
 
-// Load reads ca.pem, cert.pem and key.pem from dir.
-func Load(dir string) (*Identity, error) {
+// identityFiles is the content of ca.pem, cert.pem and key.pem.
+type identityFiles struct{ ca, cert, key []byte }
+
+func readIdentityFiles(dir string) (identityFiles, error) {
 	var parts [3][]byte
 	for i, name := range []string{caFile, certFile, keyFile} {
 		data, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
-			return nil, fmt.Errorf("read the certificates in %s: %w", dir, err)
+			return identityFiles{}, fmt.Errorf("read the certificates in %s: %w", dir, err)
 		}
 		parts[i] = data
 	}
-	identity, err := newIdentity(parts[0], parts[1], parts[2])
+	return identityFiles{ca: parts[0], cert: parts[1], key: parts[2]}, nil
+}
+
+// Load reads ca.pem, cert.pem and key.pem from dir. A daemon uses Open instead.
+func Load(dir string) (*Identity, error) {
+	files, err := readIdentityFiles(dir)
+	if err != nil {
+		return nil, err
+	}
+	identity, err := newIdentity(files.ca, files.cert, files.key)
 	if err != nil {
 		return nil, fmt.Errorf("the certificates in %s: %w", dir, err)
 	}

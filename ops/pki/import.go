@@ -26,7 +26,7 @@ func ImportCA(certPEM, keyPEM []byte) (*CA, error) {
 	}
 	cert := findCertificateOfKey(certs, key)
 	if cert == nil {
-		return nil, fmt.Errorf("the private key does not match the certificate %q or its chain; give the key of the CA that is to sign", certs[0].Subject)
+		return nil, fmt.Errorf("%w: give the private key of %q, or add the key's own certificate", ErrKeyMismatch, certs[0].Subject)
 	}
 	if err := checkCanSign(cert, time.Now()); err != nil {
 		return nil, err

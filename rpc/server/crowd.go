@@ -34,9 +34,13 @@ func PaceHandshakes(config *tls.Config) *tls.Config { return newTurnstile().pace
 
 func (t turnstile) pace(config *tls.Config) *tls.Config {
 	config = config.Clone()
-	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	inner := config.GetConfigForClient
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if !t.pass(time.After(handshakeWait)) {
 			return nil, errors.New("too many concurrent connection attempts")
+		}
+		if inner != nil {
+			return inner(hello)
 		}
 		return nil, nil
 	}
