@@ -59,6 +59,8 @@ func (m *Machine) authorise(cmd *logv1.Command) *apiv1.ErrorDetail {
 	case *logv1.Command_FenceNode, *logv1.Command_UpdateNodes, *logv1.Command_Configure, *logv1.Command_RaiseLevel,
 		*logv1.Command_ChangeReservation, *logv1.Command_ChangeAccounts:
 		allowed = IsOperator(&m.s.View, p)
+	case *logv1.Command_AdministerNodes:
+		allowed = IsOperator(&m.s.View, p)
 	case *logv1.Command_ReportTasks:
 		n := m.s.Node(op.ReportTasks.Node)
 		allowed = p.Kind == memberKind || p.Kind == nodeKind && (n == nil || n.Spec.Name == p.Name)

@@ -57,6 +57,9 @@ func (m *Machine) changeNode(n *apiv1.Node, change func(*apiv1.Node)) *apiv1.Nod
 	change(next)
 	m.s.PutNode(next)
 	m.doubt(next, n.Epoch)
+	if isDueForReboot(next) {
+		m.dueForReboot = append(m.dueForReboot, next.Number)
+	}
 	return next
 }
 

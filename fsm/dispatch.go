@@ -40,6 +40,8 @@ func (m *Machine) dispatch(cmd *logv1.Command) (*logv1.Result, error) {
 		return m.fenceNode(op.FenceNode), nil
 	case *logv1.Command_UpdateNodes:
 		return m.updateNodes(op.UpdateNodes.GetRequest()), nil
+	case *logv1.Command_AdministerNodes:
+		return m.administerNodes(op.AdministerNodes), nil
 	case *logv1.Command_Configure:
 		return m.configure(op.Configure), nil
 	case *logv1.Command_PutBlob:

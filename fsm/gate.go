@@ -69,6 +69,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.releaseWaiting()
 	m.settle()
 	m.resumeLenders()
+	m.issueReboots()
 	result.Revision = m.rev
 	if cmd.RequestId != "" && m.s.Bootstrapped() && !planted.Active(m.faults.SkipRequestIDs) {
 		if err := m.remember(id, cmd, result); err != nil {

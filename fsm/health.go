@@ -48,7 +48,7 @@ func (m *Machine) reportHealth(r *logv1.ReportHealth) *logv1.Result {
 	}
 	before := n.Conditions
 	if !slices.EqualFunc(before, found, func(a, b *apiv1.Condition) bool { return proto.Equal(a, b) }) {
-		n = m.changeNode(n, func(n *apiv1.Node) { n.Conditions = found })
+		n = m.compareHardware(n, m.changeNode(n, func(n *apiv1.Node) { n.Conditions = found }))
 	}
 	n = m.judge(n)
 	for _, c := range found {
@@ -173,6 +173,7 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 	if next.ResumeTime != nil && !later(next.ResumeTime, m.now()) {
 		undrain(next)
 	}
+	m.applyDrainCause(next)
 	switch {
 	case drains == nil:
 		next.HealthDrainWithheld = false
@@ -196,7 +197,7 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 
 // undrain ends a node's drain. One that is down keeps the reason of that.
 func undrain(n *apiv1.Node) {
-	n.Drain, n.DrainedByHealth, n.ResumeTime = false, false, nil
+	n.Drain, n.DrainedByHealth, n.ResumeTime, n.DrainCause = false, false, nil, noDrainCause
 	if n.State == nodeUp {
 		n.Reason, n.ReasonBy, n.ReasonTime = "", "", nil
 	}
@@ -264,10 +265,10 @@ func waive(n *apiv1.Node) {
 	}
 }
 
-// tick lets state time pass: conditions expire, and drains that were withheld happen when the hour allows.
+// tick lets state time pass: conditions expire, reboots time out, and drains that were withheld happen when the hour allows.
 func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
 	for _, n := range slices.Collect(m.s.AilingNodes()) {
-		m.judge(n)
+		m.judge(m.expireReboot(n))
 	}
 	m.turnReservations()
 	if t.GetCharge() {

@@ -119,6 +119,8 @@ type Machine struct {
 	book *reserve.Book
 	// doubted has the nodes that it may have made useless for those for whom they are kept.
 	doubted []uint32
+	// dueForReboot has the nodes that it may have left idle while they wait for a reboot.
+	dueForReboot []uint32
 	// lenders are attempts that may have all their CPUs back when the command is applied.
 	lenders []uint64
 	// moved has the jobs that started, ended or got another name: others may wait for that.

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxNodes bounds the nodes of a cluster.
+	// maxNodes bounds the nodes of a cluster, removed ones included.
 	maxNodes = 100_000
 	// maxCPUs and maxGPUs bound the devices of a node: a mask must stay small.
 	maxCPUs = 65_536
@@ -41,7 +41,8 @@ func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
 		return refused(refuse("NODE_NAME_TAKEN", subject,
 			"another agent with the name %s is alive or has not been silent for long enough; stop it, or give this one another name", j.Spec.Name))
 	}
-	if n == nil && m.s.NodeCount() >= maxNodes {
+	isNewName := n == nil && m.s.RemovedNode(j.Spec.Name) == nil
+	if isNewName && m.s.NextNodeNumber() > maxNodes {
 		return refused(refuse("NODES_TOO_MANY", subject, "the cluster has %d nodes, which is the most it can have", maxNodes))
 	}
 	if m.s.Level() >= level.Launch {
@@ -49,20 +50,24 @@ func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
 			return refused(refusal)
 		}
 	}
+	if MustReboot(n, j) {
+		return refused(alreadyRebooting(n))
+	}
+	if refusal := checkText("reboot failure", j.RebootFailureMessage, maxNameBytes); refusal != nil {
+		return refused(refusal)
+	}
 	if j.HighestJobId < maxJobID {
 		m.s.ReserveJobIDs(j.HighestJobId)
 	}
 	switch {
 	case n == nil:
-		n = &apiv1.Node{
-			Number: m.s.TakeNodeNumber(), Revision: m.rev, Spec: j.Spec, Epoch: 1, Instance: j.Instance, State: nodeUp, JoinTime: m.now(),
-		}
-		m.s.PutNode(n)
-		m.s.Touch(n.Number)
+		n = m.registerNode(j)
 	case sameInstance(n.Instance, j.Instance):
-		n = m.returnNode(n, j)
+		m.returnNode(n, j)
+		n = m.concludeReboot(n, j)
 	default:
-		n = m.replaceInstance(n, j)
+		m.replaceInstance(n, j)
+		n = m.concludeReboot(n, j)
 	}
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
@@ -115,13 +120,13 @@ func checkNodeSpec(s *apiv1.NodeSpec) *apiv1.ErrorDetail {
 }
 
 // returnNode takes the same instance back: the epoch stays. Whatever it had is still there.
-func (m *Machine) returnNode(n *apiv1.Node, j *logv1.JoinNode) *apiv1.Node {
+func (m *Machine) returnNode(n *apiv1.Node, j *logv1.JoinNode) {
 	sameSpec := proto.Equal(n.Spec, j.Spec)
 	if n.State == nodeUp && sameSpec && !n.Suspect {
-		return n
+		return
 	}
 	m.s.Touch(n.Number)
-	before := n.Spec
+	before := n
 	n = m.changeNode(n, func(n *apiv1.Node) {
 		if !sameSpec {
 			n.Spec = j.Spec
@@ -129,9 +134,9 @@ func (m *Machine) returnNode(n *apiv1.Node, j *logv1.JoinNode) *apiv1.Node {
 		m.comeUp(n)
 	})
 	if !sameSpec && m.s.Level() >= level.DeviceRenumbering {
-		n = m.refitted(n, before)
+		n = m.refitted(n, before.Spec)
 	}
-	return m.judge(n)
+	m.judge(m.compareHardware(before, n))
 }
 
 // comeUp marks a node as joined.
@@ -148,7 +153,8 @@ func (m *Machine) comeUp(n *apiv1.Node) {
 
 // replaceInstance lets another instance take a node's name over. Its epoch rises and what ran there ends. On another boot nothing
 // can be left of it; on the same boot the new agent must look for it and report it reaped.
-func (m *Machine) replaceInstance(n *apiv1.Node, j *logv1.JoinNode) *apiv1.Node {
+func (m *Machine) replaceInstance(n *apiv1.Node, j *logv1.JoinNode) {
+	before := n
 	rebooted := n.Instance.BootId != j.Instance.BootId
 	sentence := fmt.Sprintf("the agent of node %s was replaced by one that knows nothing of it", n.Spec.Name)
 	if rebooted {
@@ -174,7 +180,7 @@ func (m *Machine) replaceInstance(n *apiv1.Node, j *logv1.JoinNode) *apiv1.Node 
 		}
 	}
 	m.s.Touch(n.Number)
-	return m.judge(m.s.Node(n.Number))
+	m.judge(m.compareHardware(before, m.s.Node(n.Number)))
 }
 
 // liveOn returns the live attempts that have a node. An attempt of which only a leftover is there does not count.
@@ -319,6 +325,7 @@ func (m *Machine) fence(n *apiv1.Node, epoch uint32, poweredOff bool) *apiv1.Nod
 
 // updateNodes drains, resumes, or declares nodes dead, each by itself.
 func (m *Machine) updateNodes(r *apiv1.UpdateNodesRequest) *logv1.Result {
+	result := &logv1.Result{}
 	var change func(*apiv1.Node)
 	needsReason, on := false, false
 	switch c := r.GetChange().(type) {
@@ -330,7 +337,11 @@ func (m *Machine) updateNodes(r *apiv1.UpdateNodesRequest) *logv1.Result {
 			}
 		}, true, c.Drain
 	case *apiv1.UpdateNodesRequest_Resume:
-		change, on = m.resume, c.Resume
+		change, on = func(n *apiv1.Node) {
+			if refusal := m.resumeByOperator(n); refusal != nil {
+				result.Refusals = append(result.Refusals, refusal)
+			}
+		}, c.Resume
 	case *apiv1.UpdateNodesRequest_Down:
 		change, needsReason, on = func(n *apiv1.Node) { m.declareDown(n, r.Reason, 0) }, true, c.Down
 	case *apiv1.UpdateNodesRequest_Fenced:
@@ -348,7 +359,6 @@ func (m *Machine) updateNodes(r *apiv1.UpdateNodesRequest) *logv1.Result {
 	if _, drains := r.Change.(*apiv1.UpdateNodesRequest_Drain); r.EndWorkAfterS > 0 && (!drains || r.EndWorkAfterS > maxLeadS) {
 		return refused(refuse("NOTICE_INVALID", "end_work_after_s", "only a drain gives the work a last time, and at most %d s", maxLeadS))
 	}
-	result := &logv1.Result{}
 	for _, name := range r.Names {
 		n := m.s.NodeByName(name)
 		if n == nil {
@@ -363,7 +373,7 @@ func (m *Machine) updateNodes(r *apiv1.UpdateNodesRequest) *logv1.Result {
 func (m *Machine) drain(n *apiv1.Node, reason string) *apiv1.Node {
 	return m.changeNode(n, func(n *apiv1.Node) {
 		n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, reason, m.cmd.Principal.Name, m.now()
-		n.DrainedByHealth, n.HealthDrainWithheld, n.ResumeTime = false, false, nil
+		n.DrainedByHealth, n.HealthDrainWithheld, n.ResumeTime, n.DrainCause = false, false, nil, noDrainCause
 	})
 }
 
@@ -376,7 +386,7 @@ func (m *Machine) resume(n *apiv1.Node) {
 		m.s.Touch(n.Number)
 	}
 	m.changeNode(n, func(n *apiv1.Node) {
-		if m.s.Level() >= level.NodeResumeCount && n.Drain && !n.DrainedByHealth {
+		if m.s.Level() >= level.NodeResumeCount && n.Drain && !n.DrainedByHealth && n.DrainCause == noDrainCause {
 			n.Resumes++
 		}
 		n.LaunchFailures, n.Untested = 0, false

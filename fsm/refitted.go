@@ -13,7 +13,7 @@ import (
 func (m *Machine) refitted(n *apiv1.Node, before *apiv1.NodeSpec) *apiv1.Node {
 	for _, share := range n.GresAllocated {
 		moved := func(unit int) bool { return gresFile(before, share.Name, unit) != gresFile(n.Spec, share.Name, unit) }
-		if (!n.Drain || n.DrainedByHealth || n.ResumeTime != nil) && slices.ContainsFunc(notation.Mask(share.Mask).Devices(), moved) {
+		if !hasLastingDrain(n) && slices.ContainsFunc(notation.Mask(share.Mask).Devices(), moved) {
 			n = m.drain(n, fmt.Sprintf("its %s devices were declared anew while jobs have them; resume it when these have ended, or the agent has its former --gres", share.Name))
 		}
 	}

@@ -268,6 +268,12 @@ func partitionNames(v *View) string {
 // checkNames checks that nodes named by a request can exist.
 func checkNames(v *View, r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 	for _, name := range slices.Concat(r.GetNodeList(), r.GetExclude()) {
+		if v.RemovedNode(name) != nil {
+			if slices.Contains(r.GetNodeList(), name) {
+				return refuse("NODE_UNKNOWN", "node "+name, "node %s was removed from the cluster", name)
+			}
+			continue // Scripts that exclude it keep working.
+		}
 		if v.NodeByName(name) == nil && v.NodeCount() > 0 && !v.NodeConfigured(name) {
 			return refuse("NODE_UNKNOWN", "node "+name, "node %s does not exist", name)
 		}

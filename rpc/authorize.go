@@ -68,6 +68,13 @@ var table = map[string]Rule{
 	apiv1connect.ReservationServiceListReservationsProcedure:  anybody,
 	apiv1connect.ReservationServiceChangeReservationProcedure: {Kinds: users.Kinds, Finer: "operators, by configuration or by admin level: Apply"},
 
+	apiv1connect.NodeAdminServiceRemoveNodesProcedure:    admins,
+	apiv1connect.NodeAdminServiceRebootNodesProcedure:    operators,
+	apiv1connect.NodeAdminServiceCancelRebootProcedure:   operators,
+	apiv1connect.NodeAdminServiceAcceptHardwareProcedure: operators,
+
+	nodev1connect.LoginServiceListUserJobsProcedure: {Local: true},
+
 	apiv1connect.PlanServiceListStartsProcedure: anybody,
 	apiv1connect.PlanServiceExplainJobProcedure: anybody,
 	apiv1connect.PlanServiceTryJobProcedure:     users,

@@ -47,12 +47,12 @@ func (v *View) CheckIndexes() error {
 		}
 		changes[changeKey{rev: RevOf(s.Revision), kind: ChangeStep, a: key.attempt, b: key.order}] = true
 	}
-	for n := range v.Nodes() {
+	for n := range v.nodeRecords() {
 		changes[changeKey{rev: RevOf(n.Revision), kind: ChangeNode, a: uint64(n.Number)}] = true
 		if Ailing(n) {
 			ailing = append(ailing, n.Number)
 		}
-		if v.NodeByName(n.Spec.Name) != n {
+		if v.nodeRecordByName(n.Spec.Name) != n {
 			return fmt.Errorf("node %s is not found by its name", n.Spec.Name)
 		}
 		if v.NodeTouched(n.Number) == nil {

@@ -336,7 +336,7 @@ func (l *loader) node(n *apiv1.Node) error {
 	if n.GetNumber() == 0 || n.Spec == nil || n.Instance == nil || n.Revision == nil {
 		return fmt.Errorf("node %d is incomplete", n.GetNumber())
 	}
-	if l.Node(n.Number) != nil || l.NodeByName(n.Spec.Name) != nil {
+	if l.Node(n.Number) != nil || l.nodeRecordByName(n.Spec.Name) != nil {
 		return errDuplicate("node", n.Spec.Name)
 	}
 	l.PutNode(n)

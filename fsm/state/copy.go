@@ -219,6 +219,10 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Untested:            from.Untested,
 		Resumes:             from.Resumes,
 		ResumeTime:          from.ResumeTime,
+		RemoveTime:          from.RemoveTime,
+		Reboot:              from.Reboot,
+		Shortfall:           from.Shortfall,
+		DrainCause:          from.DrainCause,
 		CpusLentMask:        from.CpusLentMask,
 	}
 }

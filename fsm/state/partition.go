@@ -63,6 +63,8 @@ type partition struct {
 	nodes  *NodeSet
 	// classes counts the nodes by how they are configured, so that a submission need not look at every node.
 	classes []Class
+	// removed counts the removed nodes whose names it admits.
+	removed int
 }
 
 func (p *partition) admits(name string) bool {
@@ -137,7 +139,8 @@ func (v *View) PartitionNodes(name string) *NodeSet {
 	return nil
 }
 
-// PartitionSize returns how many nodes a partition has, those too that are configured by name and never joined.
+// PartitionSize returns how many nodes a partition has, those too that are configured by name and never joined. Removed
+// nodes do not count.
 func (v *View) PartitionSize(name string) int {
 	p := v.partition(name)
 	switch {
@@ -146,7 +149,7 @@ func (v *View) PartitionSize(name string) int {
 	case p.names == nil:
 		return p.nodes.Len()
 	default:
-		return len(p.names)
+		return len(p.names) - p.removed
 	}
 }
 

@@ -176,9 +176,10 @@ func (s *State) PutStep(step *apiv1.Step) {
 	s.changed(ChangeStep, key.attempt, key.order, old.GetRevision(), step.Revision)
 }
 
-// Ailing reports whether checks found something on a node, or drained it.
+// Ailing reports whether checks found something on a node or drained it, or its reboot may time out.
 func Ailing(n *apiv1.Node) bool {
-	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil
+	isRebooting := n.Reboot.GetState() == apiv1.RebootState_REBOOT_STATE_ISSUED
+	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil || isRebooting
 }
 
 // PutNode stores a node. Its revision must be set. It does not touch the node: see Touch.
@@ -190,8 +191,14 @@ func (s *State) PutNode(n *apiv1.Node) {
 		s.admit(n, nil)
 		s.indexFeatures(n, nil)
 	} else if old.Spec != n.Spec {
-		s.admit(n, old.Spec)
+		s.admit(n, old)
 		s.indexFeatures(n, old.Spec.Features)
+	}
+	if Removed(old) {
+		s.removedNodes--
+	}
+	if Removed(n) {
+		s.removedNodes++
 	}
 	specChanged := old == nil || old.Spec != n.Spec
 	if at := RevOf(n.Revision); specChanged && at.Compare(s.nodeSpecsAt) > 0 {

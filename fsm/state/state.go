@@ -211,7 +211,7 @@ func (s *State) Configure(c *apiv1.Configuration, revision *apiv1.Revision) erro
 	s.configuration, s.configuredAt, s.partitions, s.network = c, revision, partitions, network
 	s.settings = Defaults(c.Settings)
 	s.countPartitions()
-	for n := range s.Nodes() {
+	for n := range s.nodeRecords() {
 		s.admit(n, nil)
 	}
 	s.touchAll()
@@ -219,21 +219,14 @@ func (s *State) Configure(c *apiv1.Configuration, revision *apiv1.Revision) erro
 	return nil
 }
 
-// admit puts a node into its partitions; before is its old specification, nil if it is new there. Published views keep the old
-// partitions.
-func (s *State) admit(n *apiv1.Node, before *apiv1.NodeSpec) {
+// admit puts a node into its partitions; before is its old record, nil if it is new there. Published views keep the old partitions.
+func (s *State) admit(n, before *apiv1.Node) {
 	partitions := make([]*partition, len(s.partitions))
 	for i, p := range s.partitions {
 		partitions[i] = p
-		if !p.admits(n.Spec.Name) {
-			continue
+		if p.admits(n.Spec.Name) {
+			partitions[i] = p.replaceNode(before, n)
 		}
-		classes := p.classes
-		if before != nil {
-			classes = Count(classes, ClassOf(before), -1)
-		}
-		classes = Count(classes, ClassOf(n.Spec), 1)
-		partitions[i] = &partition{config: p.config, names: p.names, nodes: p.nodes.with(n.Number), classes: classes}
 	}
 	s.partitions = partitions
 }
@@ -264,7 +257,7 @@ func (s *State) touch(node uint32, rev Rev) {
 
 func (s *State) touchAll() {
 	rev := RevOf(s.revision)
-	for n := range s.Nodes() {
+	for n := range s.nodeRecords() {
 		s.touch(n.Number, rev)
 	}
 }

@@ -27,6 +27,7 @@ type View struct {
 	configuredAt  *apiv1.Revision
 	nextJob       uint32
 	nextNode      uint32
+	removedNodes  int // records in nodes that are of removed nodes
 	now           *timestamppb.Timestamp
 	revision      *apiv1.Revision
 	healthDrains  []*timestamppb.Timestamp // oldest first; replaced, never changed in place
@@ -307,7 +308,7 @@ func (v *View) LastStep(job, attempt uint32) *apiv1.Step {
 	return s
 }
 
-// Node returns a node, or nil.
+// Node returns a node, or nil. The node may have been removed: see RegisteredNode.
 func (v *View) Node(number uint32) *apiv1.Node {
 	n, _ := v.nodes.Get(number)
 	return n
@@ -315,17 +316,27 @@ func (v *View) Node(number uint32) *apiv1.Node {
 
 // NodeByName returns a node, or nil.
 func (v *View) NodeByName(name string) *apiv1.Node {
-	key, found := v.nodeNames.Get(nodeName{name: name})
-	if !found {
-		return nil
+	if n := v.nodeRecordByName(name); !Removed(n) {
+		return n
 	}
-	return v.Node(key.number)
+	return nil
 }
 
-// Nodes yields the nodes by number.
-func (v *View) Nodes() iter.Seq[*apiv1.Node] { return values(v.nodes.All()) }
+// Nodes yields the nodes by number, without removed ones.
+func (v *View) Nodes() iter.Seq[*apiv1.Node] {
+	if v.removedNodes == 0 {
+		return v.nodeRecords()
+	}
+	return func(yield func(*apiv1.Node) bool) {
+		for n := range v.nodeRecords() {
+			if !Removed(n) && !yield(n) {
+				return
+			}
+		}
+	}
+}
 
-// AilingNodes yields the nodes that checks found something on, or that are drained because of that, by number.
+// AilingNodes yields the nodes that checks found something on, that are drained because of that, or that are rebooting, by number.
 func (v *View) AilingNodes() iter.Seq[*apiv1.Node] {
 	return func(yield func(*apiv1.Node) bool) {
 		for number := range v.ailing.All() {
@@ -339,8 +350,8 @@ func (v *View) AilingNodes() iter.Seq[*apiv1.Node] {
 // HealthDrains returns the state times of the drains by checks within the last hour before the last of them, oldest first.
 func (v *View) HealthDrains() []*timestamppb.Timestamp { return v.healthDrains }
 
-// NodeCount returns the number of nodes that ever joined.
-func (v *View) NodeCount() int { return v.nodes.Len() }
+// NodeCount returns the number of nodes that have joined and were not removed.
+func (v *View) NodeCount() int { return v.nodes.Len() - v.removedNodes }
 
 // NodeAttempts yields the attempts that are not accounted for on a node, by job and number.
 func (v *View) NodeAttempts(number uint32) iter.Seq[*apiv1.Attempt] {

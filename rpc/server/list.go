@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
@@ -161,7 +162,7 @@ func newMatcher(view *fsm.View, filter *apiv1.JobFilter) (*matcher, error) {
 	if names := filter.GetNodes(); len(names) > 0 {
 		m.nodes = map[uint32]bool{}
 		for _, name := range names {
-			if node := view.NodeByName(name); node != nil {
+			if node := cmp.Or(view.NodeByName(name), view.RemovedNode(name)); node != nil {
 				m.nodes[node.Number] = true
 			}
 		}

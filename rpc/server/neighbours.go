@@ -49,12 +49,12 @@ func (b *neighbours) follow(view *fsm.View) {
 	if known && b.at != nil {
 		for change := range changes {
 			if change.Kind == fsm.ChangeNode {
-				b.node(change.Node, view.Node(change.Node))
+				b.node(change.Node, view.RegisteredNode(change.Node))
 			}
 		}
 	} else {
 		for number := range b.specs {
-			b.node(number, view.Node(number))
+			b.node(number, view.RegisteredNode(number))
 		}
 		for node := range view.Nodes() {
 			b.node(node.Number, node)

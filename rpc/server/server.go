@@ -185,6 +185,7 @@ func (s *Server) routes() http.Handler {
 	apiv1connect.RegisterAccountServiceHandler(services, accountService{s})
 	apiv1connect.RegisterReservationServiceHandler(services, reservationService{s})
 	apiv1connect.RegisterPlanServiceHandler(services, planService{s})
+	apiv1connect.RegisterNodeAdminServiceHandler(services, nodeAdminService{s})
 	nodev1connect.RegisterAgentServiceHandler(services, agentService{s})
 	peerv1connect.RegisterPeerServiceHandler(services, peerService{s})
 	peerv1connect.RegisterHistoryServiceHandler(services, peerService{s})

@@ -322,7 +322,8 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		response.Unchanged = true
 	}
 	node := view.Node(h.request.Node)
-	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth() && node.GetResumeTime() == nil
+	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth() && node.GetResumeTime() == nil &&
+		node.GetDrainCause() == apiv1.DrainCause_DRAIN_CAUSE_UNSPECIFIED
 	response.Resumes = node.GetResumes()
 	response.FeatureLevel = view.Level()
 	response.TestWanted = node.GetUntested()

@@ -14,7 +14,7 @@ import (
 type idleCluster struct {
 	revision *apiv1.Revision
 	planner  *sched.View
-	// specs and nodes are indexed by node number; numbers maps names to them. Nodes never leave the state.
+	// specs and nodes are indexed by node number; numbers maps names to them. A removed node has no spec.
 	specs   []*apiv1.NodeSpec
 	nodes   []sched.Node
 	numbers map[string]uint32
@@ -63,7 +63,7 @@ func (c *idleCluster) update(v *fsm.View, reconfigured bool) inventoryChange {
 		c.specs = append(c.specs, make([]*apiv1.NodeSpec, missing)...)
 		c.nodes = append(c.nodes, make([]sched.Node, missing)...)
 	}
-	change := nothingChanged
+	change := c.dropRemovedNodes(v)
 	for n := range v.Nodes() {
 		oldSpec := c.specs[n.Number]
 		if oldSpec == n.Spec && !reconfigured {
@@ -77,6 +77,20 @@ func (c *idleCluster) update(v *fsm.View, reconfigured bool) inventoryChange {
 		}
 		c.specs[n.Number], c.nodes[n.Number], c.numbers[node.Name] = n.Spec, node, n.Number
 		c.planner.SetNode(node)
+	}
+	return change
+}
+
+func (c *idleCluster) dropRemovedNodes(v *fsm.View) inventoryChange {
+	change := nothingChanged
+	for number, spec := range c.specs {
+		if spec == nil || v.RegisteredNode(uint32(number)) != nil {
+			continue
+		}
+		c.planner.RemoveNode(sched.NodeID(number))
+		c.specs[number], c.nodes[number] = nil, sched.Node{}
+		delete(c.numbers, spec.Name)
+		change = changedOtherwise
 	}
 	return change
 }

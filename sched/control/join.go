@@ -96,7 +96,7 @@ func (r *reign) enter(ctx context.Context, name string) (leave func(), err error
 	}
 }
 
-// admit decides about a join: a command, or the answer that the agent is to ask again with the node's epoch, or a refusal.
+// admit decides about a join: a command, or the answer that the agent is to ask again with the node's epoch or to reboot, or a refusal.
 func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*logv1.Command, *nodev1.JoinResponse, *apiv1.ErrorDetail) {
 	takesOver, refusal := r.mayTakeOver(v, join.GetSpec().GetName(), join.GetInstance(), at)
 	if refusal != nil {
@@ -123,9 +123,18 @@ func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*log
 	if v.Level() < level.KeeperAddress {
 		spec.KeeperAddress = ""
 	}
-	return &logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{
-		Spec: spec, Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows,
-	}}}, nil, nil
+	if v.Level() < level.NodeAdministration {
+		spec.CanReboot = nil
+	}
+	op := &logv1.JoinNode{Spec: spec, Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows}
+	n := v.NodeByName(spec.Name)
+	if n.GetReboot() != nil && join.GetRebootFailure().GetEpoch() == n.Epoch {
+		op.RebootFailureMessage = join.RebootFailure.Message
+	}
+	if fsm.MustReboot(n, op) {
+		return nil, &nodev1.JoinResponse{Again: true, Reboot: true, Epoch: n.Epoch}, nil
+	}
+	return &logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: op}}, nil, nil
 }
 
 // mayTakeOver decides whether an instance may have a name.

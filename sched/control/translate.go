@@ -165,7 +165,7 @@ const untested = "a job failure was attributed to it, and its health checks have
 // node takes in a node; true if the partitions must be looked at again.
 func (m *mirror) node(v *fsm.View, number uint32) bool {
 	id := sched.NodeID(number)
-	n := v.Node(number)
+	n := v.RegisteredNode(number)
 	m.outages.noteNode(number, n)
 	if n == nil {
 		m.view.RemoveNode(id)

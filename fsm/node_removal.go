@@ -1,0 +1,83 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// maxNamedJobs bounds the jobs that a refusal names.
+const maxNamedJobs = 10
+
+// removeNodes retires nodes and revokes their certificates.
+func (m *Machine) removeNodes(names []string) *logv1.Result {
+	if refusal := requireAdmin(&m.s.View, m.cmd.Principal, "remove nodes"); refusal != nil {
+		return refused(refusal)
+	}
+	return m.forEachNode(names, false, m.removeNode)
+}
+
+func (m *Machine) removeNode(n *apiv1.Node) *apiv1.ErrorDetail {
+	if refusal := m.checkNodeIsEmpty(n); refusal != nil {
+		return refusal
+	}
+	// Finished jobs show the node's name and the type of their GPUs.
+	spec := &apiv1.NodeSpec{Name: n.Spec.Name}
+	for _, g := range n.Spec.Gpus {
+		spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: g.Index, Type: g.Type})
+	}
+	m.s.PutNode(&apiv1.Node{
+		Number: n.Number, Revision: m.rev, Spec: spec, Epoch: n.Epoch + 1, Instance: n.Instance, State: nodeDown, RemoveTime: m.now(),
+	})
+	m.s.Touch(n.Number)
+	return nil
+}
+
+// checkNodeIsEmpty refuses a node that has jobs, or has not confirmed their cleanup.
+func (m *Machine) checkNodeIsEmpty(n *apiv1.Node) *apiv1.ErrorDetail {
+	if len(n.Owners) == 0 {
+		return nil
+	}
+	name := n.Spec.Name
+	if n.State == nodeUp && !n.Suspect {
+		return refuse("NODE_BUSY", "node "+name, "node %s is allocated to %s; drain it (`muster nodes drain %s --reason retiring`) and wait, "+
+			"or add --within to stop the work", name, nameOwnerJobs(n), name)
+	}
+	return refuse("NODE_BUSY", "node "+name, "node %s is not responding, and %s may still run there; start its agent, or power it off "+
+		"and run `muster nodes fenced %s`", name, nameOwnerJobs(n), name)
+}
+
+// nameOwnerJobs names the jobs that hold a node: "job 7", "jobs 7, 9".
+func nameOwnerJobs(n *apiv1.Node) string {
+	var ids []string
+	for _, owner := range n.Owners {
+		job, _ := state.UnpackAttempt(owner)
+		ids = append(ids, strconv.FormatUint(uint64(job), 10))
+	}
+	ids = slices.Compact(ids)
+	switch {
+	case len(ids) == 1:
+		return "job " + ids[0]
+	case len(ids) > maxNamedJobs:
+		return fmt.Sprintf("jobs %s and %d more", strings.Join(ids[:maxNamedJobs], ", "), len(ids)-maxNamedJobs)
+	}
+	return "jobs " + strings.Join(ids, ", ")
+}
+
+// registerNode stores a node that joins for the first time, or again after its removal.
+func (m *Machine) registerNode(j *logv1.JoinNode) *apiv1.Node {
+	n := &apiv1.Node{Revision: m.rev, Spec: j.Spec, Epoch: 1, Instance: j.Instance, State: nodeUp, JoinTime: m.now()}
+	if removed := m.s.RemovedNode(j.Spec.Name); removed != nil {
+		n.Number, n.Epoch = removed.Number, removed.Epoch+1
+	} else {
+		n.Number = m.s.TakeNodeNumber()
+	}
+	m.s.PutNode(n)
+	m.s.Touch(n.Number)
+	return n
+}

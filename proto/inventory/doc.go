@@ -1,0 +1,4 @@
+// Package inventory counts a node's hardware and compares it with what the node had before.
+//
+// The state machine drains a node by this comparison, and the commands show it. The package is pure.
+package inventory

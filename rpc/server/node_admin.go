@@ -1,0 +1,141 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+// nodeAdminService is apiv1connect.NodeAdminServiceHandler.
+type nodeAdminService struct{ *Server }
+
+// RemoveNodes retires nodes, and says what still names them.
+func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.RemoveNodesRequest) (*apiv1.RemoveNodesResponse, error) {
+	inner := proto.CloneOf(request)
+	inner.RequestId = ""
+	result, err := s.administer(ctx, request, false, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Remove{Remove: inner}})
+	if err != nil {
+		return nil, err
+	}
+	response := &apiv1.RemoveNodesResponse{Refusals: result.Refusals, Revision: result.Revision}
+	if view, err := s.viewAt(ctx, result.Revision); err == nil { // The nodes are removed even if this controller lags.
+		response.References = findReferences(view, request.Names)
+	}
+	return response, nil
+}
+
+// RebootNodes has nodes rebooted once they are idle.
+func (s nodeAdminService) RebootNodes(ctx context.Context, request *apiv1.RebootNodesRequest) (*apiv1.RebootNodesResponse, error) {
+	inner := proto.CloneOf(request)
+	inner.RequestId = ""
+	result, err := s.administer(ctx, request, request.All, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Reboot{Reboot: inner}})
+	if err != nil {
+		return nil, err
+	}
+	return &apiv1.RebootNodesResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
+}
+
+// CancelReboot withdraws reboots that have not been issued.
+func (s nodeAdminService) CancelReboot(ctx context.Context, request *apiv1.CancelRebootRequest) (*apiv1.CancelRebootResponse, error) {
+	inner := proto.CloneOf(request)
+	inner.RequestId = ""
+	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_CancelReboot{CancelReboot: inner}}
+	result, err := s.administer(ctx, request, request.All, op)
+	if err != nil {
+		return nil, err
+	}
+	return &apiv1.CancelRebootResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
+}
+
+// AcceptHardware ends the drain of nodes that came back with less hardware.
+func (s nodeAdminService) AcceptHardware(ctx context.Context, request *apiv1.AcceptHardwareRequest) (*apiv1.AcceptHardwareResponse, error) {
+	inner := proto.CloneOf(request)
+	inner.RequestId = ""
+	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_AcceptHardware{AcceptHardware: inner}}
+	result, err := s.administer(ctx, request, false, op)
+	if err != nil {
+		return nil, err
+	}
+	return &apiv1.AcceptHardwareResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
+}
+
+// nodeRequest is what the requests of NodeAdminService have in common.
+type nodeRequest interface {
+	proto.Message
+	GetRequestId() string
+	GetNames() []string
+}
+
+func (s nodeAdminService) administer(ctx context.Context, request nodeRequest, all bool, op *logv1.AdministerNodes) (*logv1.Result, error) {
+	if err := tooMany("node names", len(request.GetNames()), maxNames); err != nil {
+		return nil, err
+	}
+	if len(request.GetNames()) == 0 && !all {
+		return nil, malformed("names", "the request names no node")
+	}
+	command, err := accept(ctx, request.GetRequestId(), request)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkNodeAdminLevel(ctx); err != nil {
+		return nil, err
+	}
+	command.Op = &logv1.Command_AdministerNodes{AdministerNodes: op}
+	result, err := s.propose(ctx, command, false)
+	if err != nil {
+		return nil, err
+	}
+	if result.Refusal != nil {
+		return nil, rpc.FromDetail(result.Refusal)
+	}
+	return result, nil
+}
+
+// checkNodeAdminLevel keeps the operation from a leader of an older release, which could not name the remedy.
+func (s nodeAdminService) checkNodeAdminLevel(ctx context.Context) error {
+	view, err := s.view(ctx, nil)
+	if err != nil || view.Level() >= level.NodeAdministration {
+		return err
+	}
+	return rpc.FromDetail(&apiv1.ErrorDetail{
+		Reason: "LEVEL_NOT_RAISED", Subject: "cluster",
+		Sentence: fmt.Sprintf("this needs feature level %d and the cluster is at level %d; upgrade every controller, "+
+			"then run `muster cluster upgrade finalize`", level.NodeAdministration, view.Level()),
+	})
+}
+
+// findReferences returns the partitions, switches and reservations that name those of the nodes that are removed.
+func findReferences(view *fsm.View, names []string) []*apiv1.NodeReference {
+	removed := map[string]bool{}
+	for _, name := range names {
+		removed[name] = view.RemovedNode(name) != nil
+	}
+	var references []*apiv1.NodeReference
+	add := func(kind, name, hostList string) {
+		listed, _ := notation.Expand(hostList) // Apply has validated every stored list.
+		listed = slices.DeleteFunc(listed, func(node string) bool { return !removed[node] })
+		if len(listed) > 0 {
+			references = append(references, &apiv1.NodeReference{Kind: kind, Name: name, Nodes: notation.Fold(listed)})
+		}
+	}
+	for _, p := range view.Configuration().GetPartitions() {
+		add("partition", p.Name, p.Nodes)
+	}
+	for _, w := range view.Settings().GetSwitches() {
+		add("switch", w.Name, w.Nodes)
+	}
+	for entry := range view.Entries(state.EntryReservation) {
+		add("reservation", entry.GetReservation().Name, entry.GetReservation().NodeList)
+	}
+	return references
+}
