@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
+	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/retention"
 	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
@@ -84,6 +85,8 @@ type Config struct {
 	Checkpoints ledger.Files
 	// Commands is a directory of commands that jobs find at the end of their PATH, absolute; empty means none.
 	Commands string
+	// RebootProgram reboots the machine when the controllers order that; empty means none. Spec.CanReboot must say the same.
+	RebootProgram []string
 	// Blobs remembers scripts and environments; nil means one for this agent alone.
 	Blobs *BlobCache
 	// ControllersChanged is called with the API addresses that GetBlob may use, whenever they may have changed; it must not block, nor
@@ -116,6 +119,7 @@ type Agent struct {
 	journal  *journal.Journal
 	records  recordStore
 	health   *nodeHealth
+	rebooter *reboot.Runner
 
 	// Contact with the controllers and with other nodes.
 	members  *membership.Membership

@@ -22,7 +22,7 @@ func (a *Agent) join(ctx context.Context) error {
 	a.mu.Lock()
 	applicant := contact.Applicant{
 		Spec: a.cfg.Spec, Instance: a.instance, HighestJob: a.highestJob,
-		Lease: a.control.leaseLength(), Rebooted: a.rebooted, WasAdmitted: a.control.joins > 0,
+		Lease: a.control.leaseLength(), Rebooted: a.rebooted, WasAdmitted: a.control.joins > 0, Reboot: a.followRebootOrder,
 	}
 	a.mu.Unlock()
 	admission, err := a.client.Join(ctx, applicant)
@@ -53,7 +53,7 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	c.joins++
 	c.number, c.epoch, c.cluster = res.GetNumber(), res.GetEpoch(), res.GetClusterName()
 	c.settings, c.joinLevel = res.GetSettings(), res.GetFeatureLevel()
-	c.holds, c.rejoin = nil, false
+	c.holds, c.rejoin, c.rebooting = nil, false, false
 	if membership.CompareRevisions(res.GetRevision(), c.seen) > 0 {
 		c.seen = res.GetRevision()
 	}
@@ -65,6 +65,7 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	a.mu.Unlock()
 
 	a.members.Save()
+	a.rebooter.Reset()
 	level := slog.LevelInfo
 	if sameIdentity {
 		level = slog.LevelDebug

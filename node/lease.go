@@ -25,6 +25,9 @@ const witnessShare = 2
 func (a *Agent) Lease() (left time.Duration, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.control.rebooting {
+		return 0, false // The leader does not count this node as overdue, so its peers must not take it for a sign of an outage.
+	}
 	return a.lease.RemainingOnNode(a.peerBook.LeaseLength())
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
+	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/retention"
 	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
@@ -109,6 +110,9 @@ func (a *Agent) open() error {
 		return err
 	}
 	a.health = openHealth(&a.cfg, a.instance.GetBootId(), a.liveCookies, a.news.Notify, a.log)
+	a.rebooter = reboot.New(reboot.Config{
+		Program: a.cfg.RebootProgram, Dir: dir, Node: a.cfg.Spec.GetName(), BootID: a.instance.GetBootId(), Log: a.log,
+	})
 	a.lease = lease.New(a.boot, a.handover)
 	if err := a.load(); err != nil {
 		return err

@@ -30,6 +30,8 @@ type control struct {
 	joins  int
 	// joinLevel is the feature level at the last admission.
 	joinLevel uint32
+	// rebooting is set from a reboot order until the next admission.
+	rebooting bool
 }
 
 func (c *control) leaseLength() time.Duration {
@@ -141,7 +143,8 @@ func (a *Agent) applySync(sent sentSync, res *nodev1.SyncResponse) (idle bool) {
 		}
 		return false
 	}
-	if fabricWasDropped(a.cfg.Spec, c.joinLevel, res.GetFeatureLevel()) {
+	level := res.GetFeatureLevel()
+	if fabricWasDropped(a.cfg.Spec, c.joinLevel, level) || rebootSupportWasDropped(a.cfg.Spec, c.joinLevel, level) {
 		c.rejoin = true
 	}
 	a.applyClusterState(sent.address, res)

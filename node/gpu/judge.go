@@ -150,7 +150,7 @@ func (j *judge) device(d *nodev1.GpuDevice) {
 	case d.Missing:
 		j.on(d, Finding{
 			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeMissing, EndsWork: true, Reason: d.Fault,
-			Clears: "the driver lists it again (reboot the node); if it was removed permanently, drain and resume the node",
+			Clears: "the driver lists it again (reboot the node); if it was removed permanently, run `muster nodes accept`",
 		})
 	case d.Lost:
 		j.lost(d, d.Fault)

@@ -37,6 +37,8 @@ type Applicant struct {
 	Rebooted bool
 	// WasAdmitted is set on a rejoin. The agent then waits for its own controllers even if only another cluster answers.
 	WasAdmitted bool
+	// Reboot is called with the order's epoch for as long as the controllers order a reboot. It returns why that failed, or "".
+	Reboot func(epoch uint32) (failure string)
 }
 
 // Admission is a successful join.
@@ -55,6 +57,8 @@ type joinState struct {
 	legacyAddress string
 	// nameTakenSince is 0 unless the last refusal was for the name.
 	nameTakenSince time.Duration
+	// rebootFailure is set once the ordered reboot has failed.
+	rebootFailure *nodev1.RebootFailure
 }
 
 // Join calls the controllers in turn until one admits the node, ctx ends, or it is clear that none will (ErrNotAdmitted).
@@ -67,7 +71,15 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 		if address != j.legacyAddress {
 			req.Position = c.cfg.Members.Position()
 		}
+		req.RebootFailure = j.rebootFailure
 		res, err := c.callJoin(ctx, address, req)
+		if res.GetReboot() {
+			j.followRebootOrder(res.GetEpoch())
+			if !wake.Sleep(ctx, wake.Jitter(delay)) {
+				return Admission{}, ctx.Err()
+			}
+			continue
+		}
 		if err == nil && j.followEpoch(res) {
 			continue
 		}
@@ -158,13 +170,19 @@ func (j *joinState) followEpoch(res *nodev1.JoinResponse) bool {
 	return true
 }
 
+func (j *joinState) followRebootOrder(epoch uint32) {
+	if failure := j.Reboot(epoch); failure != "" {
+		j.rebootFailure = &nodev1.RebootFailure{Epoch: epoch, Message: failure}
+	}
+}
+
 // dropNewField leaves out of later requests the newest field that an older controller may not know. It returns false if none is left.
 func (j *joinState) dropNewField(address string, refused *nodev1.JoinRequest) bool {
 	switch spec := j.Spec; {
 	case refused.Position != nil:
 		j.legacyAddress = address
-	case spec.KeeperAddress != "":
-		spec.KeeperAddress = ""
+	case spec.KeeperAddress != "" || spec.CanReboot != nil:
+		spec.KeeperAddress, spec.CanReboot = "", nil
 	case spec.NvlinkDomain != "" || spec.ImexChannels != nil:
 		spec.NvlinkDomain, spec.ImexChannels = "", nil
 	case spec.ThreadStride != 0:
