@@ -45,6 +45,9 @@ func (m *Machine) ownedJob(id uint32) (*apiv1.Job, *apiv1.ErrorDetail) {
 	if job == nil {
 		return nil, refuse("JOB_UNKNOWN", jobSubject(id), "job %d does not exist", id)
 	}
+	if refusal := checkJobCommandHost(&m.s.View, m.cmd, job); refusal != nil {
+		return nil, refusal
+	}
 	if !mayChange(&m.s.View, m.cmd.Principal, job) {
 		return nil, refuse("PERMISSION_DENIED", jobSubject(id), "job %d belongs to %s; only %s and operators may change it",
 			id, job.Owner.User, job.Owner.User)

@@ -46,7 +46,9 @@ func ChangedElements(v *View, r *apiv1.UpdateJobRequest, elements *apiv1.ArrayEl
 func (c JobChange) Owner() *apiv1.Principal { return submitter(c.Job) }
 
 // Permitted reports whether the caller may change the job at all.
-func (c JobChange) Permitted() bool { return mayChange(c.View, c.Caller, c.Job) }
+func (c JobChange) Permitted() bool {
+	return mayChange(c.View, c.Caller, c.Job) && CheckJobHost(c.View, c.Caller, c.Job) == nil
+}
 
 // Before returns a copy of the job's specification that names the job's partition.
 func (c JobChange) Before() *apiv1.JobSpec {

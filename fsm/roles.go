@@ -14,7 +14,8 @@ import (
 // isAdmin reports whether a principal may change what runs as root: a controller, user 0, or a user in Settings.operator_uids.
 func isAdmin(v *View, p *apiv1.Principal) bool {
 	if p.GetKind() == userKind {
-		return p.Uid == 0 || slices.Contains(v.Settings().GetOperatorUids(), p.Uid)
+		hasAdminUID := p.Uid == 0 || slices.Contains(v.Settings().GetOperatorUids(), p.Uid)
+		return hasAdminUID && !isFromUntrustedHost(v, p)
 	}
 	return p.GetKind() == memberKind
 }
@@ -39,6 +40,8 @@ func CheckRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
 		return requireOwner(v, p, op.CommitCheckpoint.Checkpoint.GetJobId(), "commit its checkpoints")
 	case *logv1.Command_Configure:
 		return requireAdmin(v, p, "change the configuration")
+	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts:
+		return requireAdmin(v, p, "manage hosts and join tokens")
 	case *logv1.Command_RaiseLevel:
 		return requireAdmin(v, p, "raise the feature level")
 	case *logv1.Command_ChangeAccounts:

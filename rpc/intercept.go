@@ -25,6 +25,8 @@ type Guard struct {
 	Settings func() *apiv1.Settings
 	// Operator tells who else is an operator, besides those whom the settings name. Nil: nobody.
 	Operator func(*apiv1.Principal) bool
+	// Hosts knows removed and untrusted hosts. Nil: there are none.
+	Hosts HostRules
 	// Refuse is asked first; an error ends the call. Nil: none.
 	Refuse func(procedure string) error
 	// Log gets panics and internal errors.
@@ -92,17 +94,15 @@ func (g *Guard) Interceptor() connect.ServerInterceptor {
 					return err
 				}
 			}
-			principal, err := g.authenticate(ctx)
+			principal, credential, err := g.authenticate(ctx)
 			if err != nil {
 				return err
 			}
-			var settings *apiv1.Settings
-			if g.Settings != nil {
-				settings = g.Settings()
+			if stream, err = g.checkCredential(ctx, spec, stream, credential); err != nil {
+				return err
 			}
-			admin := IsOperator(principal, settings)
-			operator := admin || (g.Operator != nil && g.Operator(principal))
-			if err := authorize(spec.Procedure, principal, operator, admin); err != nil {
+			operator, err := g.authorizeCaller(spec.Procedure, principal)
+			if err != nil {
 				return err
 			}
 			if principal.Kind == apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
@@ -119,37 +119,40 @@ func (g *Guard) Interceptor() connect.ServerInterceptor {
 
 // authenticate finds out who calls: by the certificate of the connection if it has one, otherwise by the token. A
 // controller or node that sends a token as well acts as itself. Without either the principal is nobody.
-func (g *Guard) authenticate(ctx context.Context) (*apiv1.Principal, error) {
+func (g *Guard) authenticate(ctx context.Context) (*apiv1.Principal, Credential, error) {
 	if info, ok := connecthttp.ServerInfoForContext(ctx); ok {
 		name, role, ok, err := PeerOfConnection(info.TLS())
 		if err != nil {
-			return nil, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the certificate is not usable: "+err.Error())
+			return nil, Credential{}, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the certificate is not usable: "+err.Error())
 		}
-		if ok && role == RoleController {
-			return &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: name}, nil
-		} else if ok {
-			return &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: name}, nil
+		if ok {
+			kind := node
+			if role == RoleController {
+				kind = member
+			}
+			credential := Credential{Name: name, Role: role, Key: KeyFingerprint(info.TLS().PeerCertificates[0])}
+			return &apiv1.Principal{Kind: kind, Name: name}, credential, nil
 		}
 	}
 	info, ok := connect.CallInfoForServerContext(ctx)
 	if !ok {
-		return nobody, nil
+		return nobody, Credential{}, nil
 	}
 	header := info.RequestHeader().Get("Authorization")
 	if header == "" {
-		return nobody, nil
+		return nobody, Credential{}, nil
 	}
 	token, ok := strings.CutPrefix(header, "Bearer ")
 	if !ok {
-		return nil, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the Authorization header is not of the form “Bearer TOKEN”")
+		return nil, Credential{}, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the Authorization header is not of the form “Bearer TOKEN”")
 	}
-	principal, err := g.Verifier.Verify(token)
+	principal, signer, err := g.Verifier.verifySigned(token)
 	if errors.Is(err, ErrTokenExpired) {
-		return nil, Refuse(connect.CodeUnauthenticated, ReasonTokenExpired, "", err.Error()+"; ask the agent for a new one")
+		return nil, Credential{}, Refuse(connect.CodeUnauthenticated, ReasonTokenExpired, "", err.Error()+"; ask the agent for a new one")
 	} else if err != nil {
-		return nil, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the token is not accepted: "+err.Error())
+		return nil, Credential{}, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the token is not accepted: "+err.Error())
 	}
-	return principal, nil
+	return principal, signer, nil
 }
 
 // wire makes an error fit for the wire: it always carries a detail, by which clients tell an answer from a broken

@@ -74,6 +74,8 @@ var codes = map[string]connect.Code{
 	ReasonUnauthenticated: connect.CodeUnauthenticated,
 	ReasonTokenExpired:    connect.CodeUnauthenticated,
 	ReasonNotAllowed:      connect.CodePermissionDenied,
+	ReasonHostRemoved:     connect.CodePermissionDenied,
+	ReasonHostNotTrusted:  connect.CodePermissionDenied,
 	ReasonNotYourNode:     connect.CodePermissionDenied,
 	ReasonSubmitHook:      connect.CodeFailedPrecondition,
 	ReasonInternal:        connect.CodeInternal,

@@ -85,7 +85,7 @@ func SignToken(token *nodev1.UserToken, certificate tls.Certificate) (string, er
 // issue and expiry, with TokenLeeway on both sides. Errors about expiry wrap ErrTokenExpired. Use a Verifier where many
 // calls come with the same token.
 func VerifyToken(encoded string, roots *x509.CertPool, audience nodev1.TokenAudience, now time.Time) (*nodev1.UserToken, error) {
-	token, err := verifySignature(encoded, roots, now)
+	token, _, err := verifySignature(encoded, roots, now)
 	if err != nil {
 		return nil, err
 	}
@@ -98,55 +98,55 @@ func VerifyToken(encoded string, roots *x509.CertPool, audience nodev1.TokenAudi
 	return token, nil
 }
 
-func verifySignature(encoded string, roots *x509.CertPool, now time.Time) (*nodev1.UserToken, error) {
+func verifySignature(encoded string, roots *x509.CertPool, now time.Time) (*nodev1.UserToken, Credential, error) {
 	if len(encoded) > maxTokenBytes {
-		return nil, fmt.Errorf("the token has %d bytes; the limit is %d", len(encoded), maxTokenBytes)
+		return nil, Credential{}, fmt.Errorf("the token has %d bytes; the limit is %d", len(encoded), maxTokenBytes)
 	}
 	data, err := base64.RawURLEncoding.DecodeString(encoded)
 	if err != nil {
-		return nil, errors.New("the token is not base64url")
+		return nil, Credential{}, errors.New("the token is not base64url")
 	}
 	signed := new(nodev1.SignedToken)
 	if err := proto.Unmarshal(data, signed); err != nil {
-		return nil, errors.New("the token cannot be decoded")
+		return nil, Credential{}, errors.New("the token cannot be decoded")
 	}
 	cert, err := x509.ParseCertificate(signed.Certificate)
 	if err != nil {
-		return nil, errors.New("the token's certificate cannot be decoded")
+		return nil, Credential{}, errors.New("the token's certificate cannot be decoded")
 	}
 	if _, err := cert.Verify(x509.VerifyOptions{
 		Roots:       roots,
 		CurrentTime: now,
 		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}); err != nil {
-		return nil, fmt.Errorf("the token's certificate is not from this cluster's CA: %w", err)
+		return nil, Credential{}, fmt.Errorf("the token's certificate is not from this cluster's CA: %w", err)
 	}
 	name, role, err := PeerOfCertificate(cert)
 	if err != nil {
-		return nil, err
+		return nil, Credential{}, err
 	}
 	if role != RoleNode {
-		return nil, fmt.Errorf("the token is signed by %s %q; only nodes issue user tokens", role, name)
+		return nil, Credential{}, fmt.Errorf("the token is signed by %s %q; only nodes issue user tokens", role, name)
 	}
 	key, ok := cert.PublicKey.(*ecdsa.PublicKey)
 	if !ok {
-		return nil, fmt.Errorf("the token's certificate has a %T; an ECDSA key is needed", cert.PublicKey)
+		return nil, Credential{}, fmt.Errorf("the token's certificate has a %T; an ECDSA key is needed", cert.PublicKey)
 	}
 	digest := tokenDigest(signed.Token)
 	if !ecdsa.VerifyASN1(key, digest[:], signed.Signature) {
-		return nil, errors.New("the token's signature is wrong")
+		return nil, Credential{}, errors.New("the token's signature is wrong")
 	}
 	token := new(nodev1.UserToken)
 	if err := proto.Unmarshal(signed.Token, token); err != nil {
-		return nil, errors.New("the token's content cannot be decoded")
+		return nil, Credential{}, errors.New("the token's content cannot be decoded")
 	}
 	if token.Node != name {
-		return nil, fmt.Errorf("the token is signed by node %q but names node %q as its issuer", name, token.Node)
+		return nil, Credential{}, fmt.Errorf("the token is signed by node %q but names node %q as its issuer", name, token.Node)
 	}
 	if err := checkUser(token.User); err != nil {
-		return nil, err
+		return nil, Credential{}, err
 	}
-	return token, nil
+	return token, Credential{Name: name, Role: role, Key: KeyFingerprint(cert)}, nil
 }
 
 // checkUser refuses login names that would write over other columns, or control the terminal, where they are shown.
@@ -244,6 +244,7 @@ type Verifier struct {
 type knownToken struct {
 	token     *nodev1.UserToken
 	principal *apiv1.Principal
+	signer    Credential
 }
 
 // NewVerifier returns a Verifier against the given CA of tokens for one audience. A nil now means time.Now.
@@ -256,28 +257,34 @@ func NewVerifier(roots *x509.CertPool, audience nodev1.TokenAudience, now func()
 
 // Verify returns the principal of a bearer token; see VerifyToken for the rules.
 func (v *Verifier) Verify(encoded string) (*apiv1.Principal, error) {
+	principal, _, err := v.verifySigned(encoded)
+	return principal, err
+}
+
+// verifySigned is Verify that also returns which certificate signed the token.
+func (v *Verifier) verifySigned(encoded string) (*apiv1.Principal, Credential, error) {
 	now := v.now()
 	hash := sha256.Sum256([]byte(encoded))
 	v.mu.Lock()
 	entry, ok := v.known[hash]
 	v.mu.Unlock()
 	if !ok {
-		token, err := verifySignature(encoded, v.roots, now)
+		token, signer, err := verifySignature(encoded, v.roots, now)
 		if err != nil {
-			return nil, err
+			return nil, Credential{}, err
 		}
 		if err := checkAudience(token, v.audience); err != nil {
-			return nil, err
+			return nil, Credential{}, err
 		}
-		entry = knownToken{token: token, principal: Principal(token)}
+		entry = knownToken{token: token, principal: Principal(token), signer: signer}
 	}
 	if err := checkTimes(entry.token, now); err != nil {
-		return nil, err
+		return nil, Credential{}, err
 	}
 	if !ok {
 		v.remember(hash, entry)
 	}
-	return entry.principal, nil
+	return entry.principal, entry.signer, nil
 }
 
 // remember keeps the map within its bound by dropping an arbitrary half when it is full: a token that was dropped

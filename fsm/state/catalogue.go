@@ -21,10 +21,13 @@ const (
 	EntryQos
 	EntryUsage
 	EntryReservation
+	EntryHost
+	EntryJoinToken
+	EntryHostPolicy
 	entryKinds
 )
 
-var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation"}
+var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation", "host", "jointoken", "hostpolicy"}
 
 // String returns the kind as it is written in keys.
 func (k EntryKind) String() string { return entryNames[k] }
@@ -113,6 +116,12 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryUsage
 	case *logv1.Entry_Reservation:
 		return EntryReservation
+	case *logv1.Entry_Host:
+		return EntryHost
+	case *logv1.Entry_JoinToken:
+		return EntryJoinToken
+	case *logv1.Entry_HostPolicy:
+		return EntryHostPolicy
 	default:
 		return entryKinds
 	}

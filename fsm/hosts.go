@@ -1,0 +1,413 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// The registry has a record for each host that joined with a token, or that was ever trusted or removed. A host without a record got
+// its certificates another way: they are accepted, and the host is not trusted. Records exist only from level.Hosts.
+
+// maxHosts bounds the records. Those of removed hosts stay, so there is room for every node to be replaced under a new name.
+const maxHosts = 2 * maxNodes
+
+const (
+	roleNode       = apiv1.HostRole_HOST_ROLE_NODE
+	roleLogin      = apiv1.HostRole_HOST_ROLE_LOGIN
+	roleController = apiv1.HostRole_HOST_ROLE_CONTROLLER
+)
+
+// HostRecord returns the registry's record for a name, or nil.
+func HostRecord(v *View, name string) *apiv1.Host {
+	return v.Entry(state.EntryHost.Key(name)).GetHost()
+}
+
+// HostRemoved reports whether a host was removed and no host has joined under its name since.
+func HostRemoved(v *View, name string) bool { return HostRecord(v, name).GetRemoveTime() != nil }
+
+// Hosts yields the registry's records by name, followed by the controllers and nodes that have no record.
+func Hosts(v *View) iter.Seq[*apiv1.Host] {
+	return func(yield func(*apiv1.Host) bool) {
+		for entry := range v.Entries(state.EntryHost) {
+			if !yield(entry.GetHost()) {
+				return
+			}
+		}
+		var controllers []string
+		for member := range v.Members() {
+			if HostRecord(v, member.Name) != nil || slices.Contains(controllers, member.Name) {
+				continue
+			}
+			controllers = append(controllers, member.Name)
+			if !yield(&apiv1.Host{Name: member.Name, Role: roleController}) {
+				return
+			}
+		}
+		for node := range v.Nodes() {
+			name := node.Spec.Name
+			if HostRecord(v, name) != nil || slices.Contains(controllers, name) {
+				continue
+			}
+			if !yield(&apiv1.Host{Name: name, Role: roleNode}) {
+				return
+			}
+		}
+	}
+}
+
+// findHost returns the host with this name as Hosts would yield it, or nil.
+func findHost(v *View, name string) *apiv1.Host {
+	if host := HostRecord(v, name); host != nil {
+		return host
+	}
+	if isControllerName(v, name) {
+		return &apiv1.Host{Name: name, Role: roleController}
+	}
+	if v.NodeByName(name) != nil {
+		return &apiv1.Host{Name: name, Role: roleNode}
+	}
+	return nil
+}
+
+func isControllerName(v *View, name string) bool {
+	for member := range v.Members() {
+		if member.Name == name {
+			return true
+		}
+	}
+	return false
+}
+
+func hostSubject(name string) string { return "host " + name }
+
+// CheckCertificate refuses a certificate of the cluster's CA if its host was removed. key identifies the certificate's public key as
+// in apiv1.Host; a renewed certificate has the same key.
+func CheckCertificate(v *View, name string, isController bool, key string) *apiv1.ErrorDetail {
+	host := HostRecord(v, name)
+	if host == nil {
+		return nil
+	}
+	if host.RemoveTime != nil {
+		return refuseRemovedHost(name)
+	}
+	registered := host.AgentKey
+	if isController {
+		registered = host.ControllerKey
+	}
+	keysAreKnown := host.AgentKey != ""
+	if keysAreKnown && key != registered {
+		return refuse("HOST_REMOVED", hostSubject(name),
+			"this certificate of host %s is revoked: another host has joined under the name; join again with another name", name)
+	}
+	return nil
+}
+
+func refuseRemovedHost(name string) *apiv1.ErrorDetail {
+	return refuse("HOST_REMOVED", hostSubject(name),
+		"host %s was removed from the cluster and its certificate is revoked; to add it again, run `muster join` on it with a new token", name)
+}
+
+// checkNodeRole refuses the join of an agent whose host may not run jobs.
+func checkNodeRole(v *View, name string) *apiv1.ErrorDetail {
+	host := HostRecord(v, name)
+	if host.GetRemoveTime() != nil {
+		return refuseRemovedHost(name)
+	}
+	if host.GetRole() == roleLogin {
+		return refuse("HOST_ROLE_MISMATCH", hostSubject(name),
+			"host %s joined as a login host and may not run jobs; run `muster hosts remove %s`, and join it with a node token", name, name)
+	}
+	return nil
+}
+
+func (m *Machine) putHost(host *apiv1.Host) {
+	m.s.PutEntry(&logv1.Entry{Key: state.EntryHost.Key(host.Name), Revision: m.rev, Item: &logv1.Entry_Host{Host: host}})
+}
+
+func (m *Machine) setRequireTrust(required bool) {
+	policy := &apiv1.HostPolicy{RequireTrust: required}
+	m.s.PutEntry(&logv1.Entry{Key: hostPolicyKey, Revision: m.rev, Item: &logv1.Entry_HostPolicy{HostPolicy: policy}})
+}
+
+func (m *Machine) registerHost(r *logv1.RegisterHost) *logv1.Result {
+	if refusal := checkHostForm(r.Host); refusal != nil {
+		return refused(refusal)
+	}
+	if r.Host.TokenId == "" {
+		return m.registerOwnHost(r)
+	}
+	token := JoinToken(&m.s.View, r.Host.TokenId)
+	if refusal := CheckJoinToken(token, r.Host.Role, m.now()); refusal != nil {
+		return refused(refusal)
+	}
+	previous := HostRecord(&m.s.View, r.Host.Name)
+	if isSameHost(previous, r.Host) {
+		return &logv1.Result{}
+	}
+	if refusal := checkNewHost(&m.s.View, r.Host); refusal != nil {
+		return refused(refusal)
+	}
+	m.putHost(m.newHostRecord(r.Host, token.Trusted))
+	used := proto.CloneOf(token)
+	used.Joins++
+	m.putJoinToken(used)
+	return &logv1.Result{}
+}
+
+// registerOwnHost registers the host of the proposing controller. It replaces the keys, because a restore issues new ones.
+func (m *Machine) registerOwnHost(r *logv1.RegisterHost) *logv1.Result {
+	name := r.Host.Name
+	if name != m.cmd.Principal.Name || r.Host.Role != roleController {
+		return refused(refuse("PERMISSION_DENIED", hostSubject(name), "without a join token a controller registers only its own host"))
+	}
+	previous := HostRecord(&m.s.View, name)
+	if isSameHost(previous, r.Host) {
+		return &logv1.Result{}
+	}
+	m.putHost(m.newHostRecord(r.Host, true))
+	if r.RequireTrust && previous == nil {
+		m.setRequireTrust(true)
+	}
+	return &logv1.Result{}
+}
+
+func (m *Machine) newHostRecord(asked *apiv1.Host, trusted bool) *apiv1.Host {
+	return &apiv1.Host{
+		Name:          asked.Name,
+		Role:          asked.Role,
+		Trusted:       trusted,
+		AgentKey:      asked.AgentKey,
+		ControllerKey: asked.ControllerKey,
+		JoinTime:      m.now(),
+		TokenId:       asked.TokenId,
+		NameReused:    HostRecord(&m.s.View, asked.Name) != nil,
+	}
+}
+
+// isSameHost reports whether a registration repeats the one that made a record.
+func isSameHost(record, asked *apiv1.Host) bool {
+	if record == nil || record.RemoveTime != nil {
+		return false
+	}
+	return record.Role == asked.Role && record.AgentKey == asked.AgentKey && record.ControllerKey == asked.ControllerKey
+}
+
+// CheckHostName refuses a name that no host can have.
+func CheckHostName(name string) *apiv1.ErrorDetail {
+	if validName(name) {
+		return nil
+	}
+	return refuse("HOST_INVALID", "name", "%.300q is not a host name: use up to 255 letters, digits, '_', '-' and '.'", name)
+}
+
+func checkHostForm(host *apiv1.Host) *apiv1.ErrorDetail {
+	if refusal := CheckHostName(host.GetName()); refusal != nil {
+		return refusal
+	}
+	controllerKeyFits := host.ControllerKey == ""
+	if host.Role == roleController {
+		controllerKeyFits = isKeyFingerprint(host.ControllerKey) && host.ControllerKey != host.AgentKey
+	}
+	if !isKeyFingerprint(host.AgentKey) || !controllerKeyFits {
+		return refuse("HOST_INVALID", hostSubject(host.Name), "a host has a key for its agent, and only a controller has a second one")
+	}
+	return nil
+}
+
+func isKeyFingerprint(key string) bool {
+	decoded, err := hex.DecodeString(key)
+	return err == nil && len(decoded) == sha256.Size
+}
+
+// checkNewHost refuses a name that is in use, and the keys of the removed host that had the name. Names that differ only in case
+// count as one, as in DNS.
+func checkNewHost(v *View, asked *apiv1.Host) *apiv1.ErrorDetail {
+	subject := hostSubject(asked.Name)
+	count := 0
+	for host := range Hosts(v) {
+		count++
+		if host.RemoveTime == nil && strings.EqualFold(host.Name, asked.Name) {
+			return refuse("HOST_NAME_TAKEN", subject,
+				"the cluster already has a %s named %s; join with another --name, or, if this machine replaces it, first run `muster hosts remove %s`",
+				describeRole(host.Role), host.Name, host.Name)
+		}
+	}
+	removed := HostRecord(v, asked.Name)
+	if removed == nil {
+		if count >= maxHosts {
+			return refuse("HOSTS_TOO_MANY", subject, "the cluster knows %d hosts, which is the limit; reuse the name of a removed host", count)
+		}
+		return nil
+	}
+	for _, key := range []string{asked.AgentKey, asked.ControllerKey} {
+		if key != "" && slices.Contains([]string{removed.AgentKey, removed.ControllerKey}, key) {
+			return refuse("HOST_KEY_REVOKED", subject,
+				"the key of host %s was revoked when the host was removed; delete its tls directories and join again", asked.Name)
+		}
+	}
+	return nil
+}
+
+func describeRole(role apiv1.HostRole) string {
+	switch role {
+	case roleNode:
+		return "compute node"
+	case roleLogin:
+		return "login host"
+	case roleController:
+		return "controller"
+	default:
+		return "host without a role"
+	}
+}
+
+func (m *Machine) changeHosts(r *apiv1.ChangeHostsRequest) *logv1.Result {
+	var refusal *apiv1.ErrorDetail
+	switch change := r.GetChange().(type) {
+	case *apiv1.ChangeHostsRequest_RequireTrust:
+		refusal = m.changeHostPolicy(change.RequireTrust)
+	case *apiv1.ChangeHostsRequest_Trusted:
+		refusal = m.trustHosts(r.Names, change.Trusted)
+	default:
+		if !r.GetRemove() {
+			return refused(refuse("CHANGE_MISSING", "change", "the request does not say what to change"))
+		}
+		refusal = m.removeHosts(r.Names, r.UnknownOk)
+	}
+	return &logv1.Result{Refusal: refusal}
+}
+
+func (m *Machine) changeHostPolicy(requireTrust bool) *apiv1.ErrorDetail {
+	callerHost := m.cmd.Principal.VouchedBy
+	if requireTrust && callerHost != "" && !HostRecord(&m.s.View, callerHost).GetTrusted() {
+		return refuse("LOCKOUT", hostSubject(callerHost),
+			"this would lock you out: host %s is not trusted; run `muster hosts trust %s` first", callerHost, callerHost)
+	}
+	m.setRequireTrust(requireTrust)
+	return nil
+}
+
+// checkLockout keeps the caller's own host trusted, so that a cluster that requires trust always has a trusted host.
+func (m *Machine) checkLockout(name string) *apiv1.ErrorDetail {
+	if !RequiresTrust(&m.s.View) || name != m.cmd.Principal.VouchedBy {
+		return nil
+	}
+	return refuse("LOCKOUT", hostSubject(name), "this would lock you out: you are on host %s; run the command on another trusted host", name)
+}
+
+func refuseUnknownHost(name string) *apiv1.ErrorDetail {
+	return refuse("HOST_UNKNOWN", hostSubject(name), "there is no host named %.300q; `muster hosts` lists the hosts", name)
+}
+
+func (m *Machine) trustHosts(names []string, trusted bool) *apiv1.ErrorDetail {
+	for _, name := range names {
+		host := findHost(&m.s.View, name)
+		if host == nil {
+			return refuseUnknownHost(name)
+		}
+		if host.RemoveTime != nil {
+			return refuseRemovedHost(name)
+		}
+		if trusted {
+			continue
+		}
+		if refusal := m.checkLockout(name); refusal != nil {
+			return refusal
+		}
+		if host.Trusted && isControllerName(&m.s.View, name) {
+			return refuse("HOST_IS_CONTROLLER", hostSubject(name), "host %s is a controller, so root on it controls the cluster in any case", name)
+		}
+	}
+	for _, name := range names {
+		host := proto.CloneOf(findHost(&m.s.View, name))
+		host.Trusted = trusted
+		m.putHost(host)
+	}
+	return nil
+}
+
+func (m *Machine) removeHosts(names []string, unknownOK bool) *apiv1.ErrorDetail {
+	unknown := 0
+	for _, name := range names {
+		if refusal := CheckHostName(name); refusal != nil {
+			return refusal
+		}
+		if findHost(&m.s.View, name) == nil {
+			unknown++
+			if !unknownOK {
+				refusal := refuseUnknownHost(name)
+				refusal.Sentence += ". To revoke the certificates of a former controller, add --unlisted"
+				return refusal
+			}
+		}
+		if isControllerName(&m.s.View, name) {
+			return refuse("HOST_IS_CONTROLLER", hostSubject(name), "host %s is a controller; run `muster cluster remove %s` first", name, name)
+		}
+		if refusal := m.checkLockout(name); refusal != nil {
+			return refusal
+		}
+	}
+	if unknown > 0 && countHosts(&m.s.View)+unknown > maxHosts {
+		return refuse("HOSTS_TOO_MANY", "hosts", "the cluster can know at most %d hosts", maxHosts)
+	}
+	for _, name := range names {
+		m.revokeHost(name)
+	}
+	return nil
+}
+
+func countHosts(v *View) int {
+	count := 0
+	for range Hosts(v) {
+		count++
+	}
+	return count
+}
+
+// revokeHost makes the cluster refuse every certificate with this name, and frees the name.
+func (m *Machine) revokeHost(name string) {
+	host := &apiv1.Host{Name: name}
+	if known := findHost(&m.s.View, name); known != nil {
+		host = proto.CloneOf(known)
+	}
+	if host.RemoveTime != nil {
+		return
+	}
+	host.Trusted = false
+	host.RemoveTime = m.now()
+	m.putHost(host)
+}
+
+// checkNodeRevocation refuses the removal of nodes for which revokeNode would lock the caller out, or would have no effect.
+func (m *Machine) checkNodeRevocation(names []string) *apiv1.ErrorDetail {
+	for _, name := range names {
+		if !isControllerName(&m.s.View, name) {
+			if refusal := m.checkLockout(name); refusal != nil {
+				return refusal
+			}
+			continue
+		}
+		if m.s.NodeByName(name).GetState() == nodeUp {
+			return refuse("HOST_IS_CONTROLLER", hostSubject(name),
+				"node %s is also a controller, so it keeps its certificates and its agent would register again; "+
+					"restart that agent as a login agent, and remove the node once it is down", name)
+		}
+	}
+	return nil
+}
+
+// revokeNode revokes the host of a node that is being removed, unless that host is also a controller.
+func (m *Machine) revokeNode(name string) {
+	if !isControllerName(&m.s.View, name) {
+		m.revokeHost(name)
+	}
+}
