@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/handover"
+	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/standby"
 )
 
@@ -27,6 +28,8 @@ type KeeperSetup struct {
 	Program *standby.Program
 	// Record is what the keeper is opened with. The agent adds the conditions of its accelerators.
 	Record *nodev1.KeeperRecord
+	// Unit is the systemd unit for the watchdog and the keeper; with nil they stay in the agent's.
+	Unit *cgroup.Unit
 }
 
 // ReadKeeperRecord reads what the last agent of a directory left for its keeper.
@@ -42,6 +45,7 @@ func (a *Agent) takeOverAsAgent() error {
 	}
 	h, err := handover.ForAgent(handover.AgentConfig{
 		Dir: a.cfg.Dir, Watchdog: setup.Supervisor, Program: setup.Program, Record: setup.Record, ProbesGPUs: a.cfg.Accelerators != nil, Log: a.log,
+		Unit: setup.Unit,
 	})
 	if err != nil {
 		return err

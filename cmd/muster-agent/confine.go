@@ -25,12 +25,13 @@ func (d *declared) confinement(dir string, spec *apiv1.NodeSpec) (*cgroup.Hierar
 	// Declared resources are not the machine's: several nodes pretend to have all of it.
 	if d.Cgroups == cgroupsOn || d.Cgroups != cgroupsOff && !spec.GetDeclared() {
 		var missing []string
-		groups, missing = cgroup.Detect(cgroup.Detection{Node: d.Name})
+		groups, missing = cgroup.Detect(cgroup.Detection{Node: d.Name, Unit: jobsUnit()})
 		spec.Limitations = append(spec.Limitations, missing...)
 	} else {
 		spec.Limitations = append(spec.Limitations,
 			"no cgroup: process groups and rlimits only, so jobs' memory, CPU and device limits are not enforced (enable with --cgroups=on)")
 	}
+	spec.Limitations = append(spec.Limitations, hostLimitations(spec)...)
 	if !d.PrivateTmp {
 		return groups, nil
 	}

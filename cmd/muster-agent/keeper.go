@@ -84,7 +84,7 @@ func (d *declared) prepareKeeper(cfg *node.Config, supervisor string) (release f
 		port.release()
 		return nil, err
 	}
-	cfg.KeeperSetup = &node.KeeperSetup{Supervisor: supervisor, Program: ownProgram, Record: &nodev1.KeeperRecord{
+	cfg.KeeperSetup = &node.KeeperSetup{Supervisor: supervisor, Program: ownProgram, Unit: jobsUnit(), Record: &nodev1.KeeperRecord{
 		Spec: cfg.Spec, BootId: cfg.BootID, Controllers: cfg.Addresses, Listen: port.address, Commands: cfg.Commands,
 		Cgroups: d.Cgroups, PrivateTmp: d.PrivateTmp,
 	}}

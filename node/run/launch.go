@@ -35,13 +35,16 @@ const (
 //
 // The supervisor is not bound to this process: it is in a session of its own, inherits no descriptor but /dev/null,
 // its log, its lock and its socket, has an environment of its own, and goes on when the agent is killed. It stays in the agent's
-// cgroup: a service manager must not kill the group (systemd: KillMode=process). It inherits the agent's resource limits,
-// and so do the tasks.
+// cgroup, which a service manager must then not kill; see Pool.KeepIn. It inherits the agent's resource limits, and so do
+// the tasks.
 //
 // Errors: ErrAlive (attach instead), ErrStarted (conclude instead: tasks were executed, or a result exists); otherwise the
 // node could not start a process, and nothing runs. ctx bounds the writing only.
 func Launch(ctx context.Context, dir string, plan *supervisorv1.StepPlan, supervisor string) (*Handle, error) {
-	return launchIn(ctx, dir, plan, func(fds *inheritance) error { return spawn(dir, supervisor, fds) })
+	return launchIn(ctx, dir, plan, func(fds *inheritance) error {
+		_, err := spawn(dir, supervisor, fds)
+		return err
+	})
 }
 
 // launchIn is Launch with any way to start the supervisor.
@@ -100,12 +103,15 @@ func connect(dir string, lock *os.File, start func(*inheritance) error) (*Handle
 }
 
 // spawn starts a supervisor of its own for the directory.
-func spawn(dir, supervisor string, fds *inheritance) error {
+func spawn(dir, supervisor string, fds *inheritance) (pid int, _ error) {
 	cmd := command(supervisor, dir, InheritedVariable+"=1")
 	cmd.Dir = dir
 	cmd.Stdout, cmd.Stderr = fds.log, fds.log
 	cmd.ExtraFiles = []*os.File{fds.listener, fds.lock}
-	return launch(cmd)
+	if err := launch(cmd); err != nil {
+		return 0, err
+	}
+	return cmd.Process.Pid, nil
 }
 
 // collect waits for a supervisor so that it does not stay a zombie. It waits in the poller: in a system call, each

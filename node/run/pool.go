@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/node/run/cgroup"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 )
@@ -40,6 +41,7 @@ type Pool struct {
 	size    int
 	log     *slog.Logger
 	turns   chan struct{}
+	unit    *cgroup.Unit
 
 	mu     sync.Mutex
 	idle   []*spare
@@ -58,6 +60,16 @@ type spare struct {
 // size 0 every launch starts a process. Close ends what is idle.
 func NewPool(program string, size int, log *slog.Logger) *Pool {
 	return &Pool{program: program, size: size, log: log, turns: make(chan struct{}, max(1, runtime.NumCPU()/2))}
+}
+
+// KeepIn makes the pool move its supervisors into a systemd unit, before they start any task. Call it before Fill and Launch.
+func (p *Pool) KeepIn(unit *cgroup.Unit) { p.unit = unit }
+
+// moveToUnit only logs a failure: the supervisor works in the agent's unit too.
+func (p *Pool) moveToUnit(pid int) {
+	if err := p.unit.Add(pid); err != nil {
+		p.log.Error("a supervisor stays in the agent's systemd unit", "pid", pid, "err", err)
+	}
 }
 
 // Turn waits until one more supervisor may be given work, and returns what to call, once or more often, when that is done. Hundreds at a time would be no
@@ -123,6 +135,7 @@ func (p *Pool) start() (*spare, error) {
 	if err := launch(cmd); err != nil {
 		return nil, errors.Join(err, ours.Close())
 	}
+	p.moveToUnit(cmd.Process.Pid)
 	return &spare{cmd: cmd, socket: ours, origin: origin}, nil
 }
 
@@ -160,7 +173,11 @@ func (p *Pool) Launch(ctx context.Context, dir string, plan *supervisorv1.StepPl
 			}
 			p.log.Warn("an idle supervisor exited; starting another", "pid", s.cmd.Process.Pid)
 		}
-		return spawn(dir, p.program, fds)
+		pid, err := spawn(dir, p.program, fds)
+		if err == nil {
+			p.moveToUnit(pid)
+		}
+		return err
 	})
 	if err != nil {
 		done()

@@ -106,7 +106,7 @@ func (n Node) planCgroups(step Step) (*supervisorv1.ControlGroups, error) {
 		Step:    n.groupLimits(step.CPUs, step.MemoryMB),
 	}
 	groups.Step.Pids, groups.Step.DeniedDevices = maxStepPIDs, denied
-	for controller, path := range n.Cgroups.Roots() {
+	for controller, path := range n.Cgroups.OfJob(groups.JobId, groups.Attempt).Roots() {
 		groups.Roots = append(groups.Roots, &supervisorv1.ControlRoot{Controller: controller, Path: path})
 	}
 	return groups, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/standby"
 )
 
@@ -30,6 +31,8 @@ type AgentConfig struct {
 	Watchdog string
 	// Program is the agent's own program, which is also the keeper's.
 	Program *standby.Program
+	// Unit is the systemd unit for the watchdog and the keeper, or nil.
+	Unit *cgroup.Unit
 	// Record is the keeper's configuration.
 	Record *nodev1.KeeperRecord
 	// ProbesGPUs keeps the previous agent's GPU conditions in the record until the GPUs have been read again.
@@ -65,6 +68,7 @@ func ForAgent(cfg AgentConfig) (*Handover, error) {
 	if err != nil {
 		return nil, err
 	}
+	link.KeepIn(cfg.Unit)
 	side := &agentSide{
 		dir: cfg.Dir, log: cfg.Log, link: link, takeovers: link.Takeovers(), workArrived: wake.NewSignal(), record: proto.CloneOf(cfg.Record),
 	}

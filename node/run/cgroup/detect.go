@@ -20,6 +20,8 @@ type Detection struct {
 	Root string
 	// Proc is /proc; empty means that.
 	Proc string
+	// Unit, if not nil, is the root in version 2. In version 1 systemd delegates too few controllers for that.
+	Unit *Unit
 }
 
 // agentGroup is the child into which an agent moves that was given a group with Delegate=yes.
@@ -61,8 +63,8 @@ func without(err error) string {
 	return "no cgroup: process groups and rlimits only, so jobs' memory, CPU and device limits are not enforced (" + why + ")"
 }
 
-// mounts finds where hierarchies are mounted, by controller.
-func (d Detection) mounts() (map[string]string, error) {
+// mounts finds where hierarchies are mounted, by controller, and those of the named hierarchies of version 1.
+func (d Detection) mounts(named ...string) (map[string]string, error) {
 	b, err := os.ReadFile(filepath.Join(d.Proc, "self/mounts"))
 	if err != nil {
 		return nil, fmt.Errorf("finding the cgroup mounts: %w", err)
@@ -84,7 +86,7 @@ func (d Detection) mounts() (map[string]string, error) {
 			add(Unified)
 		case "cgroup":
 			for option := range strings.SplitSeq(f[3], ",") {
-				if slices.Contains(listed, option) {
+				if slices.Contains(listed, option) || slices.Contains(named, option) {
 					add(option)
 				}
 			}
@@ -140,6 +142,9 @@ func (d Detection) version2(mounts map[string]string) (*Hierarchy, error) {
 	if err := unix.Access(filepath.Join(h.roots[Unified], "cgroup.procs"), unix.W_OK); err != nil {
 		return nil, fmt.Errorf("%s cannot be written: %w", h.roots[Unified], err)
 	}
+	if d.Unit != nil {
+		h.former = h.findFormer(mount, d.Node)
+	}
 	return h, nil
 }
 
@@ -147,6 +152,9 @@ func (d Detection) version2(mounts map[string]string) (*Hierarchy, error) {
 func (d Detection) root2(mount string) (string, error) {
 	if d.Root != "" {
 		return filepath.Join(mount, d.Root), nil
+	}
+	if d.Unit != nil {
+		return filepath.Join(mount, d.Unit.path), nil
 	}
 	own := filepath.Join(mount, d.own()[Unified])
 	if parent := filepath.Dir(own); filepath.Base(own) == agentGroup && delegated(parent) {
@@ -164,7 +172,7 @@ func (d Detection) root2(mount string) (string, error) {
 			return "", fmt.Errorf("the agent's own group %s is not delegated to it (Delegate=yes in its unit does that): %w", own, err)
 		}
 	}
-	return own, vacate(own)
+	return own, vacate(own, agentGroup)
 }
 
 // delegated reports whether systemd marked a group as given away.
@@ -181,9 +189,9 @@ func delegated(dir string) bool {
 // vacateRounds bounds the rounds in which a group is freed of processes that are born meanwhile.
 const vacateRounds = 20
 
-// vacate moves the processes of the agent's group, itself above all, into a child.
-func vacate(dir string) error {
-	to := filepath.Join(dir, agentGroup)
+// vacate moves the processes of a group into a child.
+func vacate(dir, child string) error {
+	to := filepath.Join(dir, child)
 	if err := makeDir(to); err != nil {
 		return err
 	}
@@ -194,11 +202,11 @@ func vacate(dir string) error {
 		}
 		for _, pid := range pids {
 			if err := write(to, "cgroup.procs", pid); err != nil && !errors.Is(err, unix.ESRCH) {
-				return fmt.Errorf("moving the agent's processes into %s: %w", to, err)
+				return fmt.Errorf("moving processes into %s: %w", to, err)
 			}
 		}
 	}
-	return fmt.Errorf("moving the agent's processes into %s: new ones appear all the time", to)
+	return fmt.Errorf("moving processes into %s: new ones appear all the time", to)
 }
 
 // version1 makes the node's groups in the hierarchies of all controllers that can be written.

@@ -8,8 +8,9 @@
 // step, those of memory and CPUs also on the job; a task's group counts what the task uses and who was killed for memory.
 // In version 1 tasks have groups of their own only in memory and cpuacct, and are in the step's groups elsewhere.
 //
-// ROOT is, in this order: what the operator named; the group that systemd delegated to the agent (Delegate=yes, best in
-// a slice of its own); for root the top of the hierarchy; for others their own group if they may write there. In
+// ROOT is, in this order: what the operator named; in version 2 the Unit for jobs (muster-jobs.service); the group that
+// systemd delegated to the agent itself, which it then cannot restart while jobs run;
+// for root the top of the hierarchy; for others their own group if they may write there. In
 // version 2 a group with processes cannot have limited children, so an agent in a delegated group moves into a child,
 // "agent", first.
 //

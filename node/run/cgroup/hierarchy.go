@@ -43,6 +43,8 @@ type Hierarchy struct {
 	version Version
 	// roots are the node's groups by controller. Controllers mounted together share one.
 	roots map[string]string
+	// former are where earlier agents of the node put their jobs; see OfJob.
+	former []*Hierarchy
 }
 
 // New is the hierarchy that another process found: its version and its roots, as Hierarchy.Roots returns them.
@@ -122,6 +124,7 @@ func (h *Hierarchy) Step(job, attempt, step uint32) (*Group, error) {
 
 // Find is a group by its name, whether it exists or not: to kill and remove what may be there.
 func (h *Hierarchy) Find(n Name) *Group {
+	h = h.OfJob(n.Job, n.Attempt)
 	g := &Group{h: h, dirs: make(map[string]string), kind: kindJob}
 	if n.IsStep {
 		g.kind = kindStep
@@ -133,6 +136,7 @@ func (h *Hierarchy) Find(n Name) *Group {
 }
 
 func (h *Hierarchy) make(n Name) (*Group, error) {
+	h = h.OfJob(n.Job, n.Attempt)
 	g := h.Find(n)
 	for controller, root := range h.roots {
 		dir := root
@@ -196,7 +200,11 @@ func inherit(dir string) error {
 // Names lists the groups that exist: steps first, then jobs, each by number.
 func (h *Hierarchy) Names() ([]Name, error) {
 	found := make(map[Name]bool)
-	for _, root := range h.roots {
+	roots := slices.Collect(maps.Values(h.roots))
+	for _, former := range h.former {
+		roots = append(roots, former.roots[Unified])
+	}
+	for _, root := range roots {
 		jobs, err := below(root)
 		if err != nil {
 			return nil, err

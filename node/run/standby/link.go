@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
 const (
@@ -35,6 +36,7 @@ type Link struct {
 	program         *Program
 	log             *slog.Logger
 	installed       bool
+	unit            *cgroup.Unit
 	// watchdog is the process that has this board, or 0; notBefore is when another may be started.
 	watchdog  int
 	notBefore time.Time
@@ -63,6 +65,21 @@ func Connect(agentDir, supervisor string, program *Program, log *slog.Logger) (*
 	l.page.heartbeat.Store(now)
 	l.awaitKeeperExit()
 	return l, nil
+}
+
+// KeepIn moves the running watchdog and every later one into a systemd unit. The keepers that they start are then in it too.
+func (l *Link) KeepIn(unit *cgroup.Unit) {
+	l.unit = unit
+	l.moveWatchdogToUnit()
+}
+
+func (l *Link) moveWatchdogToUnit() {
+	if l.watchdog == 0 {
+		return
+	}
+	if err := l.unit.Add(l.watchdog); err != nil {
+		l.log.Error("the watchdog stays in the agent's systemd unit", "pid", l.watchdog, "err", err)
+	}
 }
 
 func (l *Link) inheritBoard() {
@@ -178,6 +195,7 @@ func (l *Link) spawnWatchdog() error {
 		return err
 	}
 	l.watchdog = cmd.Process.Pid
+	l.moveWatchdogToUnit()
 	return nil
 }
 
