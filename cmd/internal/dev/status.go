@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurmlinks"
 	"github.com/muster-hpc/muster/rpc/client"
 
 	"github.com/muster-hpc/muster/ops/procstat"
@@ -192,7 +194,7 @@ func (c *Cluster) Env(nodeName string) ([]Variable, error) {
 		return nil, fmt.Errorf("%s is a controller: name a node, because node agents authenticate users", nodeName)
 	}
 	return []Variable{
-		{"PATH", filepath.Join(s.Bin, "slurm") + ":" + s.Bin},
+		{"PATH", cmp.Or(slurmlinks.Find(s.Bin), filepath.Join(s.Bin, "slurm")) + ":" + s.Bin},
 		{"MUSTER_DEV_DIR", c.dir},
 		{"MUSTER_CONTROLLERS", strings.Join(s.controllerAddresses(), ",")},
 		{"MUSTER_AGENT_SOCKET", c.socket(s, nodeName)},
