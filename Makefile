@@ -8,7 +8,7 @@ BUILD   := CGO_ENABLED=0 $(GO) build -tags release -trimpath -ldflags '$(LDFLAGS
 TOOL    := $(GO) tool -modfile=tools.mod
 # Only muster-gpu has cgo (NVIDIA's library). Without a C compiler it is built, too, and answers that it knows nothing. The
 # library is found at run time, so that symbols must not be bound before they are called.
-CC_FOUND := $(shell command -v $(firstword $(shell $(GO) env CC)) >/dev/null 2>&1 && echo 1 || echo 0)
+CC_FOUND = $(shell command -v $(firstword $(shell $(GO) env CC)) >/dev/null 2>&1 && echo 1 || echo 0)
 export CGO_CFLAGS  ?= -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := sbatch srun salloc sattach sbcast sstat squeue scancel sinfo scontrol sacct sacctmgr sprio sshare
@@ -30,12 +30,35 @@ build: ## build every program into bin/
 	$(BUILD) -o bin/examples/ ./examples/train
 	@for c in $(SLURM); do ln -sfn ../muster-slurm bin/slurm/$$c; done
 
+PREFIX      ?= /usr/local
+DESTDIR     ?=
+SLURM_LINKS ?= yes
+# After `make build`, `sudo make install` needs no Go.
+NEWER_SOURCES = $(shell find go.mod $(PKGS:/...=) -type f -newer bin/muster -print -quit 2>&1)
+
+.PHONY: install
+install: ## install into PREFIX (/usr/local) under DESTDIR; SLURM_LINKS=no keeps sbatch and its siblings out of PREFIX/bin
+	@$(if $(or $(NEWER_SOURCES),$(filter command,$(origin VERSION))),$(MAKE) --no-print-directory build)
+	SLURM_LINKS='$(SLURM_LINKS)' ops/deploy/install.sh install bin '$(PREFIX)' '$(DESTDIR)'
+
+.PHONY: uninstall
+uninstall: ## remove what install put into PREFIX; configuration and data stay
+	ops/deploy/install.sh uninstall bin '$(PREFIX)' '$(DESTDIR)'
+
+ARCHS   ?= amd64 arm64
+FORMATS ?= deb rpm tar.gz
+DIST    ?= bin/packages
+
+.PHONY: package
+package: ## build packages into DIST (bin/packages), for ARCHS (amd64 arm64) and FORMATS (deb rpm tar.gz)
+	GO='$(GO)' VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' ARCHS='$(ARCHS)' FORMATS='$(FORMATS)' ops/deploy/package.sh '$(DIST)'
+
 .PHONY: demo
 demo: build ## kill controllers under a training job on a local cluster (under 2 minutes)
 	bin/muster dev demo
 
 # Tests use the flags of the build, so that both share compiled packages.
-TEST := CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
+TEST = CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
@@ -52,6 +75,10 @@ test: build ## unit tests and quick cluster tests; needs only Go, runs as any us
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
 	$(TEST) -tags integration -p 2 -timeout 45m ./e2e/recovery ./e2e/failover ./e2e/launch $(SLOW_SUITES) $(TAGGED)
+
+.PHONY: test-systemd
+test-systemd: ## install and upgrade the deb under a real systemd in a QEMU guest (needs root, qemu-system-x86 and mmdebstrap)
+	MUSTER_TEST_SYSTEMD=1 $(TEST) -tags integration -count 1 -timeout 40m -v ./e2e/systemd
 
 .PHONY: test-race
 test-race: ## unit tests under the race detector

@@ -1,0 +1,13 @@
+#!/bin/sh
+# Keeps /etc/muster and /var/lib/muster, even on a purge: they hold the cluster's keys and state. Running jobs are not killed.
+set -e
+case "$1" in remove | 0) ;; *) exit 0 ;; esac
+[ -d /run/systemd/system ] || exit 0
+systemctl daemon-reload || true
+systemctl is-active --quiet muster-jobs.service || exit 0
+# An idle unit has one process, which holds the cgroup.
+if [ "$(systemctl show --property=TasksCurrent --value muster-jobs.service)" = 1 ]; then
+  systemctl stop muster-jobs.service || true
+else
+  echo "Muster jobs may still be running. 'systemctl stop muster-jobs' kills them."
+fi
