@@ -372,7 +372,7 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 	other := d
 	other.Name = "n2"
 	wild := d
-	wild.Listen = "0.0.0.0:0"
+	wild.Advertise = "0.0.0.0:7"
 	file := filepath.Join(s.dir, "nodes.json")
 	if err := os.WriteFile(file, []byte(`[{"name": "n1", "dirr": "x"}]`), 0o600); err != nil {
 		t.Fatal(err)
@@ -389,7 +389,7 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 		{[]string{"--nodes", file}, 2, "dirr"},
 		{[]string{"--nodes", file + ".no"}, 2, "nodes.json.no"},
 		{args(other), 1, `certificate in ` + d.Dir},
-		{args(wild), 1, "--advertise"},
+		{append(args(wild), "--advertise", wild.Advertise), 1, "--advertise"},
 	} {
 		var stderr strings.Builder
 		code := runAgents(t.Context(), append([]string{"--supervisor", supervisor, "--log-level", "error"}, c.args...), io.Discard, &stderr)

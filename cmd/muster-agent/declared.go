@@ -47,6 +47,10 @@ type declared struct {
 	NoIMEX bool `json:"no_imex"`
 	// KeeperPort is the port of the lease keeper; 0 takes a free one.
 	KeeperPort uint16 `json:"keeper_port"`
+	// Socket is the path of a link to the agent's socket; empty for none.
+	Socket string `json:"socket"`
+	// Login makes the agent that of a login host, which is no node.
+	Login bool `json:"-"`
 }
 
 // maxNodes bounds the nodes of one process.
@@ -82,14 +86,14 @@ func readNodes(path string) ([]declared, error) {
 // check says what is missing; prefix is that of the option names.
 func (d *declared) check(prefix string) error {
 	for _, need := range []struct{ name, value string }{
-		{"dir", d.Dir}, {"name", d.Name}, {"listen", d.Listen}, {"controllers", strings.Join(d.Controllers, ",")},
+		{"dir", d.Dir}, {"name", d.Name}, {"controllers", strings.Join(d.Controllers, ",")},
 	} {
 		if need.value == "" {
 			return fmt.Errorf("%s%s is required", prefix, need.name)
 		}
 	}
-	if _, _, err := net.SplitHostPort(d.Listen); err != nil {
-		return fmt.Errorf("%slisten %q is not HOST:PORT", prefix, d.Listen)
+	if err := d.checkAddresses(prefix); err != nil {
+		return err
 	}
 	switch d.Cgroups {
 	case "", cgroupsAuto, cgroupsOn, cgroupsOff:
@@ -134,8 +138,8 @@ func (d *declared) check(prefix string) error {
 	return nil
 }
 
-// spec is what the agent says of the node: detected, with what is declared in its place. bound is the address that
-// --listen got.
+// spec is what the agent says of the node: detected, with what is declared in its place. bound is the address at
+// which others reach --listen.
 func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err error) {
 	if spec, err = node.Detect(); err != nil {
 		return nil, false, err

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
 )
 
 const commandList = `Commands:
+  config    Print a commented configuration file with the given options
   leave     Remove the node's cluster membership, so that it can join another cluster
   witness   Ask other nodes whether the control plane is down (run by supervisors)
   keeper    Renew the node's lease while the agent is down (started automatically)
@@ -16,7 +19,9 @@ const commandList = `Commands:
   help      Show help for a command
 `
 
-const usage = `Usage: muster-agent --dir DIR --name NAME --listen HOST:PORT --controllers A,B,C [options]
+const usage = `Usage: muster-agent --config FILE [options]
+       muster-agent --dir DIR --name NAME --listen HOST:PORT --controllers A,B,C [options]
+       muster-agent --dir DIR --name NAME --login --controllers A,B,C [options]
        muster-agent --nodes FILE.json [--supervisor PATH]
        muster-agent COMMAND [options]
 
@@ -44,8 +49,7 @@ func parseFlags(flags *flag.FlagSet, args []string, usage string, help io.Writer
 	err := flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
 		fmt.Fprint(help, usage)
-		flags.SetOutput(help)
-		flags.PrintDefaults()
+		daemonconfig.PrintFlags(help, flags)
 		return err
 	}
 	if err != nil {

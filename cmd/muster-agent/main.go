@@ -21,6 +21,7 @@ import (
 	"syscall"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/standby"
@@ -44,6 +45,8 @@ func runAgents(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	switch command {
 	case "":
 		return runNodes(ctx, args, stdout, stderr)
+	case configVerb:
+		return runConfig(args, stdout, stderr)
 	case witnessVerb:
 		return runWitness(ctx, args, stdout, stderr)
 	case leaveVerb:
@@ -83,7 +86,9 @@ func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	out := &lines{w: stdout}
 	blobs := node.NewBlobCache()
 	supervisors := run.NewPool(opts.supervisor, min(len(opts.nodes)+1, mostIdle), log)
-	supervisors.Fill()
+	if !opts.nodes[0].Login {
+		supervisors.Fill()
+	}
 	defer supervisors.Close()
 	var wg sync.WaitGroup
 	failures := make([]error, len(opts.nodes))
@@ -122,18 +127,23 @@ type options struct {
 	supervisor string
 	level      slog.Level
 	version    bool
+	// file has the options that were set, by flag or by --config.
+	file *daemonconfig.Options
 }
 
-func parse(args []string, help io.Writer) (*options, error) {
+func parse(args []string, help io.Writer) (_ *options, err error) {
 	opts := new(options)
 	var one declared
-	var controllers, file, features string
+	var file string
 	var cpus, gpus int
 	fs := flag.NewFlagSet("muster-agent", flag.ContinueOnError)
 	fs.StringVar(&one.Dir, "dir", "", "data `directory` of the agent, with the certificates in tls/")
 	fs.StringVar(&one.Name, "name", "", "`name` of the node, as in its certificate")
 	fs.StringVar(&one.Listen, "listen", "", "`host:port` to listen on; port 0 picks a free port")
-	fs.StringVar(&one.Advertise, "advertise", "", "`host:port` to advertise to controllers and clients (default: --listen)")
+	fs.StringVar(&one.Advertise, "advertise", "", "`host:port` to advertise to controllers and clients (default: --listen, or the detected address\n"+
+		"of this host if that names all interfaces)")
+	fs.StringVar(&one.Socket, "socket", "", "`path` at which commands find the agent; it becomes a link to agent.sock in the data directory")
+	fs.BoolVar(&one.Login, "login", false, "run as a login host: authenticate local users, but register no node and run no jobs")
 	fs.Func("keeper-port", "`port` that the lease keeper listens on while the agent is down (default: a free port, kept across restarts)", func(word string) error {
 		port, err := strconv.ParseUint(word, 10, 16)
 		if err != nil {
@@ -143,7 +153,7 @@ func parse(args []string, help io.Writer) (*options, error) {
 		return nil
 	})
 	fs.StringVar(&one.TaskAddress, "task-address", "", "`host` at which tasks on other nodes reach this node's tasks (default: the host of --advertise)")
-	fs.StringVar(&controllers, "controllers", "", "comma-separated API `addresses` of the controllers")
+	fs.Var((*daemonconfig.CommaList)(&one.Controllers), "controllers", "comma-separated API `addresses` of the controllers")
 	fs.IntVar(&one.Threads, "threads-per-core", 0, "`number` of hardware threads per core, for CPUs declared with --cpus")
 	fs.IntVar(&cpus, "cpus", 0, "declare this `number` of CPUs instead of detecting them")
 	fs.StringVar(&one.Memory, "memory", "", "declare this `size` of memory (512G) instead of detecting it; disables cgroups and GPU detection\n"+
@@ -155,24 +165,18 @@ func parse(args []string, help io.Writer) (*options, error) {
 	fs.StringVar(&probe, "gpu-probe", "", "`program` and arguments for GPU detection, or none (default: $"+probeVariable+", then muster-gpu\n"+
 		"next to this program unless resources are declared)")
 	fs.Float64Var(&one.GPUIntervalS, "gpu-interval", 0, "GPU polling interval in `seconds` (default 10)")
-	fs.Func("gres", "generic resource (GRES), `NAME[:TYPE]=COUNT[:FILES]` (ib=2:/dev/infiniband/uverbs[0-1]); may be repeated", func(words string) error {
-		one.Gres = append(one.Gres, words)
-		return nil
-	})
-	fs.StringVar(&features, "features", "", "comma-separated node `features` that jobs can request with --constraint")
+	fs.Var((*daemonconfig.Repeated)(&one.Gres), "gres", "generic resource (GRES), `NAME[:TYPE]=COUNT[:FILES]` (ib=2:/dev/infiniband/uverbs[0-1]); may be repeated")
+	fs.Var((*daemonconfig.CommaList)(&one.Features), "features", "comma-separated node `features` that jobs can request with --constraint")
 	fs.StringVar(&one.Block, "block", "", "`name` of the node's topology block: the nodes that share the fastest network, such as an NVLink domain or a rack")
 	fs.StringVar(&one.Switches, "switches", "", "`path` of switches from the top level to the node's leaf switch, such as spine1.leaf3")
-	fs.Func("profile", "`NAME=VALUE` that should match on all nodes of a job, such as firmware or image; may be repeated.\nThe GPU driver version is added automatically", func(words string) error {
-		one.Profile = append(one.Profile, words)
-		return nil
-	})
+	fs.Var((*daemonconfig.Repeated)(&one.Profile), "profile", "`NAME=VALUE` that should match on all nodes of a job, such as firmware or image; may be repeated.\nThe GPU driver version is added automatically")
 	fs.StringVar(&one.BootID, "boot-id", "", "declare this boot `id` instead of the kernel's")
 	fs.StringVar(&one.Cgroups, "cgroups", cgroupsAuto, "cgroup confinement `mode` for jobs: on, off, or auto (on unless resources are declared)")
 	fs.BoolVar(&one.NoIMEX, "no-imex", false, "do not assign IMEX channels to jobs; they see the channels that the site created")
 	fs.BoolVar(&one.PrivateTmp, "private-tmp", false, "give each job a private /tmp and /dev/shm; requires root")
 	fs.StringVar(&file, "nodes", "", "run the nodes declared in this `file`, a JSON list of objects with the keys dir, name, listen, advertise,\n"+
 		"task_address, controllers, cpus, memory, gpus, gpu_type, gpu_probe, gpu_interval_s, gres, boot_id, features, block, switches, profile,\n"+
-		"cgroups, private_tmp, real_memory, no_imex, keeper_port")
+		"cgroups, private_tmp, real_memory, no_imex, socket, keeper_port")
 	fs.StringVar(&opts.supervisor, "supervisor", "", "`path` of muster-supervisor (default: next to this program)")
 	level := slog.LevelInfo
 	if word := os.Getenv(levelVariable); word != "" {
@@ -182,6 +186,7 @@ func parse(args []string, help io.Writer) (*options, error) {
 	}
 	fs.TextVar(&opts.level, "log-level", level, "log `level`: debug, info, warn or error (also read from $"+levelVariable+")")
 	fs.BoolVar(&opts.version, "version", false, "print the version")
+	opts.file = daemonconfig.Attach(fs, "version")
 	if err := parseFlags(fs, args, usage, help); err != nil {
 		return nil, err
 	}
@@ -191,18 +196,22 @@ func parse(args []string, help io.Writer) (*options, error) {
 	if fs.NArg() > 0 {
 		return nil, fmt.Errorf("unexpected argument %q", fs.Arg(0))
 	}
-	if err := opts.findSupervisor(); err != nil {
+	if err := opts.file.Load(); err != nil {
 		return nil, err
 	}
-	if file != "" {
-		if one.Dir != "" || one.Name != "" {
-			return nil, errors.New("--nodes cannot be combined with --dir or --name: set each node's options in the file")
+	defer func() { err = opts.file.Locate(err) }()
+	if !one.Login {
+		if err := opts.findSupervisor(); err != nil {
+			return nil, err
 		}
-		var err error
+	}
+	if file != "" {
+		if one.Dir != "" || one.Name != "" || one.Login {
+			return nil, errors.New("--nodes cannot be combined with --dir, --name or --login: set each node's options in the file")
+		}
 		opts.nodes, err = readNodes(file)
 		return opts, err
 	}
-	one.Controllers, one.Features = splitList(controllers), splitList(features)
 	one.CPUs, one.GPUs, one.GPUProbe = cpus, gpus, strings.Fields(probe)
 	opts.nodes = []declared{one}
 	return opts, one.check("--")
@@ -226,8 +235,4 @@ func (o *options) findSupervisor() error {
 	}
 	o.supervisor = path
 	return nil
-}
-
-func splitList(list string) []string {
-	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 }

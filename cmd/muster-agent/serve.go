@@ -45,6 +45,9 @@ func serveNode(ctx context.Context, d declared, supervisors *run.Pool, blobs *no
 		return fmt.Errorf("the certificate in %s belongs to %s %q, not to %s %q", filepath.Join(dir, "tls"),
 			identity.Role(), identity.Name(), pki.RoleNode, d.Name)
 	}
+	if d.Login {
+		return serveLoginHost(ctx, &d, dir, identity, out, log)
+	}
 	monitor, stop := d.watchGPUs(ctx, dir, log)
 	defer stop()
 	var once sync.Once
@@ -72,7 +75,11 @@ func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Ident
 	}
 	defer listener.Close()
 	d.Listen = listener.Addr().String() // port 0 chooses once
-	spec, bind, err := d.spec(d.Listen)
+	reachable, err := d.findReachableAddress(ctx, dir)
+	if err != nil {
+		return err
+	}
+	spec, bind, err := d.spec(reachable)
 	if err != nil {
 		return err
 	}
@@ -97,6 +104,9 @@ func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Ident
 		return err
 	}
 	defer release()
+	if err := d.linkSocket(dir); err != nil {
+		return err
+	}
 	return runNode(ctx, identity, listener, cfg)
 }
 

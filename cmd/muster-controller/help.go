@@ -5,21 +5,28 @@ import (
 	"flag"
 	"fmt"
 	"io"
+
+	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
 )
 
 // errUsage marks a command line that the flag package rejected. It makes the program exit with code 2.
 var errUsage = errors.New("usage error")
 
 const commandList = `Commands:
+  config    Print a commented configuration file with the given options
   rejoin    Move damaged state aside and rejoin the cluster as a new member
   verify    Check the data directory of a stopped controller
   version   Print the version
   help      Show help for a command
 `
 
+const configHeader = `Options of muster-controller. The keys are the names of its flags, and a flag overrides this file.
+After a change, run "muster host restart controller".`
+
 // helpPages has the help of each command. The empty name stands for running a controller.
 var helpPages = map[string]string{
-	"": `Usage: muster-controller --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT [options]
+	"": `Usage: muster-controller --config FILE [options]
+       muster-controller --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT [options]
        muster-controller COMMAND [options]
 
 Run a controller, Muster's counterpart of slurmctld. The controllers replicate the cluster state with Raft and serve the API;
@@ -27,6 +34,10 @@ the leader schedules jobs. Start the first controller with --bootstrap and the o
 transfers leadership and exits. See docs/operator/controllers.md.
 
 ` + commandList,
+	"config": `Usage: muster-controller config [--config FILE] [options]
+
+Check the options and print them as a configuration file for --config, with every other option as a comment.
+`,
 	"rejoin": `Usage: muster-controller rejoin --dir DIR
        muster-controller rejoin --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT --join HOST:PORT[,…] [options]
 
@@ -54,8 +65,7 @@ func printHelp(w io.Writer, command string, flags *flag.FlagSet) {
 	fmt.Fprint(w, helpPages[command])
 	if command == "" || command == "rejoin" {
 		fmt.Fprint(w, "\nOptions:\n")
-		flags.SetOutput(w)
-		flags.PrintDefaults()
+		daemonconfig.PrintFlags(w, flags)
 	}
 }
 

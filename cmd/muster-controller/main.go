@@ -1,6 +1,7 @@
 // Command muster-controller is one member of the control plane: it keeps the replicated state, answers users, agents and
 // the other controllers on one port, and schedules while it leads.
 //
+//	muster-controller --config FILE
 //	muster-controller --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT [--bootstrap CONFIG.json] [--join HOST:PORT[,…]]
 //	muster-controller rejoin --dir DIR [… --join HOST:PORT[,…]]    sets damaged state aside and comes back as a learner
 //	muster-controller verify --dir DIR                             checks all files of a controller that does not run
@@ -66,6 +67,8 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return err
 	}
 	switch verb {
+	case "config":
+		return o.file.Print(stdout, configHeader)
 	case "verify":
 		if err := replica.VerifyDir(o.dir); err != nil {
 			return err

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/hostaddress"
+	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -25,26 +27,31 @@ type options struct {
 	join                []string
 	timing              replica.Timing
 	level               slog.Level
+	// file has the options that were set, by flag or by --config.
+	file *daemonconfig.Options
 }
 
 // parse reads the flags for a verb and says what is wrong with them. If they ask for help, it writes the verb's page to help and
 // returns flag.ErrHelp.
-func parse(verb string, args []string, help io.Writer) (*options, error) {
+func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	o := &options{}
 	flags := flag.NewFlagSet(strings.TrimSpace("muster-controller "+verb), flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	flags.StringVar(&o.dir, "dir", "", "data `directory`, with the certificates in tls/")
 	flags.StringVar(&o.name, "name", "", "`name` of this controller, as in its certificate")
 	flags.StringVar(&o.listen, "listen", "", "`HOST:PORT` to serve the API on, for users, agents and other controllers")
-	flags.StringVar(&o.advertise, "advertise", "", "API `HOST:PORT` to advertise (default: --listen)")
+	flags.StringVar(&o.advertise, "advertise", "", "API `HOST:PORT` to advertise (default: --listen, or the detected address of this host\n"+
+		"if that names all interfaces)")
 	flags.StringVar(&o.raft, "raft", "", "`HOST:PORT` to listen on for Raft traffic")
-	flags.StringVar(&o.raftAdvertise, "raft-advertise", "", "Raft `HOST:PORT` to advertise (default: --raft)")
+	flags.StringVar(&o.raftAdvertise, "raft-advertise", "", "Raft `HOST:PORT` to advertise (default: --raft, with the host of --advertise if it\n"+
+		"names all interfaces)")
 	bootstrap := flags.String("bootstrap", "", "bootstrap a new cluster with the configuration in this JSON `file`; ignored if this controller\n"+
 		"or a controller in --join already belongs to a cluster")
-	join := flags.String("join", "", "join the cluster of the controllers at `HOST:PORT[,…]`; ignored if this controller is already a member")
+	flags.Var((*daemonconfig.CommaList)(&o.join), "join", "join the cluster of the controllers at `HOST:PORT[,…]`; ignored if this controller is already a member")
 	timing := flags.String("timing", "production", "timeout `profile`: production, or development for faster leader failover")
 	flags.TextVar(&o.level, "log-level", slog.LevelInfo, "log `level`: debug, info, warn or error")
-	err := flags.Parse(args)
+	o.file = daemonconfig.Attach(flags)
+	err = flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
 		printHelp(help, verb, flags)
 		return nil, err
@@ -55,6 +62,10 @@ func parse(verb string, args []string, help io.Writer) (*options, error) {
 	if flags.NArg() > 0 {
 		return nil, fmt.Errorf("unexpected argument %q: only flags are accepted", flags.Arg(0))
 	}
+	if err := o.file.Load(); err != nil {
+		return nil, err
+	}
+	defer func() { err = o.file.Locate(err) }()
 	if o.dir == "" {
 		return nil, errors.New("--dir (the data directory) is required")
 	}
@@ -80,14 +91,14 @@ func parse(verb string, args []string, help io.Writer) (*options, error) {
 		if address.value == "" {
 			continue
 		}
-		if _, _, err := net.SplitHostPort(address.value); err != nil {
+		if !hostaddress.IsHostPort(address.value) {
 			return nil, fmt.Errorf("--%s %q is not HOST:PORT", address.name, address.value)
 		}
 	}
 	if verb == "rejoin" && *bootstrap != "" {
 		return nil, errors.New("rejoin joins an existing cluster: omit --bootstrap")
 	}
-	if verb == "rejoin" && *join == "" {
+	if verb == "rejoin" && len(o.join) == 0 {
 		return nil, errors.New("rejoin needs --join with the address of a running controller, or only --dir")
 	}
 	if *bootstrap != "" {
@@ -97,14 +108,10 @@ func parse(verb string, args []string, help io.Writer) (*options, error) {
 		}
 		o.bootstrap = configuration
 	}
-	for address := range strings.SplitSeq(*join, ",") {
-		if address = strings.TrimSpace(address); address == "" {
-			continue
-		}
-		if _, _, err := net.SplitHostPort(address); err != nil {
+	for _, address := range o.join {
+		if !hostaddress.IsHostPort(address) {
 			return nil, fmt.Errorf("--join: %q is not HOST:PORT", address)
 		}
-		o.join = append(o.join, address)
 	}
 	return o, nil
 }
@@ -117,6 +124,9 @@ func readConfiguration(path string) (*apiv1.Configuration, error) {
 	configuration := &apiv1.Configuration{}
 	if err := protojson.Unmarshal(data, configuration); err != nil {
 		return nil, fmt.Errorf("the configuration in %s: %w", path, err)
+	}
+	if refusal := fsm.CheckConfiguration(configuration); refusal != nil {
+		return nil, fmt.Errorf("the configuration in %s: %s", path, refusal.GetSentence())
 	}
 	return configuration, nil
 }

@@ -68,8 +68,8 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		return fmt.Errorf("listen for the API: %w", err)
 	}
 	defer listener.Close() // Serve closes it too
-	if o.advertise == "" {
-		o.advertise = listener.Addr().String()
+	if err := o.completeAddresses(ctx, listener.Addr().String()); err != nil {
+		return err
 	}
 	member, err := replica.Open(replica.Config{Dir: o.dir, Name: o.name, RaftListen: o.raft, RaftAdvertise: o.raftAdvertise,
 		TLS: identity.RaftTLS(), Profile: o.timing, Log: log}, fsm.New())

@@ -83,7 +83,7 @@ func LocalHandler(host Host, node string, certificate tls.Certificate, caPEM []b
 }
 
 type vouchService struct {
-	host        Host
+	host        ClusterDirectory
 	node        string
 	certificate tls.Certificate
 	caPEM       []byte

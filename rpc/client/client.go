@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -19,7 +20,7 @@ import (
 
 // Config says whom to ask and how long to wait. The zero value is what a command needs.
 type Config struct {
-	// Socket of the local agent. Empty: $MUSTER_AGENT_SOCKET, then DefaultSocket.
+	// Socket of the local agent. Empty: $MUSTER_AGENT_SOCKET, then DefaultSocket (under $MUSTER_ROOT, if that is set).
 	Socket string
 	// Timeout of each unary call whose context has no deadline. 0: $MUSTER_TIMEOUT (seconds or a Go duration), then
 	// DefaultTimeout.
@@ -87,7 +88,7 @@ type Client struct {
 
 // socket is the local agent's.
 func (c Config) socket() string {
-	return cmp.Or(c.Socket, os.Getenv(SocketVariable), DefaultSocket)
+	return cmp.Or(c.Socket, os.Getenv(SocketVariable), hostlayout.FromEnvironment().AgentSocket())
 }
 
 // Open asks the local agent for tokens and for the controllers: one round trip on a Unix socket. While the agent is being

@@ -32,6 +32,16 @@ func Advertised(ctx context.Context, listen string, peers []string) (string, err
 	return net.JoinHostPort(address.String(), port), nil
 }
 
+// IsHostPort reports whether address is HOST:PORT with a valid port.
+func IsHostPort(address string) bool {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return false
+	}
+	_, err = net.LookupPort("tcp", port)
+	return err == nil
+}
+
 // IsWildcard reports whether a listener at host serves all interfaces.
 func IsWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"sync"
+
+	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/serve"
+	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// serveLoginHost authenticates local users until ctx ends (nil) or it fails. It listens on no TCP port.
+func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.Identity, out *lines, log *slog.Logger) error {
+	calls := client.OpenDirect(client.Direct{Controllers: d.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), Log: log})
+	defer calls.Close()
+	agent, err := node.OpenLogin(node.LoginConfig{
+		Dir: dir, Name: d.Name, Addresses: d.Controllers, Log: log.With("host", d.Name),
+		GetCluster: calls.Cluster().GetCluster, ControllersChanged: calls.SetControllers,
+		Connected: func() { out.print("ready %s login", d.Name) },
+	})
+	if err != nil {
+		return err
+	}
+	defer agent.Close()
+	local, err := serve.ListenLocal(node.SocketIn(dir))
+	if err != nil {
+		return err
+	}
+	defer local.Close()
+	if err := d.linkSocket(dir); err != nil {
+		return err
+	}
+	users := &http.Server{
+		Handler:           serve.LoginHandler(agent, d.Name, identity.Certificate, identity.CAPEM, log),
+		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ConnContext: serve.KeepCredentials, Protocols: plain(),
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	group.Go(func() {
+		agent.Run(ctx)
+		_ = users.Close() // commands ask again
+	})
+	err = listening(users.Serve(local))
+	cancel()
+	group.Wait()
+	return err
+}

@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+
+	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+// loginRefreshInterval is how often a login host asks for the current controllers. Replacing a majority of them takes longer.
+const loginRefreshInterval = 3 * time.Second
+
+// SocketIn returns the path of the socket of the agent with a directory.
+func SocketIn(dir string) string { return filepath.Join(dir, "agent.sock") }
+
+// LoginConfig is the input of a LoginAgent.
+type LoginConfig struct {
+	// Dir is the agent's directory, absolute; made if need be.
+	Dir string
+	// Name is the host's name.
+	Name string
+	// Addresses are API addresses of controllers. They are tried beside the remembered ones until a controller lists the members.
+	Addresses []string
+	// GetCluster asks any of the controllers that ControllersChanged named last.
+	GetCluster func(context.Context, *apiv1.GetClusterRequest) (*apiv1.GetClusterResponse, error)
+	// ControllersChanged gets the API addresses whenever they may have changed; it must not block.
+	ControllersChanged func(addresses []string)
+	// Connected is called once, after the first answer of a controller.
+	Connected func()
+	Log       *slog.Logger
+}
+
+// LoginAgent is the agent of a login host. It registers no node and runs no jobs; it keeps track of the controllers, whose
+// addresses commands get together with their tokens. Its methods are safe for concurrent use.
+type LoginAgent struct {
+	cfg     LoginConfig
+	lock    *os.File
+	members *membership.Membership
+}
+
+// OpenLogin takes possession of the directory. The error wraps ErrDirInUse if another agent has it.
+func OpenLogin(cfg LoginConfig) (*LoginAgent, error) {
+	if err := openDir(cfg.Dir); err != nil {
+		return nil, err
+	}
+	lock, err := lockDir(cfg.Dir)
+	if err != nil {
+		return nil, err
+	}
+	members, err := membership.Load(membership.Config{
+		Dir: cfg.Dir, Node: cfg.Name, Addresses: cfg.Addresses, Changed: cfg.ControllersChanged, Log: cfg.Log,
+	})
+	if err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	cfg.ControllersChanged(members.Controllers())
+	return &LoginAgent{cfg: cfg, lock: lock, members: members}, nil
+}
+
+// Run follows the cluster's members until ctx ends.
+func (a *LoginAgent) Run(ctx context.Context) {
+	connected := sync.OnceFunc(a.cfg.Connected)
+	failing := false
+	for {
+		err := a.refreshMembers(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			connected()
+		case !failing:
+			a.cfg.Log.Warn("cannot get the list of controllers; commands use the last known one", "err", err)
+		}
+		failing = err != nil
+		if !wake.Sleep(ctx, loginRefreshInterval) {
+			return
+		}
+	}
+}
+
+// refreshMembers reads through the leader: a controller that was removed or cut off would list old members.
+func (a *LoginAgent) refreshMembers(ctx context.Context) error {
+	cluster, err := a.cfg.GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if err != nil {
+		return err
+	}
+	a.members.Apply(membership.Response{ClusterName: cluster.GetConfiguration().GetClusterName(), Members: cluster.GetMembers()})
+	a.members.Save()
+	return nil
+}
+
+// Cluster returns the cluster's name and the controllers' API addresses.
+func (a *LoginAgent) Cluster() (name string, controllers []string) {
+	return a.members.Record().GetName(), a.members.Controllers()
+}
+
+// Close releases the directory.
+func (a *LoginAgent) Close() error { return a.lock.Close() }
