@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/serve"
+	"github.com/muster-hpc/muster/ops/deploy/systemd"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -43,6 +44,7 @@ func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.
 		agent.Run(ctx)
 		_ = users.Close() // commands ask again
 	})
+	systemd.NotifyReady(log)
 	err = listening(users.Serve(local))
 	cancel()
 	group.Wait()

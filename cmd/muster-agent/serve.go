@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/serve"
+	"github.com/muster-hpc/muster/ops/deploy/systemd"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -180,6 +181,7 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(listening(clients.ServeTLS(listener, "", ""))) })
 	wg.Go(func() { cancel(listening(users.Serve(local))) })
+	systemd.NotifyReady(log)
 	err = agent.Run(ctx)
 	if cause := context.Cause(ctx); err == nil && cause != nil && !errors.Is(cause, context.Canceled) {
 		err = cause

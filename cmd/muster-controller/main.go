@@ -23,6 +23,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
@@ -37,7 +38,7 @@ func main() {
 		return
 	}
 	fmt.Fprintln(os.Stderr, "muster-controller: "+rpc.Sentence(err))
-	if errors.Is(err, errUsage) {
+	if errors.Is(err, errUsage) || errors.Is(err, daemonconfig.ErrInvalid) {
 		os.Exit(2)
 	}
 	os.Exit(1)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/deploy/systemd"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -116,6 +117,7 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 	part("serve requests", func() error { return c.server.Run(background) })
 	part("lead", func() error { return c.member.Lead(background, c.control.Lead) })
 	part("update the cluster marker file", func() error { return c.keepMarker(background) })
+	systemd.NotifyReady(c.log)
 	err := c.enter(ctx)
 	if err == nil {
 		c.updateMarker()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -32,6 +33,11 @@ func ReadFile(path string) ([]Entry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the configuration file: %w", err)
 	}
+	return Parse(path, data)
+}
+
+// Parse is ReadFile for contents that are at hand. path appears in errors.
+func Parse(path string, data []byte) ([]Entry, error) {
 	mapping, err := parseMapping(path, data)
 	if err != nil || mapping == nil {
 		return nil, err
@@ -40,7 +46,7 @@ func ReadFile(path string) ([]Entry, error) {
 	firstLine := map[string]int{}
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], mapping.Content[i+1]
-		entry := Entry{Name: normalizeName(key.Value), Line: key.Line}
+		entry := Entry{Name: NormalizeName(key.Value), Line: key.Line}
 		if line, repeated := firstLine[entry.Name]; repeated {
 			return nil, fmt.Errorf("%s:%d: %s is also set in line %d: remove one of them", path, entry.Line, entry.Name, line)
 		}
@@ -106,8 +112,8 @@ func describeSyntaxError(path string, err error) error {
 	return fmt.Errorf("%s:%d: %s: %s", path, line, syntax.Message, syntaxRemedy)
 }
 
-// normalizeName also accepts a key as it is written on a command line or in a --nodes file.
-func normalizeName(key string) string {
+// NormalizeName also accepts a key as it is written on a command line or in a --nodes file.
+func NormalizeName(key string) string {
 	name := strings.TrimLeft(strings.TrimSpace(key), "-")
 	return strings.ReplaceAll(strings.ToLower(name), "_", "-")
 }
@@ -137,3 +143,9 @@ func resolveAlias(node *yaml.Node) *yaml.Node {
 }
 
 func isNull(node *yaml.Node) bool { return node.Kind == yaml.ScalarNode && node.ShortTag() == "!!null" }
+
+// IsTrue reports whether a value switches a boolean option on.
+func IsTrue(value string) bool {
+	on, _ := strconv.ParseBool(normalizeBool(value))
+	return on
+}

@@ -9,6 +9,14 @@ import (
 	"strings"
 )
 
+// ErrInvalid matches the errors of Load, and those of Locate if there is a file. Starting the daemon again would not cure them.
+var ErrInvalid = errors.New("invalid configuration")
+
+// invalidError matches ErrInvalid and keeps its own message.
+type invalidError struct{ error }
+
+func (e invalidError) Unwrap() []error { return []error{e.error, ErrInvalid} }
+
 // Options connects a daemon's flags with its configuration file.
 type Options struct {
 	flags *flag.FlagSet
@@ -74,11 +82,11 @@ func (o *Options) Load() error {
 	}
 	entries, err := ReadFile(o.path)
 	if err != nil {
-		return err
+		return invalidError{err}
 	}
 	for _, entry := range entries {
 		if err := o.apply(entry); err != nil {
-			return fmt.Errorf("%s:%d: %w", o.path, entry.Line, err)
+			return invalidError{fmt.Errorf("%s:%d: %w", o.path, entry.Line, err)}
 		}
 	}
 	return nil
@@ -183,11 +191,11 @@ func (o *Options) Locate(err error) error {
 	location := ""
 	for _, match := range flagInMessage.FindAllStringSubmatch(err.Error(), -1) {
 		if line, fromFile := o.lines[match[1]]; fromFile {
-			return fmt.Errorf("%s:%d: %w", o.path, line, err)
+			return invalidError{fmt.Errorf("%s:%d: %w", o.path, line, err)}
 		}
 		if option := o.inFile[match[1]]; option != nil && len(option.given) == 0 {
 			location = o.path + ": "
 		}
 	}
-	return fmt.Errorf("%s%w", location, err)
+	return invalidError{fmt.Errorf("%s%w", location, err)}
 }

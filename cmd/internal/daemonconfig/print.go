@@ -55,7 +55,7 @@ func formatGiven(option *recorder) string {
 	case *CommaList:
 		return formatList(*list)
 	}
-	return FormatValue(option.given[len(option.given)-1])
+	return formatValue(option.given[len(option.given)-1])
 }
 
 func formatDefault(f *flag.Flag, option *recorder) string {
@@ -63,7 +63,7 @@ func formatDefault(f *flag.Flag, option *recorder) string {
 	case option.isList():
 		return "[]"
 	case option.IsBoolFlag(), hasDefault(f):
-		return FormatValue(f.DefValue)
+		return formatValue(f.DefValue)
 	}
 	return ""
 }
@@ -82,8 +82,8 @@ func formatList(items []string) string {
 
 var plainScalar = regexp.MustCompile(`^[\w/]([\w/.:=+-]*[\w/])?$`)
 
-// FormatValue returns text as a YAML scalar.
-func FormatValue(text string) string {
+// formatValue returns text as a YAML scalar.
+func formatValue(text string) string {
 	if plainScalar.MatchString(text) && !strings.EqualFold(text, "null") {
 		return text
 	}
