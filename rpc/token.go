@@ -233,7 +233,7 @@ func Principal(token *nodev1.UserToken) *apiv1.Principal {
 // Verifier verifies tokens and remembers, by hash, those whose signature was good, because the two signature checks
 // cost more than the rest of a small call. Times are checked on every call. Safe for concurrent use.
 type Verifier struct {
-	roots    *x509.CertPool
+	roots    func() *x509.CertPool
 	audience nodev1.TokenAudience
 	now      func() time.Time
 
@@ -245,10 +245,17 @@ type knownToken struct {
 	token     *nodev1.UserToken
 	principal *apiv1.Principal
 	signer    Credential
+	// roots is the pool against which the token was verified.
+	roots *x509.CertPool
 }
 
 // NewVerifier returns a Verifier against the given CA of tokens for one audience. A nil now means time.Now.
 func NewVerifier(roots *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
+	return NewRotatingVerifier(func() *x509.CertPool { return roots }, audience, now)
+}
+
+// NewRotatingVerifier is NewVerifier for CAs that change. When roots returns another pool, every token is verified anew.
+func NewRotatingVerifier(roots func() *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
 	if now == nil {
 		now = time.Now
 	}
@@ -268,15 +275,17 @@ func (v *Verifier) verifySigned(encoded string) (*apiv1.Principal, Credential, e
 	v.mu.Lock()
 	entry, ok := v.known[hash]
 	v.mu.Unlock()
+	roots := v.roots()
+	ok = ok && entry.roots == roots
 	if !ok {
-		token, signer, err := verifySignature(encoded, v.roots, now)
+		token, signer, err := verifySignature(encoded, roots, now)
 		if err != nil {
 			return nil, Credential{}, err
 		}
 		if err := checkAudience(token, v.audience); err != nil {
 			return nil, Credential{}, err
 		}
-		entry = knownToken{token: token, principal: Principal(token), signer: signer}
+		entry = knownToken{token: token, principal: Principal(token), signer: signer, roots: roots}
 	}
 	if err := checkTimes(entry.token, now); err != nil {
 		return nil, Credential{}, err

@@ -104,15 +104,15 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	controllerTLS, nodeTLS, err := userTLS(answer.CaPem)
-	if err != nil {
+	roots := &agentRoots{voucher: voucher}
+	if err := roots.set(answer.CaPem); err != nil {
 		return nil, rpc.Refuse(connect.CodeInternal, rpc.ReasonInternal, voucher.socket,
 			"invalid response from the agent: "+err.Error())
 	}
 	c := build(Direct{
 		Controllers: answer.Controllers,
-		TLS:         controllerTLS,
-		NodeTLS:     nodeTLS,
+		TLS:         roots.checkingTLS(rpc.RoleController),
+		NodeTLS:     roots.checkingTLS(rpc.RoleNode),
 		Timeout:     timeout,
 		Patient:     config.Patient,
 		ClusterName: answer.ClusterName,
@@ -120,6 +120,7 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 		Log:         config.Log,
 	})
 	c.credentials.voucher = voucher
+	c.credentials.roots = roots
 	c.credentials.take(answer)
 	return c, nil
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,15 +29,6 @@ const (
 	// noSocketPatience is how long a missing socket is waited for outside of jobs: there the path is likely wrong.
 	noSocketPatience = 2 * time.Second
 )
-
-// userTLS returns the configurations for controllers and for agents.
-func userTLS(caPEM []byte) (controllers, nodes *tls.Config, err error) {
-	roots, err := rpc.Roots(caPEM)
-	if err != nil {
-		return nil, nil, err
-	}
-	return rpc.CheckingTLS(roots, rpc.RoleController, ""), rpc.CheckingTLS(roots, rpc.RoleNode, ""), nil
-}
 
 // voucher asks the local agent who we are.
 type voucher struct {
@@ -117,7 +107,9 @@ type tokens struct{ controllers, agents string }
 // credentials are the tokens, renewed together in time. A nil voucher means that they cannot be renewed.
 type credentials struct {
 	voucher *voucher
-	now     func() time.Time
+	// roots is set together with voucher.
+	roots *agentRoots
+	now   func() time.Time
 
 	mu      sync.Mutex
 	tokens  tokens
@@ -161,19 +153,7 @@ func (c *credentials) renew(ctx context.Context, old tokens, ask func(*voucher, 
 		return err
 	}
 	c.take(answer)
-	return nil
-}
-
-// interceptor adds the token for agents to calls to them, which are not balanced.
-func (c *credentials) interceptor() connect.ClientInterceptor {
-	return func(next connect.ClientFunc) connect.ClientFunc {
-		return func(ctx context.Context, spec connect.Spec) (connect.ClientStream, error) {
-			if info, ok := connect.CallInfoForClientContext(ctx); ok {
-				authorize(info, c.current(ctx).agents)
-			}
-			return next(ctx, spec)
-		}
-	}
+	return c.roots.set(answer.CaPem)
 }
 
 func authorize(info *connect.CallInfo, token string) {

@@ -19,7 +19,7 @@ const (
 	final verdict = iota
 	// again: silence, a broken connection, or "not now": try elsewhere or later.
 	again
-	// renew: the credentials have run out.
+	// renew: the token has expired, or its CA may have been retired.
 	renew
 	// wrongPeer: something else answers at this address. It counts as final once every address is like that.
 	wrongPeer
@@ -47,6 +47,7 @@ var undecided = map[string]bool{
 	rpc.ReasonQuarantined:     true,
 	rpc.ReasonNotBootstrapped: true,
 	rpc.ReasonTokenExpired:    true,
+	rpc.ReasonUnauthenticated: true,
 }
 
 // nothingDone reports whether it is certain that a try which ended with this error has had no effect: the controller said so, or no
@@ -70,7 +71,7 @@ func judge(err error) verdict {
 	}
 	if detail := rpc.Detail(err); detail != nil {
 		switch {
-		case detail.Reason == rpc.ReasonTokenExpired:
+		case detail.Reason == rpc.ReasonTokenExpired, detail.Reason == rpc.ReasonUnauthenticated:
 			return renew
 		case transient[detail.Reason]:
 			return again
