@@ -1,12 +1,8 @@
 package fsm
 
 import (
-	"slices"
-
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
-	"github.com/muster-hpc/muster/fsm/quota"
 )
 
 const (
@@ -16,14 +12,13 @@ const (
 )
 
 // IsOperator reports whether a principal may change what belongs to others: a controller, user 0, a user named in
-// Settings.operator_uids, or one whose admin level says so.
+// Settings.operator_uids, or one whose admin level says so. A user whom an untrusted host authenticated is none.
 func IsOperator(v *View, p *apiv1.Principal) bool {
 	switch p.GetKind() {
 	case memberKind:
 		return true
 	case userKind:
-		return p.Uid == 0 || slices.Contains(v.Settings().GetOperatorUids(), p.Uid) ||
-			quota.UserOf(v, p.Name).GetAdminLevel() == apiv1.AdminLevel_ADMIN_LEVEL_OPERATOR
+		return isOperatorAccount(v, p.Uid, p.Name) && !isFromUntrustedHost(v, p)
 	default:
 		return false
 	}
@@ -40,6 +35,9 @@ func (m *Machine) authorise(cmd *logv1.Command) *apiv1.ErrorDetail {
 	p := cmd.GetPrincipal()
 	if p.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_UNSPECIFIED {
 		return refuse("UNAUTHENTICATED", "principal", "nobody stands behind this command")
+	}
+	if refusal := checkCommandHost(&m.s.View, cmd); refusal != nil {
+		return refusal
 	}
 	allowed := false
 	switch op := cmd.Op.(type) {
@@ -61,6 +59,10 @@ func (m *Machine) authorise(cmd *logv1.Command) *apiv1.ErrorDetail {
 		allowed = IsOperator(&m.s.View, p)
 	case *logv1.Command_AdministerNodes:
 		allowed = IsOperator(&m.s.View, p)
+	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts:
+		allowed = IsOperator(&m.s.View, p)
+	case *logv1.Command_RegisterHost:
+		allowed = p.Kind == memberKind
 	case *logv1.Command_ReportTasks:
 		n := m.s.Node(op.ReportTasks.Node)
 		allowed = p.Kind == memberKind || p.Kind == nodeKind && (n == nil || n.Spec.Name == p.Name)

@@ -76,6 +76,12 @@ func (m *Machine) dispatch(cmd *logv1.Command) (*logv1.Result, error) {
 		return m.publishOutputs(op.PublishOutputs), nil
 	case *logv1.Command_ChangeAccounts:
 		return m.changeAccounts(op.ChangeAccounts.GetRequest()), nil
+	case *logv1.Command_ChangeJoinToken:
+		return m.changeJoinToken(op.ChangeJoinToken), nil
+	case *logv1.Command_RegisterHost:
+		return m.registerHost(op.RegisterHost), nil
+	case *logv1.Command_ChangeHosts:
+		return m.changeHosts(op.ChangeHosts.GetRequest()), nil
 	default:
 		return nil, errors.New("it holds an operation that this program does not apply")
 	}
