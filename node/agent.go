@@ -125,8 +125,10 @@ type Agent struct {
 	members  *membership.Membership
 	client   *contact.Client
 	peerBook *peers.Book
-	poller   *peers.Poller
-	prober   *peers.Prober
+	// hostAccess says which other hosts are trusted or removed.
+	hostAccess *hostAccess
+	poller     *peers.Poller
+	prober     *peers.Prober
 
 	// Launching steps and watching jobs. ledger is nil if the agent does not look at checkpoints.
 	blobs       *blobs.Fetcher

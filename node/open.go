@@ -131,6 +131,7 @@ func (a *Agent) openContact() error {
 	if err != nil {
 		return err
 	}
+	a.hostAccess = loadHostAccess(cfg.Dir, a.log)
 	a.peerBook = peers.LoadBook(cfg.Dir, cfg.Spec.GetName(), a.log)
 	a.poller = peers.NewPoller(peers.PollerConfig{Client: cfg.Peers, Now: a.boot, NextPoll: a.nextPeerPoll, Extend: a.extendDeadline})
 	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, a.log)

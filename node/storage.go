@@ -45,6 +45,9 @@ func (a *Agent) storageRequest(order *nodev1.DesiredAttempt) (storage.Request, e
 // accountOf is findAccount with a failed lookup turned into a fault of the node.
 func (a *Agent) accountOf(owner *apiv1.JobOwner) (account, error) {
 	who, err := findAccount(owner)
+	if err == nil {
+		err = a.checkOwnerOnTrustedNode(owner)
+	}
 	if refused := (*prepareError)(nil); err == nil || errors.As(err, &refused) {
 		return who, err
 	}

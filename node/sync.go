@@ -83,6 +83,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 		PeerBook:  a.peerBook.Peers().GetVersion(),
 	}
 	a.health.addTo(req)
+	req.HostAccess = a.hostAccess.version()
 	sent := sentSync{address: address, joins: c.joins}
 	if n := len(req.Reports); n > 0 {
 		sent.lastReport = req.Reports[n-1].GetJournalId()
@@ -186,6 +187,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 		return false
 	}
 	c.seen = revision
+	a.hostAccess.update(res.GetHostAccess())
 	if !wasOvertaken(res) {
 		a.health.retest.SetWanted(res.GetTestWanted())
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -47,6 +48,8 @@ type Config struct {
 	// TLS has this member's certificate and the cluster's CA in RootCAs. Both sides of a connection must show a certificate
 	// from that CA with the organisational unit "muster-controller". nil means no encryption and is for tests only.
 	TLS *tls.Config
+	// CheckPeer refuses a revoked certificate. It is asked after every read from another member, so it must not wait. nil accepts all.
+	CheckPeer func(*x509.Certificate) error
 	// Profile is the timing; the zero value means Production().
 	Profile Timing
 	// Log takes the log; nil discards it.

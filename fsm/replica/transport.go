@@ -43,6 +43,7 @@ type streams struct {
 	ln        net.Listener
 	advertise memberAddr
 	tls       *tls.Config
+	checkPeer func(*x509.Certificate) error
 	ready     chan net.Conn
 	slots     chan struct{}
 	ctx       context.Context
@@ -70,7 +71,7 @@ func listen(id string, c *Config) (*streams, error) {
 		return nil, fmt.Errorf("listen for other members on %s: %w", c.RaftListen, err)
 	}
 	s := &streams{id: id, ln: ln, advertise: memberAddr(c.RaftAdvertise), ready: make(chan net.Conn), slots: make(chan struct{}, maxHandshakes),
-		conns: map[net.Conn]struct{}{}}
+		conns: map[net.Conn]struct{}{}, checkPeer: c.CheckPeer}
 	if s.advertise == "" {
 		if tcp, ok := ln.Addr().(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
 			return nil, errors.Join(fmt.Errorf("listen for other members on %s: this address is not reachable by them; set --raft-advertise", c.RaftListen), ln.Close())
@@ -231,6 +232,9 @@ func (c *trackedConn) Close() error {
 }
 
 func (s *streams) track(conn net.Conn) net.Conn {
+	if secure, ok := conn.(*tls.Conn); ok && s.checkPeer != nil {
+		conn = &revocableConn{Conn: secure, check: s.checkPeer}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.conns[conn] = struct{}{}

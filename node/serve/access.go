@@ -30,9 +30,9 @@ func callerOwns(ctx context.Context, owner *apiv1.JobOwner) bool {
 }
 
 // requireOwner refuses everybody but the job's owner, admins included: input and files decide what runs under the owner's uid.
-func requireOwner(ctx context.Context, job uint32, owner *apiv1.JobOwner, action string) error {
+func (s *nodeService) requireOwner(ctx context.Context, job uint32, owner *apiv1.JobOwner, action string) error {
 	if callerOwns(ctx, owner) {
-		return nil
+		return hostRules{s.host}.checkOwnerWrites(rpc.PrincipalOf(ctx), job, owner)
 	}
 	return rpc.Refuse(connect.CodePermissionDenied, ReasonNotOwner, fmt.Sprintf("job %d", job),
 		fmt.Sprintf("job %d belongs to %s: only its owner may %s", job, owner.GetUser(), action))
@@ -40,7 +40,14 @@ func requireOwner(ctx context.Context, job uint32, owner *apiv1.JobOwner, action
 
 // requireReader refuses callers who neither own the job nor are operators.
 func (s *nodeService) requireReader(ctx context.Context, job uint32, owner *apiv1.JobOwner, action string) error {
-	if callerOwns(ctx, owner) || rpc.IsOperator(rpc.PrincipalOf(ctx), s.host.Settings()) {
+	caller, rules := rpc.PrincipalOf(ctx), hostRules{s.host}
+	if callerOwns(ctx, owner) {
+		return rules.checkOwnerReads(caller, job, owner)
+	}
+	if err := rules.CheckOperatorHost(caller); err != nil {
+		return err
+	}
+	if rpc.IsOperator(caller, s.host.Settings()) {
 		return nil
 	}
 	operator, err := s.lookUpOperator(ctx)
@@ -57,7 +64,7 @@ func (s *nodeService) requireReader(ctx context.Context, job uint32, owner *apiv
 // lookUpOperator asks for every call, so that granting and revoking the level take effect at once.
 func (s *nodeService) lookUpOperator(ctx context.Context) (bool, error) {
 	directory, ok := s.host.(OperatorDirectory)
-	if !ok {
+	if !ok || (hostRules{s.host}).isUntrusted(rpc.PrincipalOf(ctx).VouchedBy) {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, operatorLookupTimeout)

@@ -71,7 +71,7 @@ func (s *nodeService) ReadOutput(ctx context.Context, req *nodev1.ReadOutputRequ
 		return r.run(ctx)
 	}
 	// A launcher's reads discard output, and its leaving ends the step's input.
-	if err := requireOwner(ctx, req.GetJobId(), step.Owner, "read as the launcher of a step"); err != nil {
+	if err := s.requireOwner(ctx, req.GetJobId(), step.Owner, "read as the launcher of a step"); err != nil {
 		return err
 	}
 	detach := s.launchers.attach(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()})

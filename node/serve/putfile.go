@@ -81,7 +81,7 @@ func (s *nodeService) PutFile(ctx context.Context, req *nodev1.PutFileRequest) (
 	if err != nil {
 		return nil, err
 	}
-	if err := requireOwner(ctx, req.GetJobId(), p.Owner, "send files to its nodes"); err != nil {
+	if err := s.requireOwner(ctx, req.GetJobId(), p.Owner, "send files to its nodes"); err != nil {
 		return nil, err
 	}
 	invalid := func(sentence string) error {

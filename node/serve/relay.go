@@ -65,6 +65,10 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "only nodes with a certificate of this cluster may use the relay", http.StatusForbidden)
 		return
 	}
+	if (hostRules{r.host}).isRevoked(req.Context(), req.TLS.PeerCertificates[0]) {
+		http.Error(w, fmt.Sprintf("node %s was removed from the cluster", name), http.StatusForbidden)
+		return
+	}
 	if _, members := r.host.Cluster(); !slices.Contains(members, req.Host) {
 		http.Error(w, fmt.Sprintf("%s is not the API address of a controller that this node knows", req.Host), http.StatusForbidden)
 		return

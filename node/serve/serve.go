@@ -112,6 +112,9 @@ type Host interface {
 
 // Handler answers over the network: clients by the NodeService and other nodes by the PeerService, behind the guard, which finds out who calls.
 func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
+	if guard.Hosts == nil {
+		guard.Hosts = hostRules{host}
+	}
 	server := connect.NewServer(guard.Interceptor())
 	nodev1connect.RegisterNodeServiceHandler(server, &nodeService{host: host, log: log, puts: rpc.NewSlots(maxPuts, maxPuts/2),
 		lookups:   rpc.NewSlots(maxOperatorLookups, maxOperatorLookups/4),
@@ -147,7 +150,7 @@ func (s *nodeService) WriteInput(ctx context.Context, req *nodev1.WriteInputRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := requireOwner(ctx, req.GetJobId(), step.Owner, "write to its input"); err != nil {
+	if err := s.requireOwner(ctx, req.GetJobId(), step.Owner, "write to its input"); err != nil {
 		return nil, err
 	}
 	if len(req.GetData()) > 0 && s.launchers.cut(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()}) {
@@ -177,7 +180,7 @@ func (s *nodeService) ResizeTerminal(ctx context.Context, req *nodev1.ResizeTerm
 	if err != nil {
 		return nil, err
 	}
-	if err := requireOwner(ctx, req.GetJobId(), step.Owner, "resize its terminal"); err != nil {
+	if err := s.requireOwner(ctx, req.GetJobId(), step.Owner, "resize its terminal"); err != nil {
 		return nil, err
 	}
 	switch err := s.host.ResizeTerminal(ctx, req.GetJobId(), step.Attempt, req.GetStepId(), req.GetRows(), req.GetColumns()); {

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -50,6 +51,8 @@ const (
 	tokenPrefix = "muster1"
 	// secretBytes are beyond guessing, so the cluster needs no slow hash and no limit on attempts.
 	secretBytes = 16
+	// idBytes of the secret's hash are the id; see apiv1.JoinToken.
+	idBytes = 6
 )
 
 // Token is a join token. Its text is "muster1.ROLE.DATA", where DATA is an apiv1.JoinTokenText and its CRC-32 in base64url.
@@ -106,6 +109,27 @@ func ParseToken(text string) (Token, error) {
 		CAPin:       pki.Pin(content.CaSha256),
 		Secret:      content.Secret,
 	}, nil
+}
+
+// ID returns the id under which the cluster lists the token.
+func (t Token) ID() string {
+	hash := sha256.Sum256(t.Secret)
+	return hex.EncodeToString(hash[:idBytes])
+}
+
+// ParseTokenID returns the id for a token's text or for an id.
+func ParseTokenID(text string) (string, error) {
+	if id, err := hex.DecodeString(text); err == nil && len(id) == idBytes {
+		return hex.EncodeToString(id), nil
+	}
+	if !strings.HasPrefix(strings.TrimSpace(text), tokenPrefix) {
+		return "", fmt.Errorf("%.20q is neither a join token nor its id; `muster join-token list` shows the ids", text)
+	}
+	token, err := ParseToken(text)
+	if err != nil {
+		return "", err
+	}
+	return token.ID(), nil
 }
 
 // TokenOptions describe a token to create.
