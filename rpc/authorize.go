@@ -42,6 +42,8 @@ var (
 	admins    = Rule{Kinds: []apiv1.PrincipalKind{user}, Operator: true, Admin: true}
 	nodes     = Rule{Kinds: []apiv1.PrincipalKind{node}, Finer: "the node must be that of the certificate"}
 	members   = Rule{Kinds: []apiv1.PrincipalKind{member}}
+
+	adminsAndMembers = Rule{Kinds: []apiv1.PrincipalKind{user, member}, Operator: true, Admin: true}
 )
 
 // HealthCheckProcedure is gRPC's own health check, which probes call without credentials.
@@ -97,6 +99,16 @@ var table = map[string]Rule{
 	apiv1connect.BackupServiceCreateBackupProcedure:    admins,
 	apiv1connect.BackupServiceGetBackupStatusProcedure: admins,
 	apiv1connect.BackupServiceChangeBackupsProcedure:   admins,
+
+	apiv1connect.HostServiceCreateJoinTokenProcedure:    adminsAndMembers,
+	apiv1connect.HostServiceListJoinTokensProcedure:     adminsAndMembers,
+	apiv1connect.HostServiceRevokeJoinTokenProcedure:    adminsAndMembers,
+	apiv1connect.HostServiceListHostsProcedure:          anybody,
+	apiv1connect.HostServiceChangeHostsProcedure:        adminsAndMembers,
+	apiv1connect.HostServiceRegisterControllerProcedure: {Kinds: members.Kinds, Finer: "the answering controller itself: RegisterController"},
+	apiv1connect.EnrollmentServiceGetAuthorityProcedure: {Public: true},
+	apiv1connect.EnrollmentServiceEnrollProcedure:       {Public: true, Finer: "a valid join token: Enroll"},
+	peerv1connect.CAKeyServiceFetchCAKeyProcedure:       {Kinds: members.Kinds, Finer: "a current member: FetchCAKey"},
 
 	nodev1connect.AgentServiceJoinProcedure:  nodes,
 	nodev1connect.AgentServiceSyncProcedure:  nodes,

@@ -369,6 +369,11 @@ func readable(view *fsm.View, principal *apiv1.Principal, request *apiv1.GetBlob
 	blob := view.Blob(request.Sha256)
 	if !fsm.IsOperator(view, principal) {
 		job := view.Job(request.JobId)
+		if job != nil {
+			if refusal := fsm.CheckJobHost(view, principal, job); refusal != nil {
+				return nil, rpc.FromDetail(refusal)
+			}
+		}
 		// One answer for "no such job", "not yours" and "no such blob": contents must not be guessed by their hash.
 		if job == nil || !refersTo(view, job, request.Sha256) || !mayRead(view, principal, job) {
 			return nil, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, fmt.Sprintf("job %d", request.JobId),

@@ -20,6 +20,10 @@ type jobService struct{ *Server }
 
 // SubmitJobs stores jobs durably.
 func (s jobService) SubmitJobs(ctx context.Context, request *apiv1.SubmitJobsRequest) (*apiv1.SubmitJobsResponse, error) {
+	// Apply refuses this too, but only after the submit hook has run, and never sees a request that is only validated.
+	if refusal := fsm.CheckOperatorHost(s.replica.View(), rpc.PrincipalOf(ctx)); refusal != nil {
+		return nil, rpc.FromDetail(refusal)
+	}
 	return s.submit(ctx, request)
 }
 

@@ -59,6 +59,9 @@ func (s jobService) GetOutputs(ctx context.Context, request *apiv1.GetOutputsReq
 	if job == nil {
 		return nil, jobUnknown(request.JobId)
 	}
+	if refusal := fsm.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
+		return nil, rpc.FromDetail(refusal)
+	}
 	if principal := rpc.PrincipalOf(ctx); principal.Uid != job.Owner.GetUid() && !fsm.IsOperator(view, principal) {
 		return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", fmt.Sprintf("job %d", job.Id), fmt.Sprintf(
 			"%s may not see the outputs of job %d: it belongs to %s", rpc.Caller(principal), job.Id, job.Owner.GetUser()))

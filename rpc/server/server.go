@@ -90,6 +90,8 @@ type Config struct {
 	Verifier *rpc.Verifier
 	// Founder answers controllers that are about to bootstrap a cluster; nil means that this one would not, and never had a cluster.
 	Founder Founder
+	// TLSDir holds this controller's certificates, and the CA's key if it has that. Without it no host can join here.
+	TLSDir string
 	// Log takes the log.
 	Log *slog.Logger
 	// Faults plants bugs.
@@ -106,6 +108,7 @@ type Server struct {
 	log           *slog.Logger
 	faults        Faults
 	founder       Founder
+	tlsDir        string
 
 	guard    *rpc.Guard
 	handler  http.Handler
@@ -125,6 +128,8 @@ type Server struct {
 	roster   atomic.Pointer[roster]
 	blocked  atomic.Pointer[string]
 	noQuorum atomic.Pointer[string] // why there is no leader, if too few controllers are there
+
+	hostAccess atomic.Pointer[cachedHostAccess]
 
 	// background owns what calls leave behind; Run waits for it.
 	background sync.WaitGroup
@@ -150,6 +155,7 @@ func New(config Config) *Server {
 		log:           log,
 		faults:        config.Faults,
 		founder:       config.Founder,
+		tlsDir:        config.TLSDir,
 		hub:           newHub(config.Replica),
 		sessions:      newSessions(),
 		gangs:         newGangs(),
@@ -166,6 +172,7 @@ func New(config Config) *Server {
 		Verifier: config.Verifier,
 		Settings: func() *apiv1.Settings { return s.replica.View().Settings() },
 		Operator: func(p *apiv1.Principal) bool { return fsm.IsOperator(s.replica.View(), p) },
+		Hosts:    hostRules{s},
 		Refuse:   s.refuse,
 		Log:      log,
 	}
@@ -189,6 +196,9 @@ func (s *Server) routes() http.Handler {
 	nodev1connect.RegisterAgentServiceHandler(services, agentService{s})
 	peerv1connect.RegisterPeerServiceHandler(services, peerService{s})
 	peerv1connect.RegisterHistoryServiceHandler(services, peerService{s})
+	apiv1connect.RegisterHostServiceHandler(services, hostService{s})
+	apiv1connect.RegisterEnrollmentServiceHandler(services, enrollmentService{s})
+	peerv1connect.RegisterCAKeyServiceHandler(services, caKeyService{s})
 	s.registerHealth(services)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services,
@@ -197,7 +207,7 @@ func (s *Server) routes() http.Handler {
 		connecthttp.WithCompressMinBytes(compressMinBytes))
 	mux.HandleFunc("GET /healthz", s.healthz)
 	mux.HandleFunc("GET /readyz", s.readyz)
-	return s.endingStreams(mux)
+	return s.endingStreams(limitEnrollments(mux))
 }
 
 // Run does what goes on besides calls: it wakes long polls, and announces this controller once it belongs to a cluster.

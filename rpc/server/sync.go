@@ -326,6 +326,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		node.GetDrainCause() == apiv1.DrainCause_DRAIN_CAUSE_UNSPECIFIED
 	response.Resumes = node.GetResumes()
 	response.FeatureLevel = view.Level()
+	response.HostAccess = h.server.hostAccessFor(view, h.request.HostAccess)
 	response.TestWanted = node.GetUntested()
 	response.Questions = h.server.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)
