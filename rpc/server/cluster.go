@@ -226,6 +226,8 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 				}
 				member.AppliedIndex = status.Member.AppliedIndex
 				member.Quarantine = status.Member.Quarantine
+				// A controller that was rolled back may not have announced that yet.
+				member.Version, member.SupportedLevel = status.Member.Version, status.Member.SupportedLevel
 				if status.DiskFull {
 					member.Troubles = append(member.Troubles, diskFull)
 				}

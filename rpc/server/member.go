@@ -29,7 +29,8 @@ func (s *Server) announce(ctx context.Context) {
 		member := &apiv1.Member{Id: s.replica.ID(), Name: s.self.GetName(), RaftAddress: s.self.GetRaftAddress(),
 			ApiAddress: s.self.GetApiAddress(), SupportedLevel: s.self.GetSupportedLevel(), Version: s.self.GetVersion()}
 		if current := view.Member(s.replica.ID()); current != nil && proto.Equal(current, member) {
-			if pause(ctx, time.Minute, nil) != nil {
+			// Look again soon: while the log is replayed, the state may show an older announcement of this same release.
+			if pause(ctx, announcePause, nil) != nil {
 				return
 			}
 			continue
