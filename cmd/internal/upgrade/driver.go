@@ -71,6 +71,7 @@ func (d Driver) take(ctx context.Context, cluster Cluster, step Step, version st
 		daemon = DaemonController
 	}
 	fmt.Fprintf(d.Progress, "Restarting %s %s with %s\n", daemon, step.Names(), version)
+	begin := time.Now()
 	failures := make([]error, len(step.Members))
 	var group sync.WaitGroup
 	for i, member := range step.Members {
@@ -80,7 +81,11 @@ func (d Driver) take(ctx context.Context, cluster Cluster, step Step, version st
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
-	return d.awaitReturn(ctx, daemon, step, version)
+	if err := d.awaitReturn(ctx, daemon, step, version); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.Progress, "  healthy after %v\n", time.Since(begin).Round(100*time.Millisecond))
+	return nil
 }
 
 func (d Driver) transfer(ctx context.Context, cluster Cluster, to Member) error {
