@@ -92,6 +92,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 			SupportedLevel: fsm.MaxLevel, Version: version.Version},
 		Peers:    peers,
 		Founder:  c,
+		Backups:  o.backupAuthor(),
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
 		Log:      log,
 	})
@@ -116,6 +117,7 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 	part("serve the API", func() error { return c.http.ServeTLS(listener, "", "") })
 	part("serve requests", func() error { return c.server.Run(background) })
 	part("lead", func() error { return c.member.Lead(background, c.control.Lead) })
+	part("write scheduled backups", func() error { return c.writeScheduledBackups(background) })
 	part("update the cluster marker file", func() error { return c.keepMarker(background) })
 	systemd.NotifyReady(c.log)
 	err := c.enter(ctx)

@@ -24,10 +24,11 @@ const (
 	EntryHost
 	EntryJoinToken
 	EntryHostPolicy
+	EntryBackups
 	entryKinds
 )
 
-var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation", "host", "jointoken", "hostpolicy"}
+var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation", "host", "jointoken", "hostpolicy", "backups"}
 
 // String returns the kind as it is written in keys.
 func (k EntryKind) String() string { return entryNames[k] }
@@ -122,6 +123,8 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryJoinToken
 	case *logv1.Entry_HostPolicy:
 		return EntryHostPolicy
+	case *logv1.Entry_Backups:
+		return EntryBackups
 	default:
 		return entryKinds
 	}

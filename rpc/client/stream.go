@@ -61,6 +61,7 @@ func (s *serverStream) Receive(msg any) error {
 	}
 	var said []string
 	var noQuorum error
+	unimplemented := 0
 	renewed := false
 	order := s.balancer.order()
 	for i := 0; i < len(order); i++ {
@@ -79,6 +80,11 @@ func (s *serverStream) Receive(msg any) error {
 		said = append(said, t.address+": "+rpc.Sentence(err))
 		switch judge(err) {
 		case final:
+			// During a rolling upgrade another controller may have the procedure.
+			if connect.CodeOf(err) == connect.CodeUnimplemented && unimplemented < len(order)-1 {
+				unimplemented++
+				continue
+			}
 			return rpc.Local(err)
 		case renew:
 			if renewed || s.balancer.credentials.renew(s.ctx, tokens, (*voucher).insist) != nil {

@@ -134,6 +134,7 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 	if leaders := s.askMembers(ctx, response.Members); response.Scheduler == nil {
 		response.Scheduler = leaders
 	}
+	addStorageAlarms(response, view)
 	return response, nil
 }
 

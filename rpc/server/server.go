@@ -92,6 +92,8 @@ type Config struct {
 	Founder Founder
 	// TLSDir holds this controller's certificates, and the CA's key if it has that. Without it no host can join here.
 	TLSDir string
+	// Backups writes the archives that admins ask for.
+	Backups BackupWriter
 	// Log takes the log.
 	Log *slog.Logger
 	// Faults plants bugs.
@@ -108,6 +110,7 @@ type Server struct {
 	log           *slog.Logger
 	faults        Faults
 	founder       Founder
+	backups       BackupWriter
 	tlsDir        string
 
 	guard    *rpc.Guard
@@ -155,6 +158,7 @@ func New(config Config) *Server {
 		log:           log,
 		faults:        config.Faults,
 		founder:       config.Founder,
+		backups:       config.Backups,
 		tlsDir:        config.TLSDir,
 		hub:           newHub(config.Replica),
 		sessions:      newSessions(),
@@ -191,6 +195,7 @@ func (s *Server) routes() http.Handler {
 	apiv1connect.RegisterGoodputServiceHandler(services, goodputService{s})
 	apiv1connect.RegisterAccountServiceHandler(services, accountService{s})
 	apiv1connect.RegisterReservationServiceHandler(services, reservationService{s})
+	apiv1connect.RegisterBackupServiceHandler(services, newBackupService(s))
 	apiv1connect.RegisterPlanServiceHandler(services, planService{s})
 	apiv1connect.RegisterNodeAdminServiceHandler(services, nodeAdminService{s})
 	nodev1connect.RegisterAgentServiceHandler(services, agentService{s})

@@ -1,0 +1,203 @@
+package schedule
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/backup"
+	"github.com/muster-hpc/muster/ops/backup/store"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+const (
+	// roundTimeout ends a round that hangs on a silent server. It allows 1 GiB at 10 Mbit/s, up and down.
+	roundTimeout = 30 * time.Minute
+	// maxFailureText bounds what an error, which may quote a server, adds to the state.
+	maxFailureText = 1000
+)
+
+// round is one visit to the destination.
+type round struct {
+	*Scheduler
+	view     *fsm.View
+	schedule *apiv1.BackupSchedule
+	now      time.Time
+	// owner is the controller whose backups these are; empty for S3, where all leaders share one series.
+	owner string
+	store store.Store
+}
+
+// runRound writes a backup if one is due, applies retention and reports. It returns the time until the next backup is due.
+func (s *Scheduler) runRound(ctx context.Context, now time.Time) (time.Duration, error) {
+	began := time.Now()
+	view, err := s.Cluster.BackupView(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("read the state: %w", err)
+	}
+	r := &round{Scheduler: s, view: view, schedule: view.BackupSchedule(), now: now}
+	if !store.IsS3(r.schedule.Destination.Location) {
+		r.owner = s.Controller.Name
+	}
+	isActive := view.Backups().GetKey() != nil && !r.schedule.GetDisabled() && (r.owner != "" || s.Cluster.IsLeader())
+	if !isActive {
+		return firstRetry, nil // the local view was stale; Run is about to notice
+	}
+	bounded, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	last, failure := r.updateDestination(bounded)
+	if ctx.Err() != nil {
+		return 0, ctx.Err()
+	}
+	if err := errors.Join(failure, r.report(ctx, last, failure)); err != nil {
+		return 0, err
+	}
+	due := last.Header.Time.Add(intervalOf(r.schedule))
+	return due.Sub(now) - time.Since(began), nil
+}
+
+// updateDestination returns the newest intact backup, if there is one, also together with an error.
+func (r *round) updateDestination(ctx context.Context) (*store.Archive, error) {
+	if err := r.openStore(); err != nil {
+		return nil, err
+	}
+	archives, err := r.listOwn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	last := r.findIntact(ctx, archives, r.isCurrent)
+	var writeErr error
+	if last == nil {
+		last, writeErr = r.writeBackup(ctx)
+	}
+	if writeErr != nil {
+		// Retention still runs, so that a lower count frees a full disk.
+		last = r.findIntact(ctx, archives, func(backup.Header) bool { return true })
+	}
+	if last == nil {
+		return nil, writeErr
+	}
+	return last, cmp.Or(writeErr, r.deleteExpired(ctx, archives, *last))
+}
+
+func (r *round) openStore() (err error) {
+	destination := r.schedule.Destination
+	if !store.IsS3(destination.Location) {
+		r.store = store.Directory{Path: cmp.Or(destination.Location, r.DefaultDir), KeepReserve: true}
+		return nil
+	}
+	r.store, err = store.Open(destination.Location, store.OptionsOf(destination))
+	return err
+}
+
+// listOwn returns the scheduled backups that this round is responsible for.
+func (r *round) listOwn(ctx context.Context) ([]store.Archive, error) {
+	objects, err := r.store.List(ctx)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var own []store.Archive
+	for _, object := range objects {
+		if !strings.HasSuffix(object.Name, store.ScheduledSuffix) {
+			continue
+		}
+		archive := store.Describe(ctx, r.store, object)
+		header := archive.Header
+		isOfCluster := archive.Err == nil && header.ClusterID == r.view.ClusterID()
+		isOfOwner := r.owner == "" || header.Controller == r.owner
+		if isOfCluster && isOfOwner && object.Name == store.FileName(header) {
+			own = append(own, archive)
+		}
+	}
+	sortNewestFirst(own)
+	return own, nil
+}
+
+// isCurrent reports whether a backup makes a new one unnecessary. One from the far future, written under a wrong clock, does not.
+func (r *round) isCurrent(header backup.Header) bool {
+	isRecent := r.now.Sub(header.Time).Abs() < intervalOf(r.schedule)
+	hasPresentKey := header.Recipient == r.view.Backups().Key.Recipient
+	return isRecent && hasPresentKey && header.Incarnation == r.view.Incarnation()
+}
+
+// findIntact returns the first wanted archive whose checksums match, or nil.
+func (r *round) findIntact(ctx context.Context, archives []store.Archive, wanted func(backup.Header) bool) *store.Archive {
+	for _, archive := range archives {
+		if !wanted(archive.Header) {
+			continue
+		}
+		err := store.Check(ctx, r.store, archive.Name)
+		if err == nil {
+			return &archive
+		}
+		r.Log.Warn("a stored backup cannot be used", "location", archive.Location, "error", err)
+	}
+	return nil
+}
+
+// writeBackup stores a backup and reads it back.
+func (r *round) writeBackup(ctx context.Context) (*store.Archive, error) {
+	source, err := r.Controller.Source(r.view, r.now)
+	if err != nil {
+		return nil, err
+	}
+	source.Scheduled = true
+	key := r.view.Backups().Key
+	archive := &store.Archive{Header: source.Header(key)}
+	archive.Name = store.FileName(archive.Header)
+	archive.Location = r.store.Location(archive.Name)
+	archive.Size, err = r.store.Put(ctx, archive.Name, func(w io.Writer) error {
+		_, err := backup.Write(w, source, key)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := store.Check(ctx, r.store, archive.Name); err != nil {
+		return nil, fmt.Errorf("read back %s: %w", archive.Location, err)
+	}
+	r.Log.Info("wrote a scheduled backup", "location", archive.Location, "bytes", archive.Size, "revision", archive.Header.Revision())
+	return archive, nil
+}
+
+func (r *round) deleteExpired(ctx context.Context, archives []store.Archive, intact store.Archive) error {
+	for _, archive := range selectExpired(archives, intact, r.schedule) {
+		if err := r.store.Delete(ctx, archive.Name); err != nil {
+			return fmt.Errorf("old backups cannot be deleted: %w", err)
+		}
+		r.Log.Info("deleted an expired backup", "location", archive.Location)
+	}
+	return nil
+}
+
+// report records the outcome unless the state has it already.
+func (r *round) report(ctx context.Context, last *store.Archive, failure error) error {
+	outcome := &apiv1.BackupOutcome{Controller: r.owner}
+	if last != nil {
+		outcome.Last = last.Record(r.owner)
+	}
+	if failure != nil {
+		outcome.FailureMessage = fmt.Sprintf("%.*s", maxFailureText, strings.ToValidUTF8(failure.Error(), "?"))
+		outcome.FailureTime = timestamppb.New(r.now)
+	}
+	isRecorded := slices.ContainsFunc(r.Cluster.View().Backups().GetOutcomes(), func(recorded *apiv1.BackupOutcome) bool {
+		return proto.Equal(recorded, outcome)
+	})
+	if isRecorded {
+		return nil
+	}
+	if err := r.Cluster.ReportBackup(ctx, r.schedule.Destination, outcome); err != nil {
+		return fmt.Errorf("record the outcome: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package schedule
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/backup"
+	"github.com/muster-hpc/muster/ops/backup/store"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+const (
+	// pollInterval is how soon a change of key, schedule or leader is noticed. Polling is cheaper than waking for every log entry.
+	pollInterval = 250 * time.Millisecond
+	// firstRetry and lastRetry bound the back-off after a failure, which never exceeds the schedule's interval.
+	firstRetry = 5 * time.Second
+	lastRetry  = 10 * time.Minute
+)
+
+// Cluster is what a Scheduler needs of its controller.
+type Cluster interface {
+	// View returns the local state, which may be stale.
+	View() *fsm.View
+	// IsLeader reports whether this controller leads.
+	IsLeader() bool
+	// BackupView returns a linearizable view.
+	BackupView(context.Context) (*fsm.View, error)
+	// ReportBackup records an outcome in the state.
+	ReportBackup(context.Context, *apiv1.BackupDestination, *apiv1.BackupOutcome) error
+}
+
+// Scheduler writes one controller's scheduled backups.
+type Scheduler struct {
+	Cluster    Cluster
+	Controller backup.Controller
+	// DefaultDir is the destination if the schedule names none.
+	DefaultDir string
+	Log        *slog.Logger
+}
+
+// policy is everything whose change makes the Scheduler start over.
+type policy struct {
+	// stored has the key, the schedule and the time of their last change.
+	stored      *logv1.Backups
+	incarnation uint64
+	// active is set if this controller has to write backups.
+	active bool
+}
+
+func (p policy) equal(other policy) bool {
+	return p.active == other.active && p.incarnation == other.incarnation && proto.Equal(p.stored, other.stored)
+}
+
+func (s *Scheduler) currentPolicy() policy {
+	view := s.Cluster.View()
+	backups := view.Backups()
+	if backups.GetKey() == nil || backups.Schedule.GetDisabled() {
+		return policy{}
+	}
+	isShared := store.IsS3(backups.Schedule.GetDestination().GetLocation())
+	return policy{
+		stored:      &logv1.Backups{Key: backups.Key, Schedule: backups.Schedule, ChangeTime: backups.ChangeTime},
+		incarnation: view.Incarnation(),
+		active:      !isShared || s.Cluster.IsLeader(),
+	}
+}
+
+// Run writes backups until ctx ends. A backup in progress is abandoned when the policy changes.
+func (s *Scheduler) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		current := s.currentPolicy()
+		whileCurrent, cancel := context.WithCancel(ctx)
+		var group sync.WaitGroup
+		if current.active {
+			group.Go(func() { s.repeatRounds(whileCurrent) })
+		}
+		for sleep(ctx, pollInterval) {
+			if !s.currentPolicy().equal(current) {
+				break
+			}
+		}
+		cancel()
+		group.Wait()
+	}
+}
+
+func (s *Scheduler) repeatRounds(ctx context.Context) {
+	retry := firstRetry
+	for {
+		wait, err := s.runRound(ctx, time.Now())
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			retry = firstRetry
+		} else {
+			wait = min(retry, intervalOf(s.Cluster.View().BackupSchedule()))
+			retry = min(2*retry, lastRetry)
+			s.Log.Warn("the scheduled backup failed", "error", err, "retry_in", wait)
+		}
+		if !sleep(ctx, wait) {
+			return
+		}
+	}
+}
+
+func intervalOf(schedule *apiv1.BackupSchedule) time.Duration {
+	return time.Duration(schedule.GetIntervalS()) * time.Second
+}
+
+// sleep reports whether the whole duration passed before ctx ended.
+func sleep(ctx context.Context, duration time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(duration):
+		return true
+	}
+}
