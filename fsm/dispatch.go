@@ -58,6 +58,8 @@ func (m *Machine) dispatch(cmd *logv1.Command) (*logv1.Result, error) {
 		return m.prune(op.Prune), nil
 	case *logv1.Command_Bootstrap:
 		return m.bootstrap(op.Bootstrap), nil
+	case *logv1.Command_SettleRestore:
+		return m.settleRestore(op.SettleRestore), nil
 	case *logv1.Command_ReportHealth:
 		return m.reportHealth(op.ReportHealth), nil
 	case *logv1.Command_SuspectNode:

@@ -21,7 +21,10 @@ const (
 
 // PositionOf returns where a view is in the history of its cluster.
 func PositionOf(v *View) *logv1.Position {
-	position := &logv1.Position{ClusterId: v.ClusterID(), Revision: v.Revision(), LastJobId: v.NextJobID() - 1}
+	position := &logv1.Position{
+		ClusterId: v.ClusterID(), Revision: v.Revision(), LastJobId: v.NextJobID() - 1,
+		RestoredIncarnation: LastRestore(v).GetIncarnation(), LastNodeNumber: v.NextNodeNumber() - 1,
+	}
 	if terms := v.Terms(); len(terms) > 0 {
 		position.Term = terms[len(terms)-1]
 	}
@@ -64,6 +67,12 @@ func (m *Machine) noteTerm(index, term uint64, cmd *logv1.Command) {
 // noteRollback records a rollback, and launches again what was being launched: a node may hold other work under the same job id and
 // fence from the lost history.
 func (m *Machine) noteRollback(rollback *logv1.Rollback) {
+	if rollback.Restore != nil {
+		m.s.SetRollback(rollback)
+		m.beginRestore()
+		return
+	}
+	rollback.Restore = LastRestore(&m.s.View) // replaced controllers stay refused
 	m.s.SetRollback(rollback)
 	for _, a := range slices.Collect(m.s.LiveAttempts()) {
 		if a.State == attemptPreparing {

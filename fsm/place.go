@@ -31,6 +31,9 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 	if job == nil {
 		return refused(refuse("JOB_UNKNOWN", jobSubject(p.JobId), "job %d does not exist", p.JobId))
 	}
+	if refusal := m.checkRestoreSettled(job.Id); refusal != nil {
+		return refused(refusal)
+	}
 	current := m.s.Attempt(job.Id, job.Status.Attempt)
 	replacing := current != nil && p.Attempt == current.Number && current.State == attemptPreparing
 	refusal := m.checkPlacing(p, job, current, replacing)

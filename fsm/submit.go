@@ -41,6 +41,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	next.Status = state.CopyJobStatus(job.Status)
 	next.Revision = m.rev
 	change(next.Status)
+	showRestoreHold(next.Status)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	return next

@@ -65,6 +65,7 @@ func CopyJobStatus(from *apiv1.JobStatus) *apiv1.JobStatus {
 		Storage:           from.Storage,
 		StorageFault:      from.StorageFault,
 		StorageFailures:   from.StorageFailures,
+		RestoreHold:       from.RestoreHold,
 	}
 }
 

@@ -163,6 +163,8 @@ var reasons = map[apiv1.WaitReason]string{
 	apiv1.WaitReason_WAIT_REASON_ASSOCIATION_LIMIT:          "AssociationResourceLimit",
 	apiv1.WaitReason_WAIT_REASON_QOS_LIMIT:                  "QOSResourceLimit",
 	apiv1.WaitReason_WAIT_REASON_DEADLINE:                   "DeadLine",
+	apiv1.WaitReason_WAIT_REASON_RESTORE:                    "Restore",
+	apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE:           "JobHeldRestore",
 }
 
 // StorageReason is the reason shown for a job that waits out a storage or name service outage.

@@ -1,0 +1,342 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/shape"
+	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/indexes"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// Adoption enters work into a restored state that was started in the lost part of the history. What it stores comes from nodes,
+// so its form is checked like a submission's. Limits and reservations are not checked: the work runs already.
+
+// maxLostAttempts bounds the attempts of one job between the restored state and the one that runs.
+const maxLostAttempts = 1000
+
+func refuseAdoption(job uint32, why string, args ...any) *apiv1.ErrorDetail {
+	return refuse("NOT_ADOPTED", jobSubject(job), "job %d cannot be adopted: %s", job, fmt.Sprintf(why, args...))
+}
+
+// adoptAttempt enters a running attempt and its steps. It changes nothing if it refuses.
+func (m *Machine) adoptAttempt(restore *logv1.Restore, c *logv1.AdoptAttempt) *apiv1.ErrorDetail {
+	id := c.GetJob().GetId()
+	if c.GetFence().GetAttempt() == 0 || c.Fence.Placement == 0 || c.Fence.Incarnation >= restore.Incarnation {
+		return refuseAdoption(id, "its attempt is not from before the restore")
+	}
+	if known := m.attemptOf(id, c.Fence); known.GetStartTime() != nil {
+		if known.State != attemptRunning {
+			return refuseAdoption(id, "attempt %d has ended", known.Number)
+		}
+		m.adoptSteps(known, c.Steps)
+		return nil
+	}
+	record, refusal := m.findRecordToAdopt(restore, c)
+	if refusal != nil {
+		return refusal
+	}
+	spec := c.Job.Spec
+	if record != nil {
+		spec = record.Spec
+	}
+	if refusal := m.checkAdoptedPlacement(c, spec); refusal != nil {
+		return refusal
+	}
+	if record == nil {
+		record = m.enterLostJob(c)
+	} else if record.Status.ArrayJobId != 0 {
+		record = m.isolateElement(record, c.Job)
+	}
+	m.adoptSteps(m.enterRunningAttempt(record, c), c.Steps)
+	return nil
+}
+
+// findRecordToAdopt returns the record that stands for the job, which for an array element may have another id; nil if the job
+// was submitted after the restored state.
+func (m *Machine) findRecordToAdopt(restore *logv1.Restore, c *logv1.AdoptAttempt) (*apiv1.Job, *apiv1.ErrorDetail) {
+	reported := c.Job
+	if refusal := checkReportedJob(reported); refusal != nil {
+		return nil, refusal
+	}
+	id, array := reported.Id, reported.Status.ArrayJobId
+	record := m.s.Job(id)
+	if array != 0 {
+		element := m.s.Element(array, state.Elements(reported).First())
+		if record != nil && record != element {
+			return nil, refuseAdoption(id, "its id belongs to another job")
+		}
+		record = element
+	}
+	isNewID := id > restore.LastJobId && id < m.s.NextJobID()
+	if record.GetId() != id && !isNewID {
+		return nil, refuseAdoption(id, "the restored state has removed it, or its id was never given out")
+	}
+	if c.Fence.Attempt > record.GetStatus().GetAttempt()+maxLostAttempts {
+		return nil, refuseAdoption(id, "more than %d of its attempts are missing", maxLostAttempts)
+	}
+	if record == nil {
+		return nil, nil
+	}
+	return record, m.checkRecordMayRun(restore, record, c)
+}
+
+func checkReportedJob(job *apiv1.Job) *apiv1.ErrorDetail {
+	spec, status := job.GetSpec(), job.GetStatus()
+	if spec == nil || job.Owner == nil || status.GetSubmitTime().CheckValid() != nil {
+		return refuseAdoption(job.GetId(), "its description is incomplete")
+	}
+	lacksCommand := spec.Kind == apiv1.JobKind_JOB_KIND_RUN && len(spec.Args) == 0
+	if lacksCommand || spec.Kind == apiv1.JobKind_JOB_KIND_UNSPECIFIED {
+		return refuseAdoption(job.Id, "its description names nothing to run")
+	}
+	if status.ArrayJobId == 0 && spec.Array == "" && status.ArrayIndexes == "" {
+		return checkRequest(spec.Resources)
+	}
+	all, allErr := indexes.Read(spec.Array)
+	own, ownErr := indexes.Read(status.ArrayIndexes)
+	if status.ArrayJobId == 0 || allErr != nil || ownErr != nil || own.Count() != 1 || !all.Contains(own.First()) {
+		return refuseAdoption(job.Id, "it is not one element of its array")
+	}
+	return checkRequest(spec.Resources)
+}
+
+// checkRecordMayRun checks that a record is the reported job's, and that nothing of its earlier attempts is left.
+func (m *Machine) checkRecordMayRun(restore *logv1.Restore, record *apiv1.Job, c *logv1.AdoptAttempt) *apiv1.ErrorDetail {
+	id, status := c.Job.Id, record.Status
+	last := m.lastAttempt(record)
+	switch {
+	case record.Owner.Uid != c.Job.Owner.Uid || !proto.Equal(status.SubmitTime, c.Job.Status.SubmitTime):
+		return refuseAdoption(id, "its id belongs to another job")
+	case status.State == jobCancelled && later(status.EndTime, restore.Time):
+		return refuseAdoption(id, "it was cancelled after the restore")
+	case status.State != jobPending && !state.Ended(status.State):
+		return refuseAdoption(id, "cleanup of attempt %d is not confirmed on every node", status.Attempt)
+	case c.Fence.Attempt < status.Attempt, c.Fence.Attempt == status.Attempt && last.StartTime != nil:
+		return refuseAdoption(id, "the state has a later attempt than %d", c.Fence.Attempt)
+	case record.Id != id && (status.Attempt > 0 || state.Ended(status.State)):
+		return refuseAdoption(id, "its array element has run as job %d", record.Id)
+	case record.Id != id && record.Id == status.ArrayJobId && state.Elements(record).Count() == 1:
+		return refuseAdoption(id, "its array element is job %d", record.Id)
+	}
+	return nil
+}
+
+// checkAdoptedPlacement checks that the nodes are up and that the devices exist and are free.
+func (m *Machine) checkAdoptedPlacement(c *logv1.AdoptAttempt, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
+	id := c.Job.Id
+	if len(c.Placement.GetGroups()) == 0 || c.StartTime.CheckValid() != nil || shape.Tasks(c.Placement) > shape.MaxTasks {
+		return refuseAdoption(id, "its placement is incomplete")
+	}
+	check := placementCheck{m: m, components: shape.Components(spec.Resources)}
+	seen := map[uint32]bool{}
+	for _, g := range c.Placement.Groups {
+		if len(g.Nodes) == 0 || g.Tasks == 0 || shape.Count(g.CpuMask) == 0 || int(g.Component) >= len(check.components) {
+			return refuseAdoption(id, "its placement is incomplete")
+		}
+		for _, number := range g.Nodes {
+			n := m.s.Node(number)
+			if n.GetState() != nodeUp || seen[number] {
+				return refuseAdoption(id, "node %d is not up, or is named twice", number)
+			}
+			seen[number] = true
+			if shape.Beyond(g.CpuMask, n.Spec.Cpus) || shape.Beyond(g.GpuMask, uint32(len(n.Spec.Gpus))) {
+				return refuseAdoption(id, "it uses devices that node %s does not have", n.Spec.Name)
+			}
+			if refusal := checkGres(n, g); refusal != nil {
+				return refusal
+			}
+			if refusal := check.free(n, g); refusal != nil {
+				return refusal
+			}
+		}
+	}
+	return m.checkPrepared(jobSubject(id), c.Placement, c.Prepared)
+}
+
+// enterLostJob stores a job that was submitted after the restored state. It can be requeued only if its script and environment
+// are there, and if its first node's host could have submitted it.
+func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
+	reported := c.Job.Status
+	job := &apiv1.Job{Id: c.Job.Id, Revision: m.rev, Spec: c.Job.Spec, Owner: c.Job.Owner, Status: &apiv1.JobStatus{
+		State: jobPending, SubmitTime: reported.SubmitTime, EligibleTime: reported.SubmitTime, Partition: reported.Partition,
+		Priority: priorityOf(c.Job.Spec), TimeLimitS: c.TimeLimitS, ArrayJobId: reported.ArrayJobId, ArrayIndexes: reported.ArrayIndexes,
+	}}
+	spec := job.Spec // decoded from the entry a moment ago, and shared with nothing
+	for _, data := range c.Blobs {
+		if sha := hashOf(data); (sha == spec.ScriptBlob || sha == spec.EnvironmentBlob) && len(data) <= MaxBlobBytes {
+			m.completeBlob(sha, data)
+		}
+	}
+	script, environment := m.storedBlob(spec.ScriptBlob), m.storedBlob(spec.EnvironmentBlob)
+	isComplete := script == spec.ScriptBlob && environment == spec.EnvironmentBlob
+	if !isComplete || !m.couldSubmit(job, m.s.Node(c.Placement.Groups[0].Nodes[0])) {
+		spec.Requeue, spec.Recovery = false, nil
+	}
+	spec.ScriptBlob, spec.EnvironmentBlob = script, environment
+	m.holdBlobs(script, environment)
+	m.s.PutJob(job)
+	return job
+}
+
+// couldSubmit reports whether the job would be accepted from its owner on a node's host.
+func (m *Machine) couldSubmit(job *apiv1.Job, n *apiv1.Node) bool {
+	owner := submitter(job)
+	isPrivileged := IsOperator(&m.s.View, owner)
+	owner.VouchedBy = n.Spec.Name
+	if isPrivileged && !IsOperator(&m.s.View, owner) {
+		return false
+	}
+	spec := state.CopyJobSpec(job.Spec)
+	spec.Dependencies = nil // they were met, possibly by jobs that are lost
+	refusal, _ := ValidateSpec(&m.s.View, spec, owner)
+	return refusal == nil
+}
+
+// storedBlob returns a hash if the state has that blob, and "" otherwise.
+func (m *Machine) storedBlob(sha string) string {
+	if m.s.Blob(sha) == nil {
+		return ""
+	}
+	return sha
+}
+
+// isolateElement gives one array element a record of its own, with the id under which it runs.
+func (m *Machine) isolateElement(record, reported *apiv1.Job) *apiv1.Job {
+	own, others := state.Elements(record).Split(state.Elements(reported))
+	withElements := func(id uint32, elements indexes.Set) *apiv1.Job {
+		part := state.CopyJob(record)
+		part.Status = state.CopyJobStatus(record.Status)
+		part.Id, part.Revision, part.Status.ArrayIndexes = id, m.rev, elements.String()
+		return part
+	}
+	switch {
+	case record.Id == reported.Id && others.Empty():
+	case record.Id == reported.Id:
+		m.s.PutJob(withElements(m.s.NextJobID(), others))
+		m.parted(record.Id, own)
+	case others.Empty():
+		m.s.RemoveJob(record.Id)
+		m.s.PutJob(withElements(reported.Id, own))
+	default:
+		m.s.PutJob(withElements(reported.Id, own))
+		m.parted(record.Id, others)
+	}
+	return m.s.Job(reported.Id)
+}
+
+// enterRunningAttempt stores a checked attempt as running, after a record for each attempt that is lost.
+func (m *Machine) enterRunningAttempt(job *apiv1.Job, c *logv1.AdoptAttempt) *apiv1.Attempt {
+	start := m.notInFuture(c.StartTime)
+	placement := m.withEpochs(c.Placement)
+	m.stopKeeping(m.lastAttempt(job))
+	for number := job.Status.Attempt + 1; number < c.Fence.Attempt; number++ {
+		m.s.PutAttempt(&apiv1.Attempt{
+			JobId: job.Id, Number: number, Revision: m.rev, State: attemptEnded, Placement: placement,
+			Fence:     &apiv1.Fence{Incarnation: c.Fence.Incarnation, Attempt: number, Placement: 1},
+			PlaceTime: start, StartTime: start, EndTime: start, Failure: classRequeued, FinalState: jobPending,
+			EndSentence: "its record was lost in a restore",
+		})
+	}
+	job = m.changeJob(job, func(s *apiv1.JobStatus) {
+		s.State, s.Held, s.Dependency, s.CancelledBy, s.Ahead = jobPending, 0, "", 0, false
+		s.Restarts, s.TimeLimitS = max(s.Restarts, c.Job.Status.Restarts), c.TimeLimitS
+	})
+	place := &logv1.Place{
+		JobId: job.Id, Attempt: c.Fence.Attempt, PlacementNumber: c.Fence.Placement, Placement: placement, Partition: c.Job.Status.Partition,
+	}
+	m.takeNodes(place, job, nil)
+
+	a := state.CopyAttempt(m.s.Attempt(job.Id, c.Fence.Attempt))
+	a.Fence, a.State, a.Prepared = c.Fence, attemptRunning, c.Prepared
+	a.PlaceTime, a.StartTime, a.ImexChannel = start, start, c.ImexChannel
+	m.s.PutAttempt(a)
+	m.changeJob(m.s.Job(job.Id), func(s *apiv1.JobStatus) { s.State, s.StartTime, s.LaunchFailures = jobRunning, start, 0 })
+	if id, has := firstStepID(job.Spec.Kind); has {
+		first := state.CopyStep(m.s.Step(job.Id, a.Number, id))
+		first.State, first.CreateTime, first.StartTime = apiv1.StepState_STEP_STATE_RUNNING, start, start
+		first.Prepared = stepPrepared(first.Placement, c.Prepared)
+		m.s.PutStep(first)
+	}
+	return a
+}
+
+// adoptSteps stores the steps that nodes have started and that the state lacks or is still launching. Malformed ones are skipped.
+func (m *Machine) adoptSteps(a *apiv1.Attempt, steps []*apiv1.Step) {
+	for _, reported := range steps {
+		known := m.s.Step(a.JobId, a.Number, reported.Id)
+		if !IsStepAdoptable(known) || !stepFitsAttempt(reported, a) {
+			continue
+		}
+		start := m.notInFuture(reported.CreateTime)
+		step := &apiv1.Step{
+			JobId: a.JobId, Id: reported.Id, Attempt: a.Number, Revision: m.rev, Spec: reported.Spec, State: apiv1.StepState_STEP_STATE_RUNNING,
+			Placement: m.withEpochs(reported.Placement), Unreported: nodesOf(reported.Placement), CreateTime: start, StartTime: start,
+			NumTasks: reported.NumTasks, PartRanks: reported.PartRanks, Prepared: stepPrepared(reported.Placement, a.Prepared),
+		}
+		var names []string
+		for _, number := range step.Unreported {
+			names = append(names, m.s.Node(number).Spec.Name)
+		}
+		step.NodeList = notation.Fold(names)
+		if known != nil {
+			step.Spec = known.Spec
+		} else {
+			step.Spec.EnvironmentBlob = m.storedBlob(step.Spec.EnvironmentBlob)
+			m.holdBlobs(step.Spec.EnvironmentBlob)
+		}
+		m.s.PutStep(step)
+		m.touchPlacement(step.Placement)
+	}
+}
+
+// IsStepAdoptable reports whether a started step may take the place of the state's record of it, which may be nil.
+func IsStepAdoptable(known *apiv1.Step) bool {
+	return known == nil || (known.State == apiv1.StepState_STEP_STATE_PREPARING && !known.Ending)
+}
+
+// stepFitsAttempt reports whether a reported step is well formed and uses only the attempt's devices.
+func stepFitsAttempt(step *apiv1.Step, a *apiv1.Attempt) bool {
+	if step.Id >= maxSteps || checkStepSpec(step.Spec) != nil || step.CreateTime.CheckValid() != nil || len(step.Placement.GetGroups()) == 0 {
+		return false
+	}
+	tasks := shape.Tasks(step.Placement)
+	if tasks != uint64(step.NumTasks) || tasks > shape.MaxTasks {
+		return false
+	}
+	for _, g := range step.Placement.Groups {
+		for _, number := range g.Nodes {
+			h, index := holding(a, number)
+			if index < 0 || !slices.Contains(a.Unaccounted, number) {
+				return false
+			}
+			if shape.Without(g.CpuMask, h.cpus) != nil || shape.Without(g.GpuMask, h.gpus) != nil || shape.GresWithout(g.Gres, h.gres) != nil {
+				return false
+			}
+		}
+	}
+	return len(nodesOf(step.Placement)) > 0
+}
+
+// withEpochs returns a placement with the present epochs of its nodes.
+func (m *Machine) withEpochs(p *apiv1.Placement) *apiv1.Placement {
+	current := &apiv1.Placement{Groups: p.Groups}
+	for _, number := range nodesOf(p) {
+		current.Epochs = append(current.Epochs, m.s.Node(number).Epoch)
+	}
+	return current
+}
+
+// notInFuture caps a time from a node's clock at the state's.
+func (m *Machine) notInFuture(t *timestamppb.Timestamp) *timestamppb.Timestamp {
+	if later(t, m.now()) {
+		return m.now()
+	}
+	return t
+}
