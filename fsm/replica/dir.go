@@ -110,12 +110,15 @@ func SetAside(dir string) error {
 	} else if used {
 		return fmt.Errorf("set the state of %s aside: %w", dir, errInUse(dbPath(dir)))
 	}
+	if err := completeSeed(dir); err != nil {
+		return fmt.Errorf("set the state of %s aside: %w", dir, err)
+	}
 	aside := filepath.Join(dir, "damaged-"+time.Now().UTC().Format("20060102T150405.000"))
 	if err := os.Mkdir(aside, 0o700); err != nil {
 		return fmt.Errorf("set the state of %s aside: %w", dir, err)
 	}
 	// The id goes last: until then the directory can't be taken for a new one.
-	for _, name := range []string{raftDir, snapshotDir, quarantineFile, idFile} {
+	for _, name := range memberFiles {
 		err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("set the state of %s aside: %w", dir, err)

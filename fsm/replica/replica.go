@@ -35,6 +35,7 @@ type Member[V View] struct {
 	lead    leadership
 	quar    quarantine
 	vacancy vacancy
+	moved   movedPeers
 	handed  atomic.Value // string: id of the member to which this one handed over last because it could not lead
 
 	started      atomic.Bool // raft is set
@@ -69,6 +70,9 @@ func OpenMember[V View](cfg Config, sm StateMachine[V]) (*Member[V], error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
+	if err := completeSeed(cfg.Dir); err != nil {
+		return nil, fmt.Errorf("open member: %w", err)
+	}
 	if err := VerifyDir(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("open member: %w", err)
 	}
@@ -98,7 +102,7 @@ func OpenMember[V View](cfg Config, sm StateMachine[V]) (*Member[V], error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open member: %w", err), m.bolt.Close())
 	}
-	g := newGate(newNetworkTransport(streams, cfg.Profile, raftLogger(m.log)), addressFor)
+	g := newGate(newNetworkTransport(streams, cfg.Profile, raftLogger(m.log)), m.moved.dialAddress)
 	m.streams, g.screened = streams, make(chan raft.RPC)
 	logs := raftLog{boltStore: m.bolt, snaps: snaps, isolate: m.isolate}
 	if err := m.start(parts{id: id, address: streams.advertise.String(), logs: logs, stable: m.bolt, snaps: snaps, gate: g}); err != nil {
