@@ -50,6 +50,8 @@ type history struct {
 	rollback atomic.Pointer[logv1.Rollback]
 	// alarmMu orders updates of the alarm.
 	alarmMu sync.Mutex
+	// inventories are the nodes' reports while a restore is open.
+	inventories inventories
 }
 
 // AwaitHistory returns when job ids may be given out. A leader elected after a time without one may run on an old copy of the state,
@@ -106,6 +108,9 @@ func (r *reign) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequest) 
 	refuse := func(format string, args ...any) *apiv1.ErrorDetail {
 		return &apiv1.ErrorDetail{Reason: "POSITION_INVALID", Subject: "node " + name, Sentence: fmt.Sprintf(format, args...)}
 	}
+	if seen.GetRestoredIncarnation() > v.Incarnation() {
+		return refuse("node %s has seen a restore that began incarnation %d, and this state is from before it", name, seen.GetRestoredIncarnation())
+	}
 	if seen.GetRevision().GetIncarnation() > v.Incarnation()+maxIncarnationSkip {
 		return refuse("node %s has seen incarnation %d and the cluster is in %d; its records are wrong: stop its agent and run `muster-agent leave`",
 			name, seen.GetRevision().GetIncarnation(), v.Incarnation())
@@ -155,7 +160,7 @@ func (r *reign) updateRollbackAlarm() {
 	r.history.alarmMu.Lock()
 	defer r.history.alarmMu.Unlock()
 	rollback := r.lastRollback()
-	if rollback == nil || time.Since(rollback.Time.AsTime()) > rollbackAlarmFor {
+	if rollback.GetNode() == "" || time.Since(rollback.Time.AsTime()) > rollbackAlarmFor {
 		r.alarm("rollback", "")
 		return
 	}
@@ -177,16 +182,21 @@ func (r *reign) watchHistory(ctx context.Context) error {
 	}
 }
 
-// planWhenConfirmed plans once the state is known to be the newest one, or a rollback has been cleaned up.
+// planWhenConfirmed plans once the state is known to be the newest one, or a rollback or restore has been cleaned up.
 func (r *reign) planWhenConfirmed(ctx context.Context) error {
-	if r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter {
+	wasCold := r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter
+	if wasCold || fsm.OpenRestore(r.cfg.Replica.View()) != nil {
 		r.awaitNodes(ctx, r.began.Add(boundsOf(r.cfg.Replica.View()).lease), func(up, heard, _ int) bool { return up == 0 || 2*heard > up })
 	}
 	if ctx.Err() != nil {
 		return nil
 	}
 	close(r.history.confirmed)
-	if rollback := r.lastRollback(); rollback != nil {
+	r.settleRestore(ctx)
+	if fsm.LastRestore(r.cfg.Replica.View()) != nil {
+		r.group.Go(func() error { return r.watchHeldJobs(ctx) })
+	}
+	if rollback := r.lastRollback(); rollback.GetNode() != "" {
 		r.awaitLostWork(ctx, rollback.Time.AsTime())
 	}
 	return r.plan(ctx)
