@@ -55,7 +55,7 @@ func (m *Machine) authorise(cmd *logv1.Command) *apiv1.ErrorDetail {
 		*logv1.Command_ReleaseNodes, *logv1.Command_SettleRestore, *logv1.Command_NoticeAttempt:
 		allowed = p.Kind == memberKind
 	case *logv1.Command_FenceNode, *logv1.Command_UpdateNodes, *logv1.Command_Configure, *logv1.Command_RaiseLevel,
-		*logv1.Command_ChangeReservation, *logv1.Command_ChangeAccounts:
+		*logv1.Command_ChangeBackups, *logv1.Command_ChangeReservation, *logv1.Command_ChangeAccounts:
 		allowed = IsOperator(&m.s.View, p)
 	case *logv1.Command_AdministerNodes:
 		allowed = IsOperator(&m.s.View, p)

@@ -74,6 +74,8 @@ func (m *Machine) dispatch(cmd *logv1.Command) (*logv1.Result, error) {
 		return m.noticeAttempt(op.NoticeAttempt), nil
 	case *logv1.Command_ChangeReservation:
 		return m.changeReservation(op.ChangeReservation), nil
+	case *logv1.Command_ChangeBackups:
+		return m.changeBackups(op.ChangeBackups), nil
 	case *logv1.Command_PublishOutputs:
 		return m.publishOutputs(op.PublishOutputs), nil
 	case *logv1.Command_ChangeAccounts:
