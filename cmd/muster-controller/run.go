@@ -72,8 +72,9 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	if err := o.completeAddresses(ctx, listener.Addr().String()); err != nil {
 		return err
 	}
+	var raftPeers raftPeerCheck
 	member, err := replica.Open(replica.Config{Dir: o.dir, Name: o.name, RaftListen: o.raft, RaftAdvertise: o.raftAdvertise,
-		TLS: identity.RaftTLS(), Profile: o.timing, Log: log}, fsm.New())
+		TLS: identity.RaftTLS(), CheckPeer: raftPeers.check, Profile: o.timing, Log: log}, fsm.New())
 	if err != nil {
 		return err
 	}
@@ -91,11 +92,13 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		Self: &apiv1.Member{Name: o.name, RaftAddress: member.Address(), ApiAddress: o.advertise,
 			SupportedLevel: fsm.MaxLevel, Version: version.Version},
 		Peers:    peers,
+		TLSDir:   filepath.Join(o.dir, "tls"),
 		Founder:  c,
 		Backups:  o.backupAuthor(),
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
 		Log:      log,
 	})
+	raftPeers.server.Store(c.server)
 	c.http = server.NewHTTPServer(c.server.Handler(), log)
 	c.http.TLSConfig = server.PaceHandshakes(identity.ServerTLS())
 	return c.serve(ctx, listener, stdout)
