@@ -102,7 +102,7 @@ func (h *Host) manager() manager {
 // Start starts a daemon unless it runs, and returns when its ports are open. Under systemd it also enables the unit. If the
 // daemon fails, the error ends with the daemon's own message.
 func (h *Host) Start(ctx context.Context, d Daemon) error {
-	if err := h.checkConfigFile(ctx, d); err != nil {
+	if err := h.CheckConfigFile(ctx, d); err != nil {
 		return err
 	}
 	return h.manager().start(ctx, d)
@@ -113,7 +113,7 @@ func (h *Host) Stop(ctx context.Context, d Daemon) error { return h.manager().st
 
 // Restart is Stop and Start. It leaves the daemon running if the installed program refuses the configuration file.
 func (h *Host) Restart(ctx context.Context, d Daemon) error {
-	if err := h.checkConfigFile(ctx, d); err != nil {
+	if err := h.CheckConfigFile(ctx, d); err != nil {
 		return err
 	}
 	if err := h.Stop(ctx, d); err != nil {

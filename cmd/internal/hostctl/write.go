@@ -41,10 +41,11 @@ func (h *Host) PlanConfig(ctx context.Context, d Daemon, s Settings) (Config, er
 
 // HasCompleteConfig reports whether the daemon can start with its configuration file.
 func (h *Host) HasCompleteConfig(ctx context.Context, d Daemon) bool {
-	return h.checkConfigFile(ctx, d) == nil
+	return h.CheckConfigFile(ctx, d) == nil
 }
 
-func (h *Host) checkConfigFile(ctx context.Context, d Daemon) error {
+// CheckConfigFile returns the error with which the installed daemon would refuse its configuration file.
+func (h *Host) CheckConfigFile(ctx context.Context, d Daemon) error {
 	if !h.IsConfigured(d) {
 		return fmt.Errorf("this host has no %s: %s does not exist; set the host up with `muster init` or `muster join`", d, h.ConfigPath(d))
 	}

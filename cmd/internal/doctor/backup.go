@@ -1,0 +1,58 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect/v2"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+// maxUnscheduledAge is how old the last backup may be where a site takes backups by its own means.
+const maxUnscheduledAge = 24 * time.Hour
+
+// checkBackups judges the age and the place of the last backup. err is the error of asking for the status.
+func checkBackups(c *check, status *apiv1.GetBackupStatusResponse, err error, controllers int, now time.Time) string {
+	const schedule = "see `muster backup schedule` and docs/operator/backup.md"
+	switch {
+	case err != nil && connect.CodeOf(err) == connect.CodePermissionDenied:
+		c.skip("only an admin may see the backups", "run this command as root on a trusted host")
+		return ""
+	case err != nil:
+		c.warn("the controllers report no backups: "+rpc.Sentence(err), "upgrade them if they are older than this command")
+		return ""
+	case status.Recipient == "":
+		c.fail("no backups are scheduled, because the cluster has no recovery key",
+			"run `muster backup key create`; it needs a finalized upgrade")
+		return ""
+	}
+	for _, alarm := range status.Alarms {
+		c.fail(alarm, schedule)
+	}
+	last := status.Last
+	if last == nil {
+		c.warn("no backup has been taken yet", "run `muster backup create FILE`, or wait for the first scheduled one")
+		return ""
+	}
+	age := max(0, now.Sub(last.Time.AsTime())).Round(time.Second)
+	description := fmt.Sprintf("the last backup is %v old, at %s", age, last.Location)
+	if last.Host != "" {
+		description += " on " + last.Host
+	}
+	isScheduled := !status.Schedule.GetDisabled()
+	if !isScheduled && age > maxUnscheduledAge {
+		c.fail(description+", and the schedule is off", schedule)
+	}
+	if isScheduled && !strings.HasPrefix(status.Schedule.GetDestination().GetLocation(), "s3://") {
+		where := "on the controllers"
+		if controllers == 1 {
+			where = "on the only controller"
+		}
+		c.warn(description+"; scheduled backups are kept "+where+", and are lost with that storage",
+			"send them to S3 with `muster backup schedule`, unless the directory is on other storage or is copied there")
+	}
+	return description
+}

@@ -1,0 +1,154 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/outage"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// Unreachable is the report on a cluster that could not be asked.
+func Unreachable(err error) (r Report) {
+	r.run("controllers", func(c *check) string {
+		c.fail("the cluster cannot be asked: "+rpc.Sentence(err),
+			"repair what `muster doctor host` finds here and on the controllers; if most controllers are lost, see docs/operator/recovery.md")
+		return ""
+	})
+	return r
+}
+
+// ExamineCluster checks the controllers, the nodes and the backups, and connects to every member from this host.
+func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
+	status, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if err != nil {
+		return Unreachable(err)
+	}
+	list, err := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	if err != nil {
+		return Unreachable(err)
+	}
+	endpoints := listEndpoints(status.Members, list.Nodes)
+	probeAll(ctx, endpoints)
+
+	r.run("controllers", func(c *check) string { return checkControllers(c, status) })
+	r.run("nodes", func(c *check) string { return checkNodes(c, list.Nodes) })
+	r.run("versions", func(c *check) string { return checkVersions(c, status, list.Nodes) })
+	r.run("ports", func(c *check) string {
+		for _, e := range endpoints {
+			e.checkReachable(c)
+		}
+		return fmt.Sprintf("all %d API and agent ports answer from this host", len(endpoints))
+	})
+	r.run("clocks", func(c *check) string {
+		for _, e := range endpoints {
+			e.checkClock(c)
+		}
+		return fmt.Sprintf("the members that answer are within %v of this host", warnClockOffset)
+	})
+	r.run("certificates", func(c *check) string {
+		for _, e := range endpoints {
+			e.checkCertificate(c, time.Now())
+		}
+		for _, warning := range status.CertificateWarnings {
+			c.warn(warning, "see `muster certs`")
+		}
+		return "the members that answer have ECDSA keys and current certificates"
+	})
+	backups, err := api.Backups().GetBackupStatus(ctx, &apiv1.GetBackupStatusRequest{})
+	r.run("backup", func(c *check) string { return checkBackups(c, backups, err, len(status.Members), time.Now()) })
+	return r
+}
+
+// listEndpoints returns the ports that users need. Nodes that are down are reported as such and not probed.
+func listEndpoints(members []*apiv1.Member, nodes []*apiv1.Node) (endpoints []*endpoint) {
+	for _, m := range members {
+		if m.ApiAddress != "" {
+			endpoints = append(endpoints, &endpoint{host: m.Name, address: m.ApiAddress, kind: apiPort})
+		}
+	}
+	for _, n := range nodes {
+		if n.State == apiv1.NodeState_NODE_STATE_UP && !outage.AgentAway(n) {
+			endpoints = append(endpoints, &endpoint{host: n.Spec.GetName(), address: n.Spec.GetAgentAddress(), kind: agentPort})
+		}
+	}
+	return endpoints
+}
+
+func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
+	voters := 0
+	for _, m := range status.Members {
+		if m.Voter {
+			voters++
+		}
+		if m.Quarantine != "" {
+			c.add(m.Name, Failure, "quarantined: "+m.Quarantine, "run `muster-controller rejoin` there; see docs/operator/controllers.md")
+		}
+		for _, trouble := range m.Troubles {
+			c.add(m.Name, Failure, trouble, "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)")
+		}
+	}
+	for _, alarm := range status.Scheduler.GetAlarms() {
+		c.warn(alarm, "it ends with its cause; the leader's log has the details")
+	}
+	tolerated := (voters - 1) / 2
+	if tolerated == 0 {
+		c.warn(fmt.Sprintf("the cluster tolerates no controller failure: it has %d of the 3 voters that this needs", voters),
+			"add controllers: `muster join-token create --role controller`, then `muster join` on each")
+	}
+	return fmt.Sprintf("%d healthy voters, of which %d may fail", voters, tolerated)
+}
+
+func checkNodes(c *check, nodes []*apiv1.Node) string {
+	if len(nodes) == 0 {
+		c.warn("there is no compute node", "add one: `muster join-token create --role node`, then `muster join` there")
+	}
+	for _, n := range nodes {
+		name := n.Spec.GetName()
+		switch {
+		case n.State != apiv1.NodeState_NODE_STATE_UP:
+			c.add(name, Warning, "down", "run `muster doctor host` there; retire a node for good with `muster nodes remove`")
+			continue
+		case n.Drain:
+			c.add(name, Warning, "drained: "+n.Reason, "repair it, then run `muster nodes resume`")
+		}
+		for _, condition := range n.Conditions {
+			if condition.Severity > apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO {
+				c.add(name, Warning, condition.Reason, cmp.Or(condition.Clears, "see `muster nodes show`"))
+			}
+		}
+		for _, limitation := range n.Spec.GetLimitations() {
+			if !strings.HasPrefix(limitation, "no GPUs") { // A node without GPUs is ordinary; the host check looks at the PCI bus.
+				c.add(name, Warning, limitation, "run `muster doctor host` there")
+			}
+		}
+	}
+	return fmt.Sprintf("%d up, with no condition and nothing missing", len(nodes))
+}
+
+func checkVersions(c *check, status *apiv1.GetClusterResponse, nodes []*apiv1.Node) string {
+	var versions []string
+	supported := ^uint32(0)
+	for _, m := range status.Members {
+		versions = append(versions, m.Version)
+		supported = min(supported, m.SupportedLevel)
+	}
+	for _, n := range nodes {
+		versions = append(versions, n.Spec.GetAgentVersion())
+	}
+	slices.Sort(versions)
+	versions = slices.Compact(versions)
+	if len(versions) > 1 {
+		c.warn("the members run different releases: "+strings.Join(versions, ", "), "`muster cluster upgrade` shows the next step")
+	} else if status.Level < supported {
+		c.warn(fmt.Sprintf("the feature level is %d, and the controllers support %d", status.Level, supported),
+			"run `muster cluster upgrade finalize` when you no longer need to roll back")
+	}
+	return fmt.Sprintf("every member runs %s, at feature level %d", strings.Join(versions, ""), status.Level)
+}
