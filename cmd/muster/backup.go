@@ -133,7 +133,8 @@ func (a *app) recordBackup(ctx context.Context, c *client.Client, archive store.
 // explainOldControllers rewords the answer of a controller that has no backup service.
 func explainOldControllers(err error) error {
 	if err != nil && connect.CodeOf(err) == connect.CodeUnimplemented {
-		return errors.New("the controllers run a release without backups: upgrade them first; one upgraded controller is enough for `muster backup create`")
+		return errors.New("the controller runs a release without backups: finish the upgrade first; " +
+			"`muster backup create --key-file` works as soon as one controller is upgraded")
 	}
 	return err
 }
