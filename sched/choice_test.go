@@ -122,6 +122,9 @@ func TestCPUsAndTasksFollowFromGPUs(t *testing.T) {
 	}{
 		{Request{GPUsPerNode: 2, CPUsPerGPU: 3}, 6, 1},
 		{Request{GPUsTotal: 2, CPUsPerGPU: 3}, 6, 1},
+		{Request{TasksPerNode: 3, GPUsTotal: 1, CPUsPerGPU: 2}, 3, 3},
+		{Request{TasksPerNode: 3, GPUsTotal: 2, CPUsPerGPU: 2}, 4, 3},
+		{Request{TasksPerNode: 3, GPUsPerNode: 1, CPUsPerGPU: 2}, 3, 3},
 		{Request{GPUsPerTask: 2, Tasks: 2, CPUsPerGPU: 3}, 12, 2},
 		{Request{GPUsPerNode: 2, Tasks: 3, CPUsPerGPU: 3}, 6, 3},
 		{Request{GPUsPerNode: 2, TasksPerGPU: 2}, 4, 4},

@@ -33,7 +33,7 @@ type demandCache struct {
 // demandKey is what a shape asks of each node.
 type demandKey struct {
 	part                    *partition
-	fixed, unit             amount
+	fixed, unit, floor      amount
 	maxUnits                uint32
 	typ                     int
 	whole, memoryAll, cores bool
@@ -98,7 +98,7 @@ func (c *demandCache) lookup(x *index, s *classShape, within *advanceReservation
 	d := s.demand
 	if !c.isCurrent(d, x) || d.within != within {
 		d = c.lookupKey(x, demandKey{
-			part: s.part, fixed: s.fixed, unit: s.unit, maxUnits: s.maxUnits, typ: s.typ,
+			part: s.part, fixed: s.fixed, unit: s.unit, floor: s.floor, maxUnits: s.maxUnits, typ: s.typ,
 			whole: s.whole, memoryAll: s.memoryAll, cores: s.cores, constraints: s.constraints, within: within,
 		})
 		s.demand = d

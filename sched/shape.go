@@ -21,6 +21,8 @@ type shape struct {
 	// units is 0 where every node is the same.
 	units uint32
 	unit  amount
+	// floor has the CPUs, and the memory for those, that a node gets however few its units are; zero if the units suffice.
+	floor amount
 	// maxUnits bounds the units on a node; 0 means no bound.
 	maxUnits  uint32
 	memoryAll bool
@@ -48,6 +50,15 @@ func (s *shape) least() amount {
 		a.cpus += s.unit.cpus
 		a.gpus += s.unit.gpus
 		a.memory += s.unit.memory
+	}
+	return s.raiseToFloor(a)
+}
+
+// raiseToFloor adds the CPUs that an amount lacks of the floor, with their memory.
+func (s *shape) raiseToFloor(a amount) amount {
+	if a.cpus < s.floor.cpus {
+		a.memory += uint64(s.floor.cpus-a.cpus) * s.perCPU
+		a.cpus = s.floor.cpus
 	}
 	return a
 }
@@ -194,9 +205,13 @@ func (s *shape) cpusByGPU(r *Request) {
 	case each == 0:
 	case s.unit.gpus > 0:
 		s.unit.cpus = max(s.unit.cpus, s.unit.gpus*each)
-		if s.fixed.gpus == 0 && s.unit.cpus >= s.fixed.cpus {
-			s.fixed.cpus = 0 // Each node has a unit, whose CPUs suffice for its tasks.
+		if s.fixed.gpus > 0 {
+			break
 		}
+		if s.fixed.cpus > s.unit.cpus { // A node with few GPUs needs more CPUs for its tasks than the GPUs bring.
+			s.floor = amount{cpus: s.fixed.cpus, memory: uint64(s.fixed.cpus) * s.perCPU}
+		}
+		s.fixed.cpus = 0
 	case s.fixed.gpus > 0 && s.units > 0: // So many tasks at most as there are CPUs.
 		cpus := s.fixed.gpus * each
 		most := max(cpus/max(s.unit.cpus, 1), 1)
@@ -332,7 +347,7 @@ func (s *shape) capacity(f freeCapacity) uint32 {
 		return 0
 	}
 	cpus, gpus := s.counted(f.cpus, f.threads)-int(s.fixed.cpus), f.gpus-int(s.fixed.gpus)
-	if cpus < 0 || gpus < 0 || (!s.memoryAll && f.memory < s.fixed.memory) {
+	if cpus < int(s.floor.cpus) || gpus < 0 || (!s.memoryAll && f.memory < s.fixed.memory) {
 		return 0
 	}
 	if s.units == 0 {
@@ -350,6 +365,9 @@ func (s *shape) capacity(f freeCapacity) uint32 {
 	}
 	if s.unit.memory > 0 && !s.memoryAll {
 		n = min(n, int((f.memory-s.fixed.memory)/s.unit.memory))
+	}
+	for s.floor.memory > 0 && !s.memoryAll && n > 0 && s.share(uint32(n)).memory > f.memory {
+		n--
 	}
 	return uint32(n)
 }
@@ -390,7 +408,7 @@ func (s *shape) share(n uint32) amount {
 		a.gpus += n * s.unit.gpus
 		a.memory += uint64(n) * s.unit.memory
 	}
-	return a
+	return s.raiseToFloor(a)
 }
 
 // spread deals units to nodes of these capacities, evenly, more to the first. It changes caps into the numbers of units. The caller

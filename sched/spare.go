@@ -41,6 +41,7 @@ func (s *classShape) uniformShare(units uint32, nodes int) *classShape {
 	one := *s
 	one.demand, one.uneven = nil, nil
 	one.fixed, one.units, one.unit, one.maxUnits = s.share(units), 0, amount{}, 0
+	one.floor = amount{}
 	one.spares, one.sparePercent, one.include = 0, 0, nil
 	one.nodesMin, one.nodesMax = uint32(nodes), uint32(nodes)
 	return &one

@@ -130,6 +130,9 @@ func leastUse(s *classShape, limitS uint32) Use {
 		use.addAmount(all.fixed, nodes)
 		use.addAmount(all.unit, uint64(all.units))
 	}
+	var ofTasks Use
+	ofTasks.addAmount(all.floor, nodes)
+	use.raise(&ofTasks)
 	floor := Use{Jobs: 1, Nodes: nodes}
 	floor.addAmount(s.unasked, nodes)
 	use.raise(&floor)

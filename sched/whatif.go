@@ -112,13 +112,18 @@ func (v *View) Forecast(now Time, limits Limits, id JobID) (Forecast, *Decisions
 	return f, d
 }
 
+// totalCPUs is how many CPUs a shape takes of so many nodes; the least, if some of them get the floor.
+func (s *shape) totalCPUs(nodes uint32) uint32 {
+	return max(nodes*s.fixed.cpus+s.units*s.unit.cpus, nodes*s.floor.cpus)
+}
+
 // cpusOn is how many CPUs a job will have on its reserved nodes.
 func (v *View) cpusOn(id JobID, partition string, nodes []NodeID) uint32 {
 	s := v.shapeFor(v.jobs[id], v.partitions[partition])
 	all := uint32(0)
 	for i := range s.parts {
 		c := &s.parts[i]
-		all += c.nodesMin*c.fixed.cpus + c.units*c.unit.cpus
+		all += c.totalCPUs(c.nodesMin)
 	}
 	if all > 0 {
 		return all
@@ -127,7 +132,7 @@ func (v *View) cpusOn(id JobID, partition string, nodes []NodeID) uint32 {
 		return uint32(leastUse(&s, 0).CPUs)
 	}
 	if !s.whole && len(nodes) > 0 {
-		return s.on(v.nodes[nodes[0]], amount{cpus: uint32(len(nodes))*s.fixed.cpus + s.units*s.unit.cpus}).cpus
+		return s.on(v.nodes[nodes[0]], amount{cpus: s.totalCPUs(uint32(len(nodes)))}).cpus
 	}
 	for _, n := range nodes {
 		all += v.nodes[n].CPUs

@@ -225,10 +225,6 @@ func (d demand) allowsShare(tasks, gpus uint32) bool {
 // holds reports whether an empty node is large enough for so many tasks and GPUs.
 func (s *exhaustiveSearch) holds(node *apiv1.NodeSpec, d demand, tasks, gpus uint32) bool {
 	cpus := max(tasks*max(d.CpusPerTask, 1), gpus*d.CpusPerGpu)
-	// With --gpus and more --ntasks-per-node than --cpus-per-gpu, the planner gives the tasks their CPUs on top of those of the GPUs.
-	if d.tasks == 0 && d.gpus > 0 && d.gpusPerNode == 0 && d.CpusPerGpu > 0 && tasks > d.CpusPerGpu {
-		cpus = tasks + gpus*d.CpusPerGpu
-	}
 	if d.Overcommit {
 		cpus = 1
 	}
