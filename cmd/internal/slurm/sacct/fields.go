@@ -87,19 +87,8 @@ var stepStates = map[apiv1.StepState]string{
 
 // exit is the line's exit code and signal.
 func (l *line) exit() (code, signal uint32) {
-	switch {
-	case l.attempt != nil:
-		return 0, 0
-	case l.Step != nil:
-		for _, e := range l.Step.GetExits() {
-			if c := e.GetCode(); c > code {
-				code = c
-			}
-			if s := e.GetSignal(); s > signal {
-				signal = s
-			}
-		}
-		return code, signal
+	if l.Step != nil {
+		return highestExit(l.Step)
 	}
 	return l.Job.GetStatus().GetExitCode(), l.Job.GetStatus().GetExitSignal()
 }

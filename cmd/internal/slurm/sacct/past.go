@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -56,6 +57,30 @@ func past(job *apiv1.Job, at *apiv1.Attempt, names map[uint32]string) *apiv1.Job
 		status.NodeList = notation.Fold(hosts)
 	}
 	return &apiv1.Job{Id: job.GetId(), Revision: job.GetRevision(), Spec: job.GetSpec(), Owner: job.GetOwner(), Status: status}
+}
+
+// pastExit is the exit code and signal of an earlier attempt that ended by its own failure: those of its script, or of its
+// first step if it has none. Other attempts were stopped from outside, and show 0:0 as in Slurm.
+func pastExit(at *apiv1.Attempt, steps []*apiv1.Step) (code, signal uint32) {
+	if at.GetFailure() != apiv1.FailureClass_FAILURE_CLASS_USER_CODE && at.GetFailure() != apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY {
+		return 0, 0
+	}
+	for _, id := range []uint32{record.BatchStep, 0} {
+		for _, step := range steps {
+			if step.GetAttempt() == at.GetNumber() && step.GetId() == id {
+				return highestExit(step)
+			}
+		}
+	}
+	return 0, 0
+}
+
+// highestExit returns the highest exit code and the highest signal of a step's tasks.
+func highestExit(step *apiv1.Step) (code, signal uint32) {
+	for _, e := range step.GetExits() {
+		code, signal = max(code, e.GetCode()), max(signal, e.GetSignal())
+	}
+	return code, signal
 }
 
 // pastStates are the states that jobs have after attempts that failed; after others somebody had them queued again.

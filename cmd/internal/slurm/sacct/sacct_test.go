@@ -219,3 +219,19 @@ func TestWhatTheSchedulerKnowsIsTold(t *testing.T) {
 		"-j 3_1,30 --json":                             `…"array": { "job_id": 3…"licenses": "idl:1"`,
 	})
 }
+
+func TestAnEarlierAttemptShowsTheExitCodeOfItsScript(t *testing.T) {
+	c := accounted(t)
+	for _, job := range c.JobList {
+		if job.GetId() == 6 {
+			job.Status.Attempt, job.Status.Restarts = 2, 1
+		}
+	}
+	c.StepList[0].Attempt, c.StepList[0].Exits = 1, []*apiv1.TaskExit{{Count: 1, Code: 1}}
+	start, end := timestamppb.New(slurmtest.Day("14:09:52")), timestamppb.New(slurmtest.Day("14:09:53"))
+	c.Attempts[6] = []*apiv1.Attempt{{Number: 1, Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, StartTime: start, EndTime: end}, {Number: 2}}
+	got := c.Run(t, Run, "sacct", "-D", "-X", "-n", "-P", "-o", "state,exitcode", "-j", "6")
+	if !strings.HasPrefix(got.Stdout, "FAILED|1:0\n") {
+		t.Errorf("got %q", got.Stdout)
+	}
+}
