@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -23,9 +24,10 @@ func (m *Machine) removeNodes(names []string) *logv1.Result {
 }
 
 func (m *Machine) removeNode(n *apiv1.Node) *apiv1.ErrorDetail {
-	if refusal := m.checkNodeIsEmpty(n); refusal != nil {
+	if refusal := cmp.Or(m.checkNodeRevocation([]string{n.Spec.Name}), checkNodeIsEmpty(n)); refusal != nil {
 		return refusal
 	}
+	m.revokeNode(n.Spec.Name)
 	// Finished jobs show the node's name and the type of their GPUs.
 	spec := &apiv1.NodeSpec{Name: n.Spec.Name}
 	for _, g := range n.Spec.Gpus {
@@ -39,7 +41,7 @@ func (m *Machine) removeNode(n *apiv1.Node) *apiv1.ErrorDetail {
 }
 
 // checkNodeIsEmpty refuses a node that has jobs, or has not confirmed their cleanup.
-func (m *Machine) checkNodeIsEmpty(n *apiv1.Node) *apiv1.ErrorDetail {
+func checkNodeIsEmpty(n *apiv1.Node) *apiv1.ErrorDetail {
 	if len(n.Owners) == 0 {
 		return nil
 	}

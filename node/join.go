@@ -13,6 +13,9 @@ import (
 // ErrNotAdmitted is wrapped by the error of Run when no controller will ever admit the agent as it is.
 var ErrNotAdmitted = contact.ErrNotAdmitted
 
+// ErrRemoved is wrapped, beside ErrNotAdmitted, when an operator has removed the node from the cluster.
+var ErrRemoved = contact.ErrRemoved
+
 // ReadCluster returns the cluster that the node with an agent directory belongs to, and its current controllers. The record is
 // empty if the node has not joined one.
 func ReadCluster(dir string) (*nodev1.ClusterRecord, error) { return membership.ReadCluster(dir) }
@@ -23,6 +26,7 @@ func (a *Agent) join(ctx context.Context) error {
 	applicant := contact.Applicant{
 		Spec: a.cfg.Spec, Instance: a.instance, HighestJob: a.highestJob,
 		Lease: a.control.leaseLength(), Rebooted: a.rebooted, WasAdmitted: a.control.joins > 0, Reboot: a.followRebootOrder,
+		Removed: a.withdrawFromPeers,
 	}
 	a.mu.Unlock()
 	admission, err := a.client.Join(ctx, applicant)
@@ -53,7 +57,7 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	c.joins++
 	c.number, c.epoch, c.cluster = res.GetNumber(), res.GetEpoch(), res.GetClusterName()
 	c.settings, c.joinLevel = res.GetSettings(), res.GetFeatureLevel()
-	c.holds, c.rejoin, c.rebooting = nil, false, false
+	c.holds, c.rejoin, c.withdrawn = nil, false, false
 	if membership.CompareRevisions(res.GetRevision(), c.seen) > 0 {
 		c.seen = res.GetRevision()
 	}

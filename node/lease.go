@@ -25,10 +25,17 @@ const witnessShare = 2
 func (a *Agent) Lease() (left time.Duration, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.control.rebooting {
+	if a.control.withdrawn {
 		return 0, false // The leader does not count this node as overdue, so its peers must not take it for a sign of an outage.
 	}
 	return a.lease.RemainingOnNode(a.peerBook.LeaseLength())
+}
+
+// withdrawFromPeers stops answering peers' questions about the lease until the node is admitted again.
+func (a *Agent) withdrawFromPeers() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.control.withdrawn = true
 }
 
 // applyGrant renews the lease and passes the new deadline to the supervisors of self-fencing steps. a.mu is held.

@@ -14,8 +14,8 @@ func rebootSupportWasDropped(spec *apiv1.NodeSpec, joinLevel, currentLevel uint3
 
 // followRebootOrder is contact.Applicant.Reboot. A lease keeper has no program, and leaves the reboot to the next agent.
 func (a *Agent) followRebootOrder(epoch uint32) (failure string) {
+	a.withdrawFromPeers()
 	a.mu.Lock()
-	a.control.rebooting = true
 	job, busy := a.findRunningJob()
 	a.mu.Unlock()
 	switch {

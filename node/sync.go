@@ -30,8 +30,8 @@ type control struct {
 	joins  int
 	// joinLevel is the feature level at the last admission.
 	joinLevel uint32
-	// rebooting is set from a reboot order until the next admission.
-	rebooting bool
+	// withdrawn is set from a reboot order or the node's removal until the next admission.
+	withdrawn bool
 }
 
 func (c *control) leaseLength() time.Duration {

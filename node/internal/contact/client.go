@@ -20,6 +20,7 @@ const (
 	reasonUnknownField = "UNKNOWN_FIELD"
 	reasonNameTaken    = "NODE_NAME_TAKEN"
 	reasonNotYourNode  = "NOT_YOUR_NODE"
+	reasonHostRemoved  = "HOST_REMOVED"
 )
 
 // Route calls controllers. It is node.Controllers.

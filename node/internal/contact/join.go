@@ -20,10 +20,15 @@ const (
 	joinRetryMax = 2 * time.Second
 	// joinTimeout bounds one call.
 	joinTimeout = 5 * time.Second
+	// removalPatience is how long a revoked certificate is tried. A controller may not yet know that the host has joined again.
+	removalPatience = 5 * time.Second
 )
 
 // ErrNotAdmitted is wrapped by the error of Join when no controller will ever admit the agent as it is.
 var ErrNotAdmitted = errors.New("the node was not admitted")
+
+// ErrRemoved is wrapped, beside ErrNotAdmitted, when the node's certificate is revoked.
+var ErrRemoved = errors.New("the agent stops")
 
 // Applicant describes the agent that joins.
 type Applicant struct {
@@ -39,6 +44,8 @@ type Applicant struct {
 	WasAdmitted bool
 	// Reboot is called with the order's epoch for as long as the controllers order a reboot. It returns why that failed, or "".
 	Reboot func(epoch uint32) (failure string)
+	// Removed is called when a controller says that the node was removed.
+	Removed func()
 }
 
 // Admission is a successful join.
@@ -57,6 +64,8 @@ type joinState struct {
 	legacyAddress string
 	// nameTakenSince is 0 unless the last refusal was for the name.
 	nameTakenSince time.Duration
+	// removedSince is when a controller first said that the node was removed; 0 if none did.
+	removedSince time.Duration
 	// rebootFailure is set once the ordered reboot has failed.
 	rebootFailure *nodev1.RebootFailure
 }
@@ -138,6 +147,14 @@ func (c *Client) checkFinalRefusal(j *joinState, refusal *apiv1.ErrorDetail) err
 	switch refusal.GetReason() {
 	case reasonNotYourNode:
 		return fmt.Errorf("%w: %s", ErrNotAdmitted, refusal.GetSentence())
+	case reasonHostRemoved:
+		if j.removedSince == 0 {
+			j.removedSince = c.cfg.Now()
+			j.Removed()
+		}
+		if c.cfg.Now()-j.removedSince > removalPatience {
+			return fmt.Errorf("%w and %w: %s", ErrNotAdmitted, ErrRemoved, refusal.GetSentence())
+		}
 	case reasonNameTaken:
 		if j.nameTakenSince == 0 {
 			j.nameTakenSince = c.cfg.Now()

@@ -187,6 +187,9 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 	routeChanged := r.call.probe && l.finishProbe(r)
 	needsSuccessor := r.call == l.newest || l.postponed || routeChanged
 	l.postponed = false
+	if r.err != nil && l.cfg.Refusal(r.err).GetReason() == reasonHostRemoved { // Join finds out whether that is final.
+		r.res, r.err = &nodev1.SyncResponse{Rejoin: true}, nil
+	}
 	if r.err != nil {
 		l.noteRefusal(r.call.address, r.err)
 		if !needsSuccessor {
