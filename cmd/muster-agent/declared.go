@@ -47,6 +47,8 @@ type declared struct {
 	NoIMEX bool `json:"no_imex"`
 	// KeeperPort is the port of the lease keeper; 0 takes a free one.
 	KeeperPort uint16 `json:"keeper_port"`
+	// RebootProgram is the program that reboots the node, with its arguments.
+	RebootProgram []string `json:"reboot_program"`
 	// Socket is the path of a link to the agent's socket; empty for none.
 	Socket string `json:"socket"`
 	// Login makes the agent that of a login host, which is no node.

@@ -100,7 +100,10 @@ func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		})
 	}
 	wg.Wait()
-	if errors.Join(failures...) != nil {
+	switch err := errors.Join(failures...); {
+	case errors.Is(err, node.ErrRemoved):
+		return 2 // systemd does not restart the agent then
+	case err != nil:
 		return 1
 	}
 	return 0
@@ -170,13 +173,18 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	fs.StringVar(&one.Block, "block", "", "`name` of the node's topology block: the nodes that share the fastest network, such as an NVLink domain or a rack")
 	fs.StringVar(&one.Switches, "switches", "", "`path` of switches from the top level to the node's leaf switch, such as spine1.leaf3")
 	fs.Var((*daemonconfig.Repeated)(&one.Profile), "profile", "`NAME=VALUE` that should match on all nodes of a job, such as firmware or image; may be repeated.\nThe GPU driver version is added automatically")
+	fs.Func("reboot-program", "`program` and arguments that reboot this node for scontrol reboot, or none\n"+
+		"(default: systemctl reboot for the installed systemd service, otherwise none)", func(words string) error {
+		one.RebootProgram = strings.Fields(words)
+		return nil
+	})
 	fs.StringVar(&one.BootID, "boot-id", "", "declare this boot `id` instead of the kernel's")
 	fs.StringVar(&one.Cgroups, "cgroups", cgroupsAuto, "cgroup confinement `mode` for jobs: on, off, or auto (on unless resources are declared)")
 	fs.BoolVar(&one.NoIMEX, "no-imex", false, "do not assign IMEX channels to jobs; they see the channels that the site created")
 	fs.BoolVar(&one.PrivateTmp, "private-tmp", false, "give each job a private /tmp and /dev/shm; requires root")
 	fs.StringVar(&file, "nodes", "", "run the nodes declared in this `file`, a JSON list of objects with the keys dir, name, listen, advertise,\n"+
 		"task_address, controllers, cpus, memory, gpus, gpu_type, gpu_probe, gpu_interval_s, gres, boot_id, features, block, switches, profile,\n"+
-		"cgroups, private_tmp, real_memory, no_imex, socket, keeper_port")
+		"cgroups, private_tmp, real_memory, no_imex, socket, keeper_port, reboot_program")
 	fs.StringVar(&opts.supervisor, "supervisor", "", "`path` of muster-supervisor (default: next to this program)")
 	level := slog.LevelInfo
 	if word := os.Getenv(levelVariable); word != "" {

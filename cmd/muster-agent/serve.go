@@ -100,6 +100,7 @@ func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Ident
 		Groups: groups, Private: store, Blobs: blobs, Log: log, Witness: witnessCommand(), Accelerators: watched, Checkpoints: ledger.Disk{},
 		Joined: func(*nodev1.JoinResponse) { ready(spec.AgentAddress) },
 	}
+	d.prepareReboot(&cfg)
 	release, err := d.prepareKeeper(&cfg, supervisors.Program())
 	if err != nil {
 		return err

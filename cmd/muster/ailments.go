@@ -20,6 +20,12 @@ func severityWord(s apiv1.ConditionSeverity) string {
 // marks are what is to be known of a node besides its state: "degraded", "untested", "drain withheld".
 func marks(n *apiv1.Node) []string {
 	var list []string
+	if mark := rebootMark(n); mark != "" {
+		list = append(list, mark)
+	}
+	if n.Shortfall != nil {
+		list = append(list, "less hardware")
+	}
 	if n.Untested {
 		list = append(list, "health check pending")
 	}
@@ -39,6 +45,8 @@ func nodeReason(n *apiv1.Node) string {
 	switch {
 	case n.Reason != "":
 		return n.Reason
+	case n.Reboot.GetReason() != "":
+		return n.Reboot.Reason
 	case len(n.Conditions) == 0 && n.Untested && len(n.Faults) > 0:
 		return n.Faults[len(n.Faults)-1].Sentence
 	case len(n.Conditions) == 0:

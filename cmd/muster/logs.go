@@ -161,6 +161,9 @@ func (a *app) readNode(ctx context.Context, c *client.Client, r logRequest, atte
 	if r.rank >= 0 {
 		in.Ranks = []uint32{uint32(r.rank)}
 	}
+	if share.AgentAddress == "" {
+		return fmt.Errorf("the output was on node %s, which was removed from the cluster", share.Node)
+	}
 	stream, err := c.Node(share.AgentAddress).ReadOutput(ctx, in)
 	if err != nil {
 		return fmt.Errorf("read the output on %s: %w", share.Node, err)

@@ -24,7 +24,7 @@ type nodesRequest = apiv1.UpdateNodesRequest
 
 func (a *app) nodesCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "nodes [NODE…]", Short: "List, drain and resume nodes",
+		Use: "nodes [NODE…]", Short: "List, drain, reboot and remove nodes",
 		RunE: func(c *cobra.Command, args []string) error {
 			names, err := parseNames(args)
 			if err != nil {
@@ -67,6 +67,7 @@ func (a *app) nodesCommand() *cobra.Command {
 	drain.Example = "  muster nodes drain n7 --reason 'fan is loud'\n  muster nodes drain n[1-8] --within 10m --reason 'maintenance'"
 	c.AddCommand(
 		drain,
+		a.rebootNodesCommand(), a.acceptHardwareCommand(), a.removeNodesCommand(),
 		&cobra.Command{
 			Use: "show NODE", Short: "Show a node with its devices and health conditions", Args: exactlyOne("a node name"),
 			RunE: func(c *cobra.Command, args []string) error { return a.showNode(c.Context(), args[0]) },

@@ -390,6 +390,7 @@ func (a *app) showNode(ctx context.Context, name string) error {
 	if n.Reason != "" {
 		f.add("Reason", "%s (%s, %s)", n.Reason, n.ReasonBy, moment(n.ReasonTime))
 	}
+	f.add("Less hardware", "%s", n.Shortfall.GetMessage())
 	f.add("Partitions", "%s", partitionsOf(n.Spec.Name, answer.Partitions))
 	f.add("CPUs", "%d of %d allocated (%s)", n.CpusAllocated, n.Spec.Cpus, notation.Mask(n.CpusAllocatedMask))
 	f.add("Memory", "%s of %s allocated", config.FormatMemory(n.MemoryAllocatedMb), config.FormatMemory(n.Spec.MemoryMb))

@@ -72,6 +72,7 @@ var rules = []rule{
 	{"proto/fabric", []string{"proto/notation"}},
 	{"proto/indexes", nil},
 	{"proto/dependency", []string{"proto/muster/api"}},
+	{"proto/inventory", []string{"proto/muster/api", "proto/notation"}},
 	{"proto/outage", []string{"proto/muster/api"}},
 	{"proto/suspension", []string{"proto/muster/api"}},
 	{"proto/muster/api", []string{"proto/muster/api"}},

@@ -69,7 +69,7 @@ func KeepCredentials(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, credentialsKey{}, cred)
 }
 
-// LocalHandler answers on the local socket: VouchService and ProgressService. The certificate is the node's, with its key. It must be
+// LocalHandler answers on the local socket: VouchService, ProgressService and LoginService. The certificate is the node's, with its key. It must be
 // served with KeepCredentials.
 func LocalHandler(host Host, node string, certificate tls.Certificate, caPEM []byte, log *slog.Logger) http.Handler {
 	server := connect.NewServer()
@@ -77,6 +77,7 @@ func LocalHandler(host Host, node string, certificate tls.Certificate, caPEM []b
 		host: host, node: node, certificate: certificate, caPEM: caPEM, log: log,
 	})
 	nodev1connect.RegisterProgressServiceHandler(server, progressService{host})
+	registerLoginService(server, host, node)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxPiece))
 	return mux

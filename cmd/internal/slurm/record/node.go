@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/inventory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -25,14 +26,18 @@ type NodeState struct {
 	Silent bool
 	// Reserved and Maintenance tell that it is in a reservation now.
 	Reserved, Maintenance bool
+	// RebootRequested and RebootIssued tell that it waits for a reboot, or is being rebooted.
+	RebootRequested, RebootIssued bool
 }
 
 // StateOfNode is the state of a node; completing tells whether all jobs on it are being ended.
 func StateOfNode(n *apiv1.Node, completing bool) NodeState {
 	s := NodeState{Base: "IDLE", Drain: n.GetDrain(), Busy: n.GetCpusAllocated() > 0 || len(n.GetOwners()) > 0}
+	s.RebootRequested = n.GetReboot().GetState() == apiv1.RebootState_REBOOT_STATE_REQUESTED
+	s.RebootIssued = n.GetReboot().GetState() == apiv1.RebootState_REBOOT_STATE_ISSUED
 	switch {
 	case n.GetState() == apiv1.NodeState_NODE_STATE_DOWN:
-		s.Base, s.Silent = "DOWN", true
+		s.Base, s.Silent = "DOWN", !s.RebootIssued
 	case n.GetCpusAllocated() > 0 && n.GetCpusAllocated() >= n.GetSpec().GetCpus():
 		s.Base = "ALLOCATED"
 	case s.Busy:
@@ -44,13 +49,18 @@ func StateOfNode(n *apiv1.Node, completing bool) NodeState {
 
 // Long is sinfo's %T ("draining").
 func (s NodeState) Long() string {
-	return s.text("allocated", "mixed", "drained", "draining", "completing", "reserved")
+	return s.text("allocated", "mixed", "drained", "draining", "completing", "reserved", "reboot^")
 }
 
 // Short is sinfo's %t ("drng").
-func (s NodeState) Short() string { return s.text("alloc", "mix", "drain", "drng", "comp", "resv") }
+func (s NodeState) Short() string {
+	return s.text("alloc", "mix", "drain", "drng", "comp", "resv", "boot^")
+}
 
-func (s NodeState) text(alloc, mix, drained, draining, completing, reserved string) string {
+func (s NodeState) text(alloc, mix, drained, draining, completing, reserved, rebooting string) string {
+	if s.RebootIssued {
+		return rebooting
+	}
 	word := map[string]string{"DOWN": "down", "IDLE": "idle", "MIXED": mix, "ALLOCATED": alloc}[s.Base]
 	switch {
 	case s.Drain && s.Busy && s.Base != "DOWN":
@@ -64,7 +74,10 @@ func (s NodeState) text(alloc, mix, drained, draining, completing, reserved stri
 	case s.Base == "IDLE" && s.Reserved:
 		word = reserved
 	}
-	if s.Silent {
+	switch {
+	case s.RebootRequested:
+		word += "@"
+	case s.Silent:
 		word += "*"
 	}
 	return word
@@ -81,6 +94,12 @@ func (s NodeState) Words() []string {
 	}
 	if s.Maintenance {
 		words = append(words, "MAINTENANCE")
+	}
+	if s.RebootRequested {
+		words = append(words, "REBOOT_REQUESTED")
+	}
+	if s.RebootIssued {
+		words = append(words, "REBOOT_ISSUED")
 	}
 	if s.Reserved {
 		words = append(words, "RESERVED")
@@ -192,7 +211,7 @@ func joined(parts []string) string {
 func gresText(n *apiv1.Node, index string, wanted func(int) bool) string {
 	var order []string
 	by := map[string][]int{}
-	for _, g := range GPUsOf(n.GetSpec()) {
+	for _, g := range inventory.PresentGPUs(n) {
 		if _, seen := by[g.GetType()]; !seen {
 			order = append(order, g.GetType())
 			by[g.GetType()] = nil

@@ -283,6 +283,11 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool) []string {
 		"   OS="+spec.GetOperatingSystem()+" ",
 		fmt.Sprintf("   RealMemory=%d AllocMem=%d FreeMem=N/A Sockets=%d Boards=1", spec.GetMemoryMb(), n.GetMemoryAllocatedMb(), spec.GetSockets()),
 		fmt.Sprintf("   State=%s ThreadsPerCore=%d TmpDisk=0 Weight=1 Owner=N/A MCS_label=N/A", strings.Join(state.Words(), "+"), spec.GetThreadsPerCore()),
+	)
+	if next := record.NextState(n); next != "" {
+		lines = append(lines, "   NextState="+next)
+	}
+	lines = append(lines,
 		"   Partitions="+strings.Join(partitions, ",")+" ",
 		fmt.Sprintf("   BootTime=%s SlurmdStartTime=%s", value.Stamp(record.At(spec.GetBootTime()), "None"), value.Stamp(record.At(n.GetJoinTime()), "None")),
 		fmt.Sprintf("   LastBusyTime=%s ResumeAfterTime=%s", value.Stamp(record.At(n.GetLastBusyTime()), "Unknown"), value.Stamp(record.At(n.GetResumeTime()), "None")),
@@ -290,6 +295,7 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool) []string {
 		"   AllocTRES="+allocTres(n),
 		"   CurrentWatts=0 AveWatts=0",
 	)
+	record.ExplainReboot(n)
 	if n.GetReason() != "" {
 		lines = append(lines, fmt.Sprintf("   Reason=%s [%s@%s]", n.GetReason(), value.Null(n.GetReasonBy()), value.Stamp(record.At(n.GetReasonTime()), "Unknown")))
 	}

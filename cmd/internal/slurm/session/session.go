@@ -40,6 +40,8 @@ type Cluster interface {
 	Accounts() apiv1connect.AccountServiceClient
 	// Reservations is the service of reservations.
 	Reservations() apiv1connect.ReservationServiceClient
+	// NodeAdmin is the service that retires and reboots nodes.
+	NodeAdmin() apiv1connect.NodeAdminServiceClient
 	// Plan answers questions about what the planner decided.
 	Plan() apiv1connect.PlanServiceClient
 	// Node reaches the agent at an address.

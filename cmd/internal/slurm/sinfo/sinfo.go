@@ -164,7 +164,7 @@ var knownStates = map[string]bool{
 	"drng": true, "draining": true, "idle": true, "mix": true, "mixed": true, "no_respond": true, "unk": true, "unknown": true, "fail": true,
 	"failing": true, "future": true, "maint": true, "perfctrs": true, "npc": true, "planned": true, "power_down": true, "powering_down": true,
 	"powered_down": true, "power_up": true, "powering_up": true, "reboot_issued": true, "reboot_requested": true, "resv": true,
-	"reserved": true, "blocked": true, "cloud": true, "inval": true,
+	"reserved": true, "blocked": true, "cloud": true, "inval": true, "reboot": true, "reboot^": true,
 }
 
 // inState tells whether a node is in a state by one of its words.
@@ -193,6 +193,10 @@ func inState(s record.NodeState, word string) bool {
 		return s.Completing
 	case "no_respond":
 		return s.Silent
+	case "reboot_requested", "reboot":
+		return s.RebootRequested
+	case "reboot_issued", "reboot^":
+		return s.RebootIssued
 	case "maint":
 		return s.Maintenance
 	case "resv", "reserved":
@@ -346,6 +350,12 @@ func (q *query) list(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_partitions", err))
 		return 1
+	}
+	for _, n := range list.Nodes {
+		record.ExplainHardware(n)
+		if !q.options.Has("list-reasons") { // A node that merely waits for a reboot is in service.
+			record.ExplainReboot(n)
+		}
 	}
 	if err := q.choose(list); err != nil {
 		s.Errorf("%v", err)

@@ -546,6 +546,11 @@ func (c *Cluster) Reservations() apiv1connect.ReservationServiceClient {
 	return apiv1connect.NewReservationServiceClient(c.connect())
 }
 
+// NodeAdmin implements session.Cluster. The fake cluster does not answer this service.
+func (c *Cluster) NodeAdmin() apiv1connect.NodeAdminServiceClient {
+	return apiv1connect.NewNodeAdminServiceClient(c.connect())
+}
+
 // Plan implements session.Cluster.
 func (c *Cluster) Plan() apiv1connect.PlanServiceClient {
 	return apiv1connect.NewPlanServiceClient(c.connect())
