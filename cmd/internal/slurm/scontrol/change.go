@@ -418,10 +418,12 @@ func (c *call) updateNode(ctx context.Context, list []assignment) error {
 		request.Change = &apiv1.UpdateNodesRequest_Resume{Resume: true}
 	case "down":
 		request.Change, needsReason = &apiv1.UpdateNodesRequest_Down{Down: true}, true
+	case "cancel_reboot":
+		return c.cancelRebootOf(ctx, &apiv1.CancelRebootRequest{Names: request.Names})
 	case "":
 		return errors.New("update of a node needs State=drain, resume or down")
 	default:
-		return fmt.Errorf("State=%s is not supported yet: drain, resume and down are", state)
+		return fmt.Errorf("State=%s is not supported yet: drain, resume, down and cancel_reboot are", state)
 	}
 	if needsReason && request.GetReason() == "" {
 		fmt.Fprintln(c.s.Stderr, "You must specify a reason when DOWNING or DRAINING a node. Request denied")
