@@ -85,7 +85,9 @@ func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: opts.level}))
 	out := &lines{w: stdout}
 	blobs := node.NewBlobCache()
+	raiseMemlock()
 	supervisors := run.NewPool(opts.supervisor, min(len(opts.nodes)+1, mostIdle), log)
+	supervisors.KeepIn(jobsUnit())
 	if !opts.nodes[0].Login {
 		supervisors.Fill()
 	}

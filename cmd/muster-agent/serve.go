@@ -15,6 +15,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurmlinks"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/ledger"
@@ -147,17 +148,13 @@ func witnessCommand() []string {
 	return []string{self, witnessVerb}
 }
 
-// commands returns the directory with the commands that have Slurm's names, beside this program; empty if there is none.
+// commands returns the directory with the commands that have Slurm's names that belongs to this program; empty if there is none.
 func commands() string {
 	self, err := os.Executable()
 	if err != nil {
 		return ""
 	}
-	dir := filepath.Join(filepath.Dir(self), "slurm")
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return ""
-	}
-	return dir
+	return slurmlinks.Find(filepath.Dir(self))
 }
 
 // answer runs the agent and what it answers; it ends when the agent does.

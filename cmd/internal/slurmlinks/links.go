@@ -23,7 +23,11 @@ var ErrOccupied = errors.New("other programs have these names")
 // Find returns the directory with the links that belong to the programs in binDir, or "" if there is none. It prefers a directory
 // that has nothing else: that of a build, then that of an installation.
 func Find(binDir string) string {
-	for _, dir := range []string{filepath.Join(binDir, "slurm"), filepath.Join(binDir, "../lib/muster/slurm"), binDir} {
+	built := filepath.Join(binDir, "slurm")
+	if info, err := os.Stat(built); err == nil && info.IsDir() {
+		return built
+	}
+	for _, dir := range []string{filepath.Join(binDir, "../lib/muster/slurm"), binDir} {
 		if isOurs(filepath.Join(dir, "srun")) {
 			return dir
 		}
