@@ -36,9 +36,13 @@ type Survivor struct {
 	SnapshotIndex uint64
 }
 
-// HasState reports whether a data directory holds a member's files.
-func HasState(dir string) bool {
-	return exists(filepath.Join(dir, idFile)) || exists(filepath.Join(dir, seedDir, idFile))
+// MemberID returns the id with which the member in a data directory would start; empty if it has none that can be read.
+func MemberID(dir string) string {
+	if id, err := readID(filepath.Join(dir, seedDir)); err == nil {
+		return id
+	}
+	id, _ := readID(dir)
+	return id
 }
 
 // ReadSurvivor verifies and reads the files of a member that is not running. Unlike hashicorp/raft's RecoverCluster it changes

@@ -175,6 +175,7 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 	}{
 		{"plan", r.planWhenConfirmed},
 		{"history", r.watchHistory},
+		{"restore", r.followRestore},
 		{"barrier", r.barrier},
 		{"commit", r.commit},
 		{"loss", r.loss},

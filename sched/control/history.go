@@ -192,9 +192,8 @@ func (r *reign) planWhenConfirmed(ctx context.Context) error {
 		return nil
 	}
 	close(r.history.confirmed)
-	r.settleRestore(ctx)
-	if fsm.LastRestore(r.cfg.Replica.View()) != nil {
-		r.group.Go(func() error { return r.watchHeldJobs(ctx) })
+	if !r.awaitSettled(ctx) {
+		return nil
 	}
 	if rollback := r.lastRollback(); rollback.GetNode() != "" {
 		r.awaitLostWork(ctx, rollback.Time.AsTime())

@@ -98,6 +98,15 @@ type refusedAdoption struct {
 	message string
 }
 
+// followRestore is the control loop of a restored cluster. It returns when the restore has left nothing to do or to show.
+func (r *reign) followRestore(ctx context.Context) error {
+	if fsm.LastRestore(r.cfg.Replica.View()) != nil {
+		r.settleRestore(ctx)
+		r.watchHeldJobs(ctx)
+	}
+	return nil
+}
+
 // settleRestore returns when no restore is open. Until then it adopts what nodes run, and ends what they do not. Once every node has
 // reported or is fenced, it holds the jobs that may have run and lets placement resume.
 func (r *reign) settleRestore(ctx context.Context) {
@@ -111,7 +120,7 @@ func (r *reign) settleRestore(ctx context.Context) {
 			return
 		}
 		s.advance(ctx, &findings{view: v, restore: restore, reports: r.history.inventories.all()})
-		if !pause(ctx, settlePoll) {
+		if fsm.OpenRestore(r.cfg.Replica.View()) != nil && !pause(ctx, settlePoll) {
 			return
 		}
 	}
@@ -125,8 +134,8 @@ func (s *settlement) advance(ctx context.Context, f *findings) {
 
 	if awaited := f.awaitedNodes(); len(awaited) > 0 {
 		s.allReported = time.Time{}
-		s.alarm("restore", fmt.Sprintf("the state was restored, and no job starts until %d more nodes have reported: %s. Start their agents, "+
-			"or power them off and run `muster nodes fenced NODE`", len(awaited), foldNames(awaited)))
+		s.alarm("restore", fmt.Sprintf("the state was restored, and no job starts until these nodes have reported: %s. Start their agents, "+
+			"or power them off and run `muster nodes fenced NODE`", foldNames(awaited)))
 		s.explainPending(ctx, f.view)
 		return
 	}
@@ -232,19 +241,18 @@ func describeHeldJobs(v *fsm.View) string {
 	if held == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d jobs are held because they may have run before the restore of %s: see `muster cluster held`",
-		held, fsm.LastRestore(v).GetTime().AsTime().Format(time.RFC3339))
+	return fmt.Sprintf("jobs that may have run before the restore are held (%d); see `muster cluster held`", held)
 }
 
 // watchHeldJobs keeps that alarm until no job is held: only an open restore holds jobs.
-func (r *reign) watchHeldJobs(ctx context.Context) error {
+func (r *reign) watchHeldJobs(ctx context.Context) {
 	for {
 		v, began := r.cfg.Replica.View(), time.Now()
 		message := describeHeldJobs(v)
 		r.alarm("held after restore", message)
 		rest := max(alarmPoll, 100*time.Since(began)) // counting takes at most 1 % of a core
 		if (message == "" && !hasCompletingHold(v)) || !pause(ctx, rest) {
-			return nil
+			return
 		}
 	}
 }
@@ -261,11 +269,19 @@ func hasCompletingHold(v *fsm.View) bool {
 // afterRestore delays a control loop until no restore is open: it must not end or purge jobs by what a stale state says of them.
 func (r *reign) afterRestore(loop func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		for fsm.OpenRestore(r.cfg.Replica.View()) != nil {
-			if !pause(ctx, settlePoll) {
-				return nil
-			}
+		if !r.awaitSettled(ctx) {
+			return nil
 		}
 		return loop(ctx)
 	}
+}
+
+// awaitSettled returns when no restore is open; false if ctx has ended first.
+func (r *reign) awaitSettled(ctx context.Context) bool {
+	for fsm.OpenRestore(r.cfg.Replica.View()) != nil {
+		if !pause(ctx, settlePoll) {
+			return false
+		}
+	}
+	return true
 }
