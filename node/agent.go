@@ -148,6 +148,7 @@ type Agent struct {
 	attempts map[attemptKey]*attempt
 	control  control
 	rollback rollback
+	restore  restoreState
 	lease    *lease.Lease
 	// leaseTimer fires when the lease ends; nil before the first grant.
 	leaseTimer *time.Timer
@@ -183,6 +184,8 @@ type attempt struct {
 	steps  map[uint32]*step
 	// admitted is the order with which it came, until it is started; nil if that was in an earlier life of the agent.
 	admitted *nodev1.DesiredAttempt
+	// started is the order with which it was started; nil if that was in an earlier life of the agent.
+	started *nodev1.DesiredAttempt
 	// reaping: a goroutine makes sure that nothing is left.
 	reaping bool
 	// ended: an order to end it was seen, or a later placement.

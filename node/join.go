@@ -61,6 +61,7 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	if membership.CompareRevisions(res.GetRevision(), c.seen) > 0 {
 		c.seen = res.GetRevision()
 	}
+	a.beginRunLog(res.GetRevision(), a.members.Record().GetName() == "" && a.highest == 0 && len(a.attempts) == 0)
 	a.noteIncarnation(a.members.Apply(membership.Response{
 		Address: admission.Address, ClusterName: c.cluster, Position: res.GetPosition(), Members: res.GetMembers(),
 	}))

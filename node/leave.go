@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/runlog"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 )
@@ -40,7 +41,7 @@ func Leave(dir string) error {
 	}
 	// The cluster goes last: an interrupted call leaves the node in its old cluster.
 	for _, name := range []string{
-		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, gpuwatch.DrainedFile, WitnessFile,
+		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, runlog.File, gpuwatch.DrainedFile, WitnessFile,
 		membership.PositionFile, membership.ClusterFile,
 	} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {

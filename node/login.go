@@ -10,6 +10,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/wake"
@@ -92,7 +93,15 @@ func (a *LoginAgent) refreshMembers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.members.Apply(membership.Response{ClusterName: cluster.GetConfiguration().GetClusterName(), Members: cluster.GetMembers()})
+	// A login host is not told of restores, so it takes every new incarnation for one.
+	revision := cluster.GetInfo().GetRevision()
+	if err := a.members.CheckIncarnation(revision.GetIncarnation()); err != nil {
+		return err
+	}
+	a.members.Apply(membership.Response{
+		ClusterName: cluster.GetConfiguration().GetClusterName(), Members: cluster.GetMembers(),
+		Position: &logv1.Position{Revision: revision, RestoredIncarnation: revision.GetIncarnation()},
+	})
 	a.members.Save()
 	return nil
 }
@@ -101,6 +110,9 @@ func (a *LoginAgent) refreshMembers(ctx context.Context) error {
 func (a *LoginAgent) Cluster() (name string, controllers []string) {
 	return a.members.Record().GetName(), a.members.Controllers()
 }
+
+// RestoredIncarnation returns the lowest incarnation of a controller that commands may use.
+func (a *LoginAgent) RestoredIncarnation() uint64 { return a.members.Record().GetRestoredIncarnation() }
 
 // Close releases the directory.
 func (a *LoginAgent) Close() error { return a.lock.Close() }

@@ -106,6 +106,7 @@ func (a *Agent) open() error {
 	if a.identity, err = loadIdentity(dir, a.cfg.BootID); err != nil {
 		return err
 	}
+	a.interruptRunLogAfterReboot()
 	if a.journal, err = openJournal(a.reportsDir(), a.log); err != nil {
 		return err
 	}

@@ -52,9 +52,12 @@ func (a *Agent) noteIncarnation(before, now *logv1.Position) {
 	if before.GetRevision() == nil || now.GetRevision().GetIncarnation() <= before.GetRevision().GetIncarnation() {
 		return
 	}
-	a.log.Warn("the controllers' state was rolled back; jobs that are missing from it will be terminated",
-		"seen_index", before.GetRevision().GetIndex(), "seen_job_id", before.GetLastJobId(), "incarnation", now.GetRevision().GetIncarnation())
-	a.rollback = rollback{since: time.Now()}
+	a.rollback = rollback{}
+	if !a.noteRestore(before, now) {
+		a.log.Warn("the controllers' state was rolled back; jobs that are missing from it will be terminated",
+			"seen_index", before.GetRevision().GetIndex(), "seen_job_id", before.GetLastJobId(), "incarnation", now.GetRevision().GetIncarnation())
+		a.rollback.since = time.Now()
+	}
 	for _, at := range a.attempts {
 		at.settled = a.boot() // the exits of steps are reported again before an attempt is reported gone
 	}
@@ -69,15 +72,7 @@ func (a *Agent) isBeforeRollback(key attemptKey) bool {
 // controllers may have lost the notice and that step, so the script's end has to say it. a.mu is held.
 func (a *Agent) wasSignalledBeforeRollback(key attemptKey) bool {
 	at := a.attempts[key]
-	if at == nil || !a.isBeforeRollback(key) {
-		return false
-	}
-	for _, s := range at.steps {
-		if graceSignalled(s.final) {
-			return true
-		}
-	}
-	return false
+	return at != nil && a.isBeforeRollback(key) && at.wasGraceSignalled()
 }
 
 // orders are what the controllers desire, and the ends of lost work. a.mu is held.
@@ -85,6 +80,9 @@ func (a *Agent) orders() []*nodev1.DesiredAttempt {
 	desired := a.control.desired
 	if holds := a.control.holds; holds != nil {
 		a.rollback.incarnation = holds.GetIncarnation()
+	}
+	if a.restore.open != nil {
+		return a.ordersDuringRestore(desired)
 	}
 	if a.rollback.incarnation <= 1 {
 		return desired

@@ -30,6 +30,7 @@ func (a *Agent) sweepIfDue() {
 		sizes[i] = retention.Item{Age: item.age, Bytes: item.diskUsage()}
 	}
 	expired := finished[:a.retention.Excess(sizes)]
+	a.logForgotten(expired)
 	for _, item := range expired {
 		a.forget(item)
 	}

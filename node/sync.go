@@ -82,6 +82,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 		Findings:  a.prober.Findings(),
 		PeerBook:  a.peerBook.Peers().GetVersion(),
 	}
+	req.Inventory = a.inventoryIfDue()
 	a.health.addTo(req)
 	req.HostAccess = a.hostAccess.version()
 	sent := sentSync{address: address, joins: c.joins}
@@ -132,6 +133,9 @@ func (a *Agent) expectsPreparedStep(desired []*nodev1.DesiredAttempt) bool {
 func (a *Agent) applySync(sent sentSync, res *nodev1.SyncResponse) (idle bool) {
 	if a.handover.Superseded() {
 		return true // the response may be as old as the hang; the next agent asks again
+	}
+	if res.GetRevision() != nil && a.members.CheckIncarnation(res.GetRevision().GetIncarnation()) != nil {
+		return true // a late response of a controller that a restore has replaced
 	}
 	acknowledged := a.acknowledge(min(res.GetAcknowledged(), sent.lastReport))
 	a.mu.Lock()
@@ -189,6 +193,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	c.seen = revision
 	a.hostAccess.update(res.GetHostAccess())
 	if !wasOvertaken(res) {
+		a.followRestore(res.GetRestore())
 		a.health.retest.SetWanted(res.GetTestWanted())
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended
 			a.health.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())

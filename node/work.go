@@ -100,7 +100,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 	case ActionAdmit:
 		a.admit(key, action.Order)
 	case ActionBegin:
-		at.record.StartBootNs, at.admitted = int64(a.boot()), nil
+		at.record.StartBootNs, at.admitted, at.started = int64(a.boot()), nil, action.Order
 		a.records.saveAttempt(at)
 		a.touch()
 	case ActionPrepare:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
@@ -17,6 +18,9 @@ import (
 type book struct {
 	k    *Keeper
 	news chan struct{}
+
+	// retell makes the next look forget what was told.
+	retell atomic.Bool
 
 	// Guarded by Keeper.mu.
 	now  Attempt
@@ -111,6 +115,9 @@ func (b *book) lookNow(ctx context.Context, a Attempt) {
 // look tells what is new or has changed since the last look. Looking is bounded by limited, telling by ctx only: the journal is a local file.
 func (b *book) look(ctx, limited context.Context, a Attempt, last bool) error {
 	found, err := b.scan(limited, a, !last)
+	if b.retell.Swap(false) {
+		clear(b.known)
+	}
 	return errors.Join(err, b.tell(ctx, a, b.changes(found, time.Now(), last)))
 }
 

@@ -249,6 +249,15 @@ func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
 	return ctx.Err() == nil
 }
 
+// Retell has every checkpoint of the running attempts reported again at the next scan, because the controllers have lost reports.
+func (k *Keeper) Retell() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, b := range k.books {
+		b.retell.Store(true)
+	}
+}
+
 // Forget drops what is remembered of an attempt, once it is reported as reaped.
 func (k *Keeper) Forget(name string) {
 	k.mu.Lock()

@@ -120,6 +120,7 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 		lookups:   rpc.NewSlots(maxOperatorLookups, maxOperatorLookups/4),
 		launchers: &launchers{host: host, log: log, of: map[stepKey]*launcher{}}})
 	nodev1connect.RegisterPeerServiceHandler(server, &peerService{host, host.Status().GetNode()})
+	registerMembership(server, host)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes), rpc.BoundedDecoding())
 	return mux

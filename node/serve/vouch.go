@@ -104,6 +104,9 @@ func (v *vouchService) Vouch(ctx context.Context, _ *nodev1.VouchRequest) (*node
 	}
 	cluster, controllers := v.host.Cluster()
 	answer := &nodev1.VouchResponse{Expires: expires, Controllers: controllers, CaPem: v.caPEM, ClusterName: cluster, Node: v.node}
+	if witness, ok := v.host.(restoreWitness); ok {
+		answer.RestoredIncarnation = witness.RestoredIncarnation()
+	}
 	for audience, token := range map[nodev1.TokenAudience]*string{
 		nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS: &answer.Token,
 		nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS:      &answer.AgentToken,

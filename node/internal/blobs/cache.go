@@ -24,6 +24,9 @@ type entry struct {
 	data []byte
 }
 
+// Peek returns a blob if it is in the cache.
+func (c *Cache) Peek(hash string) ([]byte, bool) { return c.get(hash) }
+
 func (c *Cache) get(hash string) ([]byte, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,6 +17,7 @@ import (
 // Reasons in the refusals of controllers.
 const (
 	reasonWrongCluster = "WRONG_CLUSTER"
+	reasonSuperseded   = "SUPERSEDED"
 	reasonUnknownField = "UNKNOWN_FIELD"
 	reasonNameTaken    = "NODE_NAME_TAKEN"
 	reasonNotYourNode  = "NOT_YOUR_NODE"

@@ -95,10 +95,13 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 		var foreign error
 		if err == nil && !res.GetAgain() {
 			foreign = c.cfg.Members.CheckCluster(res)
+			err = foreign
 			if foreign == nil {
+				err = c.checkNotSuperseded(address, res)
+			}
+			if err == nil {
 				return Admission{Address: address, Response: res}, nil
 			}
-			err = foreign
 		}
 		if ctx.Err() != nil {
 			return Admission{}, ctx.Err()
@@ -106,6 +109,9 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 		refusal := c.cfg.Refusal(err)
 		if refusal.GetReason() == reasonUnknownField && j.dropNewField(address, req) {
 			continue
+		}
+		if refusal.GetReason() == reasonSuperseded {
+			c.cfg.Members.MarkSuperseded(address, err)
 		}
 		if refusal.GetReason() == reasonWrongCluster {
 			foreign = errors.New(refusal.GetSentence())
@@ -126,6 +132,15 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 			return Admission{}, ctx.Err()
 		}
 	}
+}
+
+// checkNotSuperseded refuses an admission by a replaced controller that is too old to notice that itself.
+func (c *Client) checkNotSuperseded(address string, res *nodev1.JoinResponse) error {
+	err := c.cfg.Members.CheckIncarnation(res.GetRevision().GetIncarnation())
+	if err != nil {
+		c.cfg.Members.MarkSuperseded(address, err)
+	}
+	return err
 }
 
 // callJoin calls one controller, directly and then, if that may help, through the relay.

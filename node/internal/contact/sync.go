@@ -269,6 +269,8 @@ func (l *syncLoop) noteRefusal(address string, err error) {
 	case reasonWrongCluster:
 		// Even if all controllers are foreign, work goes on: the node's own may return.
 		_ = l.cfg.Members.MarkForeign(address, errors.New(refusal.GetSentence()))
+	case reasonSuperseded:
+		l.cfg.Members.MarkSuperseded(address, errors.New(refusal.GetSentence()))
 	case reasonUnknownField:
 		l.cfg.Members.MarkLegacy(address)
 	}

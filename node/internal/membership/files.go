@@ -58,6 +58,9 @@ func Load(cfg Config) (*Membership, error) {
 		return nil, err
 	}
 	position := readPosition(cfg.Dir, record.GetId())
+	if position != nil { // the record is written durably, the position is not
+		position.RestoredIncarnation = max(position.RestoredIncarnation, record.GetRestoredIncarnation())
+	}
 	addresses := slices.Clone(cfg.Addresses)
 	for _, address := range record.GetControllers() {
 		if !slices.Contains(addresses, address) {

@@ -144,7 +144,7 @@ func (m *Membership) Apply(res Response) (before, after *logv1.Position) {
 	delete(m.foreign, res.Address)
 	before = m.position
 	m.advancePosition(res.Position)
-	if len(res.Members) > 0 || wasForeign || m.record.GetId() != m.position.GetClusterId() {
+	if len(res.Members) > 0 || wasForeign || m.isRecordBehindPosition() {
 		m.replaceRecord(res)
 	}
 	return before, m.position
@@ -162,6 +162,13 @@ func (m *Membership) advancePosition(position *logv1.Position) {
 	}
 }
 
+// isRecordBehindPosition reports whether the position has news that must be kept durably. m.mu is held.
+func (m *Membership) isRecordBehindPosition() bool {
+	return m.record.GetId() != m.position.GetClusterId() ||
+		m.record.GetRestoredIncarnation() < m.position.GetRestoredIncarnation() ||
+		m.record.GetLastNodeNumber() < m.position.GetLastNodeNumber()
+}
+
 // replaceRecord rebuilds the record from the current position and addresses. m.mu is held.
 func (m *Membership) replaceRecord(res Response) {
 	memberIDs := m.record.GetMemberIds()
@@ -172,7 +179,11 @@ func (m *Membership) replaceRecord(res Response) {
 		}
 		slices.Sort(memberIDs)
 	}
-	m.record = &nodev1.ClusterRecord{Id: m.position.GetClusterId(), Name: res.ClusterName, Controllers: m.addresses, MemberIds: memberIDs}
+	m.record = &nodev1.ClusterRecord{
+		Id: m.position.GetClusterId(), Name: res.ClusterName, Controllers: m.addresses, MemberIds: memberIDs,
+		RestoredIncarnation: max(m.record.GetRestoredIncarnation(), m.position.GetRestoredIncarnation()),
+		LastNodeNumber:      max(m.record.GetLastNodeNumber(), m.position.GetLastNodeNumber()),
+	}
 	m.dirty.Notify()
 	m.publishControllers()
 }
