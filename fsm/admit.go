@@ -20,26 +20,6 @@ import (
 // AccountsChanged returns when accounts, users or qualities of service were changed last; nil if never.
 func AccountsChanged(v *View) *apiv1.Revision { return accounts.Changed(v) }
 
-// changeAccounts changes accounts, users and qualities of service: all of it or nothing.
-func (m *Machine) changeAccounts(r *apiv1.ChangeAccountsRequest) *logv1.Result {
-	if changed := AccountsChanged(&m.s.View); r.GetExpected() != nil && CompareRevisions(r.Expected, changed) != 0 {
-		return refused(refuse("ACCOUNTS_CHANGED", "accounts", "the accounts were changed meanwhile; read them again and repeat the change"))
-	}
-	put, gone, refusal := accounts.Change(&m.s.View, r)
-	if refusal != nil {
-		return refused(refusal)
-	}
-	for _, e := range put {
-		e.Revision = m.rev
-		m.s.PutEntry(e)
-	}
-	for _, key := range gone {
-		m.s.RemoveEntry(key)
-	}
-	m.s.CountAccounts()
-	return &logv1.Result{}
-}
-
 // enrol fills in the account and the quality of service that a job did not name.
 func (m *Machine) enrol(spec *apiv1.JobSpec, p *apiv1.Principal) {
 	if m.s.Level() < level.Accounts || spec == nil {

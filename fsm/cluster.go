@@ -41,6 +41,7 @@ func (m *Machine) bootstrap(b *logv1.Bootstrap) *logv1.Result {
 	}
 	m.s.Begin(clusterID, m.cmd.Level, b.JobIdsAbove, m.rev)
 	if b.Configuration != nil {
+		b.Configuration.Version = "" // A printed file has one; it is never stored.
 		if err := m.s.Configure(b.Configuration, m.rev); err != nil {
 			panic("fsm: checked configuration: " + err.Error()) // checkConfiguration expanded the same lists
 		}
@@ -174,21 +175,6 @@ func validName(name string) bool {
 		}
 	}
 	return true
-}
-
-// configure replaces the configuration. Jobs that run, or wait in a partition that is gone, stay as they are.
-func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
-	if c.Expected != nil && CompareRevisions(c.Expected, m.s.ConfigurationRevision()) != 0 {
-		return refused(refuse("CONFIGURATION_CHANGED", "cluster",
-			"the configuration was changed meanwhile; read it again and repeat the change"))
-	}
-	if refusal := CheckConfiguration(c.Configuration); refusal != nil {
-		return refused(refusal)
-	}
-	if err := m.s.Configure(c.Configuration, m.rev); err != nil {
-		panic("fsm: checked configuration: " + err.Error()) // CheckConfiguration expanded the same lists
-	}
-	return &logv1.Result{}
 }
 
 // announceMember records what a controller supports, or forgets it.

@@ -82,6 +82,10 @@ var table = map[string]Rule{
 	apiv1connect.PlanServiceTryJobProcedure:     users,
 	apiv1connect.PlanServicePlanDrainProcedure:  anybody,
 
+	apiv1connect.ConfigurationServiceGetConfigurationProcedure: anybody,
+	apiv1connect.ConfigurationServiceApplyConfigurationProcedure: {Kinds: []apiv1.PrincipalKind{user}, Operator: true,
+		Finer: "only an admin may change the configuration or a user's admin level"},
+
 	apiv1connect.ClusterServiceListNodesProcedure:    anybody,
 	apiv1connect.ClusterServiceUpdateNodesProcedure:  operators,
 	apiv1connect.ClusterServiceGetClusterProcedure:   anybody,

@@ -41,6 +41,8 @@ type catalogue struct {
 	users    map[string]*apiv1.User
 	qos      map[string]*apiv1.Qos
 	members  map[string][]string // accounts of each user, by name
+
+	partitions []*apiv1.Partition
 }
 
 // Changed returns when accounts, users or qualities of service were changed last; nil if never. Each change stores the root account again.
@@ -50,7 +52,13 @@ func Changed(v *state.View) *apiv1.Revision {
 
 // Change returns what a request puts into the catalogue and removes from it, or why it is refused. The revisions of the entries are not set.
 func Change(v *state.View, r *apiv1.ChangeAccountsRequest) (put []*logv1.Entry, gone []string, refusal *apiv1.ErrorDetail) {
+	return ChangeWith(v, r, v.Configuration().GetPartitions())
+}
+
+// ChangeWith is Change for a request that takes effect together with other partitions.
+func ChangeWith(v *state.View, r *apiv1.ChangeAccountsRequest, partitions []*apiv1.Partition) (put []*logv1.Entry, gone []string, refusal *apiv1.ErrorDetail) {
 	c := read(v)
+	c.partitions = partitions
 	if refusal = c.change(r); refusal != nil {
 		return nil, nil, refusal
 	}
@@ -316,7 +324,7 @@ func (c *catalogue) checkGone() *apiv1.ErrorDetail {
 		if jobs := inUse(tally.Qos, name, ""); jobs > 0 {
 			return refuse("ACCOUNT_IN_USE", e.Key, "%d jobs that wait or run have quality of service %s; cancel them, or wait for them, before it is removed", jobs, name)
 		}
-		for _, p := range c.v.Configuration().GetPartitions() {
+		for _, p := range c.partitions {
 			if p.Qos == name {
 				return refuse("ACCOUNT_IN_USE", e.Key, "partition %s has quality of service %s; change the partition first", p.Name, name)
 			}

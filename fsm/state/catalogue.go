@@ -25,10 +25,11 @@ const (
 	EntryJoinToken
 	EntryHostPolicy
 	EntryBackups
+	EntryHistory
 	entryKinds
 )
 
-var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation", "host", "jointoken", "hostpolicy", "backups"}
+var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation", "host", "jointoken", "hostpolicy", "backups", "history"}
 
 // String returns the kind as it is written in keys.
 func (k EntryKind) String() string { return entryNames[k] }
@@ -125,6 +126,8 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryHostPolicy
 	case *logv1.Entry_Backups:
 		return EntryBackups
+	case *logv1.Entry_ConfigurationHistory:
+		return EntryHistory
 	default:
 		return entryKinds
 	}

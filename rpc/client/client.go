@@ -184,6 +184,11 @@ func (c *Client) Accounts() apiv1connect.AccountServiceClient { return c.account
 // Reservations returns the service of reservations; calls go to the leader where it is known.
 func (c *Client) Reservations() apiv1connect.ReservationServiceClient { return c.reservations }
 
+// Configuration returns the service for cluster files.
+func (c *Client) Configuration() apiv1connect.ConfigurationServiceClient {
+	return apiv1connect.NewConfigurationServiceClient(connect.NewClient(c.balance))
+}
+
 // Plan returns the service that answers from the present plan; calls go to the leader where it is known.
 func (c *Client) Plan() apiv1connect.PlanServiceClient { return c.plan }
 

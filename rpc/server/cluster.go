@@ -89,23 +89,22 @@ func (s clusterService) Configure(ctx context.Context, request *apiv1.ConfigureR
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, nil)
+	change, err := changeOf(request.Configuration, request.Expected, nil)
 	if err != nil {
 		return nil, err
 	}
-	mistyped, warnings := fsm.CheckPartitionLists(view, request.Configuration)
-	if mistyped != nil {
-		return nil, rpc.FromDetail(mistyped)
-	}
-	command.Op = &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: request.Configuration, Expected: request.Expected}}
-	result, err := s.propose(ctx, command, false)
+	outcome, err := s.changeConfiguration(ctx, command, change, false)
 	if err != nil {
 		return nil, err
 	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
+	response := &apiv1.ConfigureResponse{Revision: outcome.Revision}
+	for _, warning := range outcome.Warnings {
+		response.Warnings = append(response.Warnings, warning.Sentence)
 	}
-	return &apiv1.ConfigureResponse{Revision: result.Revision, Warnings: warnings}, nil
+	for _, jobs := range outcome.Affected {
+		response.Warnings = append(response.Warnings, rpc.DescribeAffected(jobs))
+	}
+	return response, nil
 }
 
 // GetCluster describes the cluster. Members that do not answer in time have no applied index.

@@ -196,6 +196,7 @@ func (s *Server) routes() http.Handler {
 	apiv1connect.RegisterAccountServiceHandler(services, accountService{s})
 	apiv1connect.RegisterReservationServiceHandler(services, reservationService{s})
 	apiv1connect.RegisterBackupServiceHandler(services, newBackupService(s))
+	apiv1connect.RegisterConfigurationServiceHandler(services, configurationService{s})
 	apiv1connect.RegisterPlanServiceHandler(services, planService{s})
 	apiv1connect.RegisterNodeAdminServiceHandler(services, nodeAdminService{s})
 	nodev1connect.RegisterAgentServiceHandler(services, agentService{s})

@@ -20,6 +20,10 @@ import (
 // whose MaxNodes is below --nodes, nodes of different profiles, and --switches. While a partition names nodes that have never
 // registered, their size is unknown, and only the number of nodes and the request itself are checked.
 func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	return c.fit.checkJob(v, spec, owner)
+}
+
+func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
 	if v.NodeCount() == 0 {
 		return nil
 	}
@@ -35,7 +39,7 @@ func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Princi
 				resources: spec.Resources, request: job.Request, partition: partition, reservation: reservation,
 				limits: jobLimits(v, draft, partition),
 			}
-			why := c.fit.check(v, &query)
+			why := f.check(v, &query)
 			if why == nil && len(job.Partitions) > 1 {
 				why = checkMaxTime(v.Partition(partition), job.TimeLimitS)
 			}

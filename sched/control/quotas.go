@@ -67,7 +67,11 @@ func quotasOf(v *fsm.View, j *apiv1.Job, partitions []string) iter.Seq2[quota.Qu
 			}
 		}
 		for _, l := range j.Spec.Resources.GetLicenses() {
-			if q, found := quota.Licence(v, l.Name); found && !yield(q, sched.Draw{Quota: q.Name, Units: uint64(l.Count)}) {
+			q, found := quota.Licence(v, l.Name)
+			if !found { // It was removed, and has no units. Apply would refuse every placement.
+				q = quota.Quota{Name: "licence " + l.Name, Key: tally.Key{Kind: tally.License, Name: l.Name}}
+			}
+			if !yield(q, sched.Draw{Quota: q.Name, Units: uint64(l.Count)}) {
 				return
 			}
 		}

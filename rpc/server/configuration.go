@@ -1,0 +1,208 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/sched/control"
+)
+
+const (
+	// maxChangeBytes leaves room for the command's envelope in a log entry of 256 KiB.
+	maxChangeBytes = 255 << 10
+	// maxConfigurationWarnings bounds the warnings of one answer, as for access lists.
+	maxConfigurationWarnings = 50
+)
+
+// configurationService is apiv1connect.ConfigurationServiceHandler.
+type configurationService struct{ *Server }
+
+// GetConfiguration returns the configuration and the accounts at one revision.
+func (s configurationService) GetConfiguration(ctx context.Context, request *apiv1.GetConfigurationRequest) (*apiv1.GetConfigurationResponse, error) {
+	view, err := s.view(ctx, request.Read)
+	if err != nil {
+		return nil, err
+	}
+	response := &apiv1.GetConfigurationResponse{
+		Configuration:         view.Configuration(),
+		ConfigurationRevision: view.ConfigurationRevision(),
+		AccountsRevision:      fsm.AccountsChanged(view),
+		History:               fsm.ConfigurationHistory(view),
+		Info:                  s.info(view),
+	}
+	for e := range view.Entries(state.EntryAccount) {
+		response.Accounts = append(response.Accounts, e.GetAccount())
+	}
+	for e := range view.Entries(state.EntryUser) {
+		response.Users = append(response.Users, e.GetUser())
+	}
+	for e := range view.Entries(state.EntryQos) {
+		response.Qos = append(response.Qos, e.GetQos())
+	}
+	return response, nil
+}
+
+// ApplyConfiguration makes all of a change or none of it.
+func (s configurationService) ApplyConfiguration(ctx context.Context, request *apiv1.ApplyConfigurationRequest) (*apiv1.ApplyConfigurationResponse, error) {
+	change, err := changeOf(request.Configuration, request.Expected, request.Accounts)
+	if err != nil {
+		return nil, err
+	}
+	if request.DryRun {
+		if err := known(request); err != nil {
+			return nil, err
+		}
+		if err := printable(request); err != nil {
+			return nil, err
+		}
+		return s.changeConfiguration(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx)}, change, true)
+	}
+	if change.Configuration == nil && change.Accounts == nil {
+		return nil, malformed("configuration", "the request has neither a configuration nor accounts")
+	}
+	command, err := accept(ctx, request.RequestId, request)
+	if err != nil {
+		return nil, err
+	}
+	return s.changeConfiguration(ctx, command, change, false)
+}
+
+// changeOf takes out of a request what must not reach the log.
+func changeOf(configuration *apiv1.Configuration, expected *apiv1.Revision, accounts *apiv1.ChangeAccountsRequest) (*logv1.Configure, error) {
+	change := proto.CloneOf(&logv1.Configure{Configuration: configuration, Expected: expected, Accounts: accounts})
+	if accounts != nil {
+		change.Accounts.RequestId = ""
+	}
+	if configuration.GetVersion() == "" {
+		return change, nil
+	}
+	version, err := fsm.ParseRevision(configuration.Version)
+	if err != nil {
+		return nil, malformed("version", "version: %v; keep the printed value, or remove it", err)
+	}
+	change.Configuration.Version = ""
+	if expected == nil {
+		change.Expected = version
+	}
+	return change, nil
+}
+
+// changeConfiguration previews a change, and unless it is a dry run proposes it. command has no operation yet.
+func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command, change *logv1.Configure, dryRun bool) (*apiv1.ApplyConfigurationResponse, error) {
+	view, err := s.view(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	command.Op = &logv1.Command_Configure{Configure: change}
+	if change.Configuration == nil {
+		command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: change.Accounts}}
+	}
+	if err := checkProposable(view, command, change, dryRun); err != nil {
+		return nil, err
+	}
+	response := &apiv1.ApplyConfigurationResponse{}
+	after, refusal := fsm.Preview(view, change)
+	if refusal == nil {
+		response.Warnings = configurationWarnings(view, after)
+		response.Affected = control.AffectedJobs(view, after)
+	} else {
+		after = view
+	}
+	if mistyped, _ := fsm.CheckPartitionLists(after, change.Configuration); mistyped != nil {
+		return nil, rpc.FromDetail(mistyped)
+	}
+	if !dryRun {
+		// The preview's refusal does not count: a repeated request looks stale, and Apply remembers its answer.
+		result, err := s.propose(ctx, command, false)
+		if err != nil {
+			return nil, err
+		}
+		refusal, response.Revision = result.Refusal, result.Revision
+	}
+	if refusal != nil {
+		return nil, rpc.FromDetail(s.explainConflict(ctx, refusal, change))
+	}
+	return response, nil
+}
+
+// checkProposable checks the caller's role, the feature level and the size, which a preview does not.
+func checkProposable(view *fsm.View, command *logv1.Command, change *logv1.Configure, dryRun bool) error {
+	if refusal := fsm.CheckRole(view, command); refusal != nil {
+		return rpc.FromDetail(refusal)
+	}
+	const raise = `raise it with "muster cluster upgrade finalize"`
+	if change.Configuration != nil && change.Accounts != nil && view.Level() < level.AtomicConfiguration {
+		return rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
+			"changing the configuration and the accounts at once needs feature level %d, and the cluster is at level %d; "+
+				"apply qos, accounts and users from a file of their own, or %s", level.AtomicConfiguration, view.Level(), raise))
+	}
+	if proto.Size(change) > maxChangeBytes {
+		return rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, "configuration", fmt.Sprintf(
+			"the change has %d KiB, and at most %d KiB are applied at once; apply the accounts in several files",
+			proto.Size(change)>>10, maxChangeBytes>>10))
+	}
+	isEmpty := change.Configuration == nil && change.Accounts == nil
+	if needed := fsm.LevelOf(command); dryRun && !isEmpty && needed > view.Level() {
+		return rpc.Refuse(connect.CodeFailedPrecondition, "LEVEL_TOO_LOW", "cluster", fmt.Sprintf(
+			"the change needs feature level %d, and the cluster is at level %d; %s", needed, view.Level(), raise))
+	}
+	return nil
+}
+
+// explainConflict adds to the refusal of a stale change what was changed meanwhile.
+func (s *Server) explainConflict(ctx context.Context, refusal *apiv1.ErrorDetail, change *logv1.Configure) *apiv1.ErrorDetail {
+	var since *apiv1.Revision
+	switch refusal.Reason {
+	case "CONFIGURATION_CHANGED":
+		since = change.Expected
+	case "ACCOUNTS_CHANGED":
+		since = change.Accounts.GetExpected()
+	default:
+		return refusal
+	}
+	view, err := s.view(ctx, nil)
+	if err != nil {
+		return refusal
+	}
+	explained := proto.CloneOf(refusal)
+	explained.Sentence += ". Changes since: " + strings.Join(fsm.DescribeChanges(fsm.ConfigurationHistory(view), since), "; ")
+	return explained
+}
+
+// configurationWarnings names what is probably a mistake in the state after a change, and what the change may do to running jobs.
+func configurationWarnings(before, after *fsm.View) []*apiv1.ErrorDetail {
+	var warnings []*apiv1.ErrorDetail
+	warn := func(subject, message string) {
+		if len(warnings) < maxConfigurationWarnings {
+			warnings = append(warnings, &apiv1.ErrorDetail{Subject: subject, Sentence: message})
+		}
+	}
+	settings := after.Configuration().GetSettings()
+	for _, p := range after.Configuration().GetPartitions() {
+		_, messages := fsm.CheckPartitionLists(after, &apiv1.Configuration{Partitions: []*apiv1.Partition{p}, Settings: settings})
+		for _, message := range messages {
+			warn("partition "+p.Name, message)
+		}
+		if p.Nodes != state.AllNodes && after.PartitionNodes(p.Name).Len() == 0 {
+			warn("partition "+p.Name, fmt.Sprintf("partition %s has no nodes: %.100q matches no known node", p.Name, p.Nodes))
+		}
+	}
+	for _, check := range settings.GetHealthChecks() {
+		isKnown := slices.ContainsFunc(before.Settings().GetHealthChecks(), func(old *apiv1.HealthCheck) bool { return proto.Equal(old, check) })
+		if check.EndsWork && !isKnown {
+			warn("settings.health_checks", fmt.Sprintf("health check %s has ends_work: it ends the running jobs of every node on which it fails", check.Name))
+		}
+	}
+	return warnings
+}
