@@ -1,0 +1,128 @@
+package slurmimport
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Kind says what became of a line.
+type Kind string
+
+// Kinds of notes.
+const (
+	// NotCarried: the cluster will not behave as the line says.
+	NotCarried Kind = "not-carried"
+	// Changed: the line was carried over, with a difference.
+	Changed Kind = "changed"
+	// Default: the files do not mention something for which Muster's default differs from Slurm's.
+	Default Kind = "default"
+	// NotNeeded: the line configures something that Muster does by itself, or has no effect in Slurm.
+	NotNeeded Kind = "not-needed"
+)
+
+// Kinds lists the kinds, the most important first.
+var Kinds = []Kind{NotCarried, Changed, Default, NotNeeded}
+
+// Note explains one key that was not carried over exactly.
+type Note struct {
+	Kind Kind   `json:"kind"`
+	File string `json:"file"`
+	// Line is 0 for a note about a whole file or a default.
+	Line int    `json:"line"`
+	Key  string `json:"key"`
+	// Value is empty where it does not matter, and where it may be a secret.
+	Value  string `json:"value"`
+	Reason string `json:"reason"`
+}
+
+// note records a note once, although a DEFAULT line may be met many times.
+func (im *importer) note(kind Kind, f *field, format string, args ...any) {
+	f.taken = true
+	note := Note{Kind: kind, File: f.file, Line: f.line, Key: f.key, Value: f.value, Reason: fmt.Sprintf(format, args...)}
+	if kind == NotNeeded || strings.Contains(strings.ToLower(f.key), "pass") {
+		note.Value = ""
+	}
+	if !im.noted[note] {
+		im.noted[note] = true
+		im.notes = append(im.notes, note)
+	}
+}
+
+func (im *importer) noteAll(kind Kind, s statement, reason string) {
+	for _, f := range s {
+		f.taken = true
+	}
+	im.note(kind, s[0], "%s", reason)
+}
+
+// noteUntaken explains every field that no converter took.
+func (im *importer) noteUntaken() {
+	for _, f := range im.fields {
+		if f.taken {
+			continue
+		}
+		rule := ruleFor(f)
+		isNeutral := f.value == "" || slices.Contains(strings.Fields(rule.neutral), strings.ToLower(f.value))
+		if isNeutral && rule.kind != NotNeeded {
+			im.note(NotNeeded, f, "Muster behaves so without a setting")
+		} else {
+			im.note(rule.kind, f, "%s", rule.reason)
+		}
+	}
+}
+
+func ruleFor(f *field) rule {
+	key := strings.ToLower(f.key)
+	for _, r := range rules[f.scope] {
+		for pattern := range strings.FieldsSeq(strings.ToLower(r.keys)) {
+			if matches, _ := path.Match(pattern, key); matches {
+				return r
+			}
+		}
+	}
+	return rule{kind: NotCarried, reason: "Muster has no equivalent, or the key is misspelt"}
+}
+
+// noteDefaults names the differences that no line shows.
+func (im *importer) noteDefaults() {
+	unset := func(key, reason string) {
+		if im.globals.find(key) == nil {
+			im.note(Default, &field{key: key}, "%s", reason)
+		}
+	}
+	c := im.cluster
+	unset("EnforcePartLimits", "Slurm queues a job that exceeds its partition's time limit; Muster refuses it")
+	unset("SlurmdTimeout", "Slurm sets a silent node DOWN after 300 s, Muster after 60 s (lost_after)")
+	unset("ReturnToService", "in Slurm a node that was DOWN stays so; in Muster it returns when its agent does")
+	unset("MaxArraySize", "Slurm allows array indexes up to 1,000, Muster up to 1,000,000 (max_array_size)")
+	unset("MaxJobCount", "Slurm allows 10,000 jobs, Muster 1,000,000 (max_active_jobs)")
+	unset("SelectType", "before 23.11 Slurm gives every job whole nodes; Muster does so only in partitions with exclusive: true")
+	if slices.ContainsFunc(c.Partitions, func(p *apiv1.Partition) bool { return p.DefaultMemoryPerCpuMb == 0 }) {
+		unset("DefMemPerCPU", "where Slurm tracks memory, a job without --mem gets all of a node's; in Muster none is allocated "+
+			"unless the partition has default_memory_per_cpu")
+	}
+	if c.Settings.Prolog != "" || c.Settings.Epilog != "" {
+		unset("PrologEpilogTimeout", "Slurm waits for ever; Muster allows 300 s (prolog_timeout), and 60 s for all of a job's preparation (prepare_timeout)")
+	}
+	if im.preemptType() != "" {
+		im.note(Default, &field{key: "GraceTime"}, "where it is unset or 0, Slurm preempts at once, and Muster after 120 s (preempt_grace)")
+	}
+	if len(c.Qos) > 0 && len(c.Accounts) > 0 {
+		im.note(Default, &field{key: "order of limits"}, "in Slurm a QOS limit overrides an association's; in Muster all limits apply")
+	}
+	if len(c.Partitions) == 0 {
+		im.note(NotCarried, &field{key: "PartitionName", file: im.sources.SlurmConf}, "no partition was converted; applying the file keeps the cluster's")
+	}
+	for _, name := range []string{"cgroup.conf", "plugstack.conf", "job_submit.lua", "job_container.conf", "oci.conf", "topology.yaml", "mpi.conf"} {
+		other := filepath.Join(im.directory, name)
+		if _, err := os.Stat(other); err == nil {
+			im.note(NotCarried, &field{key: name, file: other}, "this file is not converted")
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package slurmimport
+
+// scope is the kind of line that a field is in.
+type scope int
+
+const (
+	globalScope scope = iota
+	nodeScope
+	partitionScope
+	gresScope
+	topologyScope
+	accountScope
+)
+
+// rule explains keys that are not converted.
+type rule struct {
+	// keys are patterns for path.Match, in any case.
+	keys   string
+	kind   Kind
+	reason string
+	// neutral are the values, in lower case, with which Slurm behaves as Muster does.
+	neutral string
+}
+
+const (
+	unusedDefault = "no line uses this value"
+	offValues     = "0 no none false unlimited infinite"
+)
+
+// rules are tried in order.
+var rules = map[scope][]rule{
+	globalScope: {
+		{keys: "SlurmctldHost ControlMachine ControlAddr BackupController BackupAddr SlurmctldAddr", kind: NotNeeded,
+			reason: `controllers are set up with "muster init" and "muster join"`},
+		{keys: "Auth* CredType CryptoType JobCredential* TLS* Certmgr*", kind: NotNeeded, reason: "Muster authenticates with its own certificates"},
+		{keys: "EnforcePartLimits", kind: NotCarried, reason: "a job that exceeds its partition's time limit is always refused", neutral: "all any yes"},
+		{keys: "ReturnToService", kind: NotCarried, reason: "a node that was DOWN always returns when its agent does", neutral: "2"},
+		{keys: "SlurmctldPrimary*Prog PrologSlurmctld EpilogSlurmctld ResvProlog ResvEpilog SrunProlog SrunEpilog UnkillableStepProgram",
+			kind: NotCarried, reason: "Muster runs no such program"},
+		{keys: "Slurmctld* Slurmd* SlurmUser SlurmSched* StateSaveLocation Debug* LogTimeFormat PluginDir MessageTimeout TCPTimeout TreeWidth " +
+			"CommunicationParameters KeepAliveTime BatchStartTimeout EpilogMsgTime GetEnvTimeout GroupUpdate* CacheGroups FastSchedule " +
+			"SwitchType RoutePlugin SchedulerPort CheckpointType JobCheckpointDir MinJobAge EioTimeout TmpFS LaunchType PriorityCalcPeriod",
+			kind: NotNeeded, reason: "these keys concern Slurm's own daemons"},
+		{keys: "AccountingStor* DefaultStorage* JobAcctGather*", kind: NotNeeded, reason: "the controllers keep the accounting records"},
+		{keys: "ProctrackType TaskPlugin* GresTypes", kind: NotNeeded, reason: "the agent finds a node's devices, and confines jobs with cgroups"},
+		{keys: "JobComp*", kind: NotCarried, reason: `there is no completion log; use "muster events" or "sacct --json"`, neutral: "jobcomp/none"},
+		{keys: "AcctGather*", kind: NotCarried, reason: "energy, network and file system use are not recorded",
+			neutral: "0 acct_gather_energy/none acct_gather_profile/none acct_gather_interconnect/none acct_gather_filesystem/none"},
+		{keys: "SchedulerType", kind: NotCarried, reason: "backfill is always on", neutral: "sched/backfill"},
+		{keys: "SchedulerParameters SchedulerTimeSlice", kind: NotCarried, reason: "the scheduler has no tuning parameters and no time slicing"},
+		{keys: "SelectTypeParameters", kind: NotCarried, reason: "CPUs, and the memory that jobs ask for, are always allocated", neutral: "cr_cpu_memory cr_core_memory"},
+		{keys: "Suspend* Resume*", kind: NotCarried, reason: "Muster does not power nodes up or down", neutral: "-1 infinite"},
+		{keys: "JobSubmitPlugins CliFilterPlugins", kind: NotCarried, reason: "move the site's rules into a submit_hook"},
+		{keys: "PlugStackConfig", kind: NotCarried, reason: "SPANK plugins are not loaded"},
+		{keys: "Mail*", kind: NotCarried, reason: "Muster sends no mail"},
+		{keys: "MpiDefault", kind: NotCarried, reason: "there is no cluster-wide default; use srun --mpi or SLURM_MPI_TYPE", neutral: "none"},
+		{keys: "DefMem* MaxMem* DefCpuPerGPU", kind: NotCarried, reason: "the only memory rule is a partition's default_memory_per_cpu; use a submit_hook", neutral: offValues},
+		{keys: "PrivateData", kind: NotCarried, reason: "every user can list ALL jobs, accounts and usage", neutral: "none"},
+		{keys: "PrologFlags UsePAM", kind: NotCarried, reason: `the prolog always runs at allocation; for SSH to nodes see "muster pam-check"`, neutral: "0 no alloc"},
+		{keys: "JobContainerType", kind: NotCarried, reason: "for a private /tmp set the agents' private-tmp", neutral: "job_container/none"},
+		{keys: "PropagateResourceLimits*", kind: NotCarried, reason: "there is no cluster-wide default; use --propagate"},
+		{keys: "JobRequeue", kind: NotCarried, reason: "a batch job can be requeued unless it has --no-requeue", neutral: "1"},
+		{keys: "PriorityWeight* PriorityFlags PriorityUsageResetPeriod PrioritySiteFactor*", kind: NotCarried,
+			reason: "priority is made of age, fair share, job size, partition and QOS, and usage only decays", neutral: "0 none fair_tree"},
+		{keys: "InactiveLimit WaitTime OverTimeLimit CompleteWait KillOnBadExit DisableRootJobs TrackWCKey VSizeFactor ResvOverRun " +
+			"JobFileAppend PropagatePrioProcess", kind: NotCarried, reason: "Muster has no such setting", neutral: "0 no"},
+	},
+	nodeScope: {
+		{keys: "CPUs Procs Boards Sockets SocketsPerBoard CoresPerSocket ThreadsPerCore", kind: NotNeeded, reason: "the agent detects the CPUs"},
+		{keys: "NodeAddr BcastAddr Port", kind: NotNeeded, reason: `the agent reports its address; see "muster join --address"`},
+		{keys: "NodeHostname", kind: Changed, reason: `a node is named after its host unless it joins with "muster join --name"`},
+		{keys: "State Reason", kind: NotCarried, reason: "a node exists once its agent has joined; drain it then if need be", neutral: "unknown idle"},
+		{keys: "Weight", kind: NotCarried, reason: "nodes are chosen by best fit", neutral: "1"},
+		{keys: "TmpDisk", kind: NotCarried, reason: "local disk space is not scheduled", neutral: "0"},
+		{keys: "CoreSpecCount CpuSpecList RestrictedCoresPerGPU", kind: NotCarried, reason: "no cores are reserved for the system", neutral: "0"},
+		{keys: "Feature Features Gres RealMemory MemSpecLimit", kind: NotNeeded, reason: unusedDefault},
+	},
+	partitionScope: {
+		{keys: "AllowGroups AllocNodes", kind: NotCarried, reason: "the partition is OPEN to all groups and hosts; restrict it with allow_accounts or a submit_hook", neutral: "all"},
+		{keys: "RootOnly ReqResv DisableRootJobs", kind: NotCarried, reason: "the partition is OPEN to all jobs; restrict it with allow_accounts or a submit_hook", neutral: offValues},
+		{keys: "DenyQos", kind: NotCarried, reason: "the partition is OPEN to these QOS; list the others in allow_qos"},
+		{keys: "Hidden", kind: NotCarried, reason: "every partition is listed", neutral: offValues},
+		{keys: "LLN", kind: NotCarried, reason: "nodes are chosen by best fit", neutral: offValues},
+		{keys: "DefMemPerNode DefMemPerGPU MaxMem* DefCpuPerGPU MaxCPUsPer*", kind: NotCarried,
+			reason: "the only such rule is default_memory_per_cpu; use a submit_hook or a QOS", neutral: offValues},
+		{keys: "Suspend* Resume* PowerDownOnIdle", kind: NotCarried, reason: "Muster does not power nodes up or down", neutral: "-1 no infinite"},
+		{keys: "Exclusive* OverTimeLimit Alternate CpuBind SelectTypeParameters", kind: NotCarried, reason: "Muster has no such setting", neutral: "0 no none"},
+		{keys: "TRESBillingWeights", kind: NotNeeded, reason: unusedDefault},
+		{keys: "Nodes Default State MaxTime DefaultTime M??Nodes Shared OverSubscribe DefMemPerCPU Priority* PreemptMode GraceTime QOS AllowQos *Accounts",
+			kind: NotNeeded, reason: unusedDefault},
+	},
+	gresScope: {
+		{keys: "AutoDetect", kind: NotCarried, reason: "the agent detects only NVIDIA GPUs; see its gpu-probe", neutral: "nvml nvidia off"},
+		{keys: "Cores CPUs Links Flags", kind: NotCarried, reason: "a GRES other than a GPU has only a type, a count and files", neutral: "countonly"},
+	},
+	topologyScope: {
+		{keys: "LinkSpeed", kind: NotNeeded, reason: "Slurm does not use it either"},
+		{keys: "BlockSizes", kind: NotCarried, reason: "blocks have one level; jobs ask for sizes with --segment"},
+	},
+	accountScope: {
+		{keys: "Coordinator", kind: NotCarried, reason: "there are no coordinators; operators manage all accounts"},
+		{keys: "*WCKey*", kind: NotCarried, reason: "there are no wckeys"},
+		{keys: "Priority", kind: NotCarried, reason: "associations have no priority; use a QOS", neutral: "0"},
+		{keys: "Grp* Max* Min* UsageThres* LimitFactor", kind: NotCarried, reason: "Muster has no such limit", neutral: "-1"},
+	},
+}
