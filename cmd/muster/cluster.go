@@ -10,11 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/config"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -26,7 +24,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		Use: "status", Short: "Show the controllers, the leader, the feature level and job counts", Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return a.clusterStatus(c.Context()) },
 	}
-	c.AddCommand(status, a.membersCommand(), a.transferCommand(), a.configureCommand(), a.configurationCommand(), a.levelCommand())
+	c.AddCommand(status, a.membersCommand(), a.transferCommand(), a.configureCommand(), a.configurationCommand(), a.exportCommand(), a.levelCommand())
 	c.AddCommand(a.upgradeCommand())
 	return c
 }
@@ -238,53 +236,6 @@ func (a *app) changeMember(ctx context.Context, decide func([]*apiv1.Member) (*a
 func (a *app) printWarnings(warnings []string) {
 	for _, warning := range warnings {
 		fmt.Fprintf(a.errOut, "muster: warning: %s\n", notation.Printable(warning))
-	}
-}
-
-func (a *app) configurationCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "configuration", Short: "Print the configuration as JSON, in the format that \"configure\" reads", Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error {
-			api, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer api.Close()
-			answer, err := api.Cluster().GetCluster(c.Context(), &apiv1.GetClusterRequest{})
-			if err != nil {
-				return err
-			}
-			return a.printJSON(answer.Configuration)
-		},
-	}
-}
-
-func (a *app) configureCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "configure FILE", Short: "Replace the configuration", Args: exactlyOne("a file"),
-		Long: `Replace the cluster configuration with the JSON in FILE, in the format that "muster cluster configuration" prints.
-The change takes effect immediately and never terminates running jobs.`,
-		RunE: func(c *cobra.Command, args []string) error {
-			configuration, err := config.Load(args[0])
-			if err != nil {
-				return err
-			}
-			api, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer api.Close()
-			answer, err := api.Cluster().Configure(c.Context(), &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: configuration})
-			if err != nil {
-				return err
-			}
-			if a.json {
-				return a.printJSON(answer)
-			}
-			fmt.Fprintf(a.out, "Configuration applied at revision %s\n", formatRevision(answer.Revision))
-			a.printWarnings(answer.Warnings)
-			return nil
-		},
 	}
 }
 

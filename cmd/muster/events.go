@@ -3,13 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -45,24 +45,17 @@ With --json each line is one WatchJobsResponse.`,
 }
 
 // formatRevision and parseRevision write and read INCARNATION.INDEX.ORDINAL.
-func formatRevision(r *apiv1.Revision) string {
-	return fmt.Sprintf("%d.%d.%d", r.GetIncarnation(), r.GetIndex(), r.GetOrdinal())
-}
+func formatRevision(r *apiv1.Revision) string { return fsm.FormatRevision(r) }
 
 func parseRevision(text string) (*apiv1.Revision, error) {
 	if text == "" {
 		return nil, nil
 	}
-	parts := strings.Split(text, ".")
-	if len(parts) == 3 {
-		incarnation, err1 := strconv.ParseUint(parts[0], 10, 64)
-		index, err2 := strconv.ParseUint(parts[1], 10, 64)
-		ordinal, err3 := strconv.ParseUint(parts[2], 10, 32)
-		if err1 == nil && err2 == nil && err3 == nil {
-			return &apiv1.Revision{Incarnation: incarnation, Index: index, Ordinal: uint32(ordinal)}, nil
-		}
+	revision, err := fsm.ParseRevision(text)
+	if err != nil {
+		return nil, usagef("--after %q: use a revision as printed by muster events, for example 1.4711.0", text)
 	}
-	return nil, usagef("--after %q: use a revision as printed by muster events, for example 1.4711.0", text)
+	return revision, nil
 }
 
 // events prints changes; a stream that breaks goes on at the next controller.

@@ -1,17 +1,15 @@
 package replay
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
-	"reflect"
 
-	"google.golang.org/protobuf/encoding/protojson"
+	"go.yaml.in/yaml/v4"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/clusterfile"
 	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/textfile"
+	"github.com/muster-hpc/muster/cmd/internal/yamlproto"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched/simulate"
@@ -31,59 +29,79 @@ const (
 // group is equal nodes in a cluster file.
 type group struct {
 	// Names is a host list.
-	Names string `json:"names"`
-	CPUs  uint32 `json:"cpus"`
+	Names string
+	CPUs  uint32
 	// Memory has a unit: "512G". Empty means 1G for each CPU.
-	Memory  string `json:"memory"`
-	GPUs    uint32 `json:"gpus"`
-	GPUType string `json:"gpu_type"`
+	Memory  string
+	GPUs    uint32
+	GPUType string
 	// Block, Switches, Features and Profile are as agents report them.
-	Block    string   `json:"block"`
-	Switches string   `json:"switches"`
-	Features []string `json:"features"`
-	Profile  []string `json:"profile"`
+	Block    string
+	Switches string
+	Features []string
+	Profile  []string
 }
 
-// ReadCluster reads a cluster file: a configuration, as controllers take it, with a field "nodes" besides. Without partitions there is one, "main", with
-// all nodes.
-func ReadCluster(path string) (*simulate.Cluster, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read the cluster: %w", err)
-	}
-	c, err := parseCluster(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s is not a valid cluster file: %w", path, err)
-	}
-	return c, nil
-}
+// groupKeys are the keys of a group.
+var groupKeys = []string{"names", "cpus", "memory", "gpus", "gpu_type", "block", "switches", "features", "profile"}
 
-func parseCluster(text []byte) (*simulate.Cluster, error) {
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(text, &fields); err != nil {
-		return nil, err
-	}
-	var groups []group
-	decoder := json.NewDecoder(bytes.NewReader(fields["nodes"]))
-	decoder.DisallowUnknownFields()
-	if len(fields["nodes"]) == 0 {
-		return nil, fmt.Errorf(`it has no field "nodes": write for example "nodes": [{"names": "n[1-64]", "cpus": 96, "gpus": 8}]`)
-	}
-	if err := decoder.Decode(&groups); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Type.Kind() == reflect.Uint32 {
-			return nil, fmt.Errorf("nodes: %s is a %s; write a whole number, at most %d CPUs and %d GPUs", wrong.Field, wrong.Value, maxNodeCPUs, maxNodeGPUs)
+func readGroup(d *yamlproto.Document, n *yaml.Node) group {
+	var g group
+	for _, pair := range d.Pairs(n, yamlproto.Fold) {
+		if yamlproto.IsNull(pair.Value) {
+			continue
 		}
-		return nil, fmt.Errorf("nodes: %w", err)
+		switch yamlproto.Fold(pair.Key) {
+		case "names":
+			g.Names = d.HostList(pair.Value)
+		case "cpus":
+			g.CPUs = d.Uint32(pair)
+		case "memory":
+			g.Memory = d.Text(pair.Value)
+		case "gpus":
+			g.GPUs = d.Uint32(pair)
+		case "gputype":
+			g.GPUType = d.Text(pair.Value)
+		case "block":
+			g.Block = d.Text(pair.Value)
+		case "switches":
+			g.Switches = d.Text(pair.Value)
+		case "features":
+			g.Features = d.Words(pair.Value)
+		case "profile":
+			g.Profile = d.Words(pair.Value)
+		default:
+			d.UnknownKey(pair, groupKeys)
+		}
 	}
-	delete(fields, "nodes")
-	rest, err := json.Marshal(fields)
+	return g
+}
+
+func readDocument(what, path string) (*yamlproto.Document, error) {
+	text, err := textfile.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the %s: %w", what, err)
+	}
+	return yamlproto.Parse(path, text)
+}
+
+// ReadCluster reads a cluster file in JSON or YAML: a configuration, as controllers take it, with a field "nodes" besides. Without
+// partitions there is one, "main", with all nodes.
+func ReadCluster(path string) (*simulate.Cluster, error) {
+	d, err := readDocument("cluster", path)
 	if err != nil {
 		return nil, err
 	}
 	c := &simulate.Cluster{Configuration: &apiv1.Configuration{}}
-	if err := protojson.Unmarshal(rest, c.Configuration); err != nil {
+	groups, hasNodes := d.Decode(c.Configuration, "nodes")["nodes"]
+	if err := d.Err(); err != nil {
 		return nil, err
 	}
+	if !hasNodes {
+		return nil, fmt.Errorf(`%s has no field "nodes": write for example "nodes": [{"names": "n[1-64]", "cpus": 96, "gpus": 8}]`, path)
+	}
+	c.Configuration.Version = ""
+	clusterfile.NormalizePartitions(c.Configuration.Partitions)
 	if c.Configuration.ClusterName == "" {
 		c.Configuration.ClusterName = "simulated"
 	}
@@ -91,20 +109,24 @@ func parseCluster(text []byte) (*simulate.Cluster, error) {
 		c.Configuration.Partitions = []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}}
 	}
 	gpus := 0
-	for _, g := range groups {
+	for _, item := range d.Items(groups.Value) {
+		g := readGroup(d, item)
+		if err := d.Err(); err != nil {
+			return nil, err
+		}
 		more, err := g.nodes()
 		if err != nil {
-			return nil, fmt.Errorf("nodes %q: %w", g.Names, err)
+			return nil, fmt.Errorf("%s:%d: nodes %q: %w", path, item.Line, g.Names, err)
 		}
 		if gpus += len(more) * int(g.GPUs); gpus > maxClusterGPUs {
-			return nil, fmt.Errorf("it has more than %d GPUs: simulate a smaller cluster", maxClusterGPUs)
+			return nil, fmt.Errorf("%s has more than %d GPUs: simulate a smaller cluster", path, maxClusterGPUs)
 		}
 		if c.Nodes = append(c.Nodes, more...); len(c.Nodes) > nodesMost {
-			return nil, fmt.Errorf("it has more than %d nodes", nodesMost)
+			return nil, fmt.Errorf("%s has more than %d nodes", path, nodesMost)
 		}
 	}
 	if len(c.Nodes) == 0 {
-		return nil, fmt.Errorf("it has no nodes")
+		return nil, fmt.Errorf("%s has no nodes", path)
 	}
 	return c, nil
 }
@@ -145,13 +167,14 @@ func (g *group) nodes() ([]*apiv1.NodeSpec, error) {
 
 // ReadPolicy reads a policy file, the fields of muster.api.v1.Settings, over the settings of a cluster.
 func ReadPolicy(path string, c *simulate.Cluster) error {
-	text, err := os.ReadFile(path)
+	d, err := readDocument("policy", path)
 	if err != nil {
-		return fmt.Errorf("read the policy: %w", err)
+		return err
 	}
 	policy := &apiv1.Settings{}
-	if err := protojson.Unmarshal(bytes.TrimSpace(text), policy); err != nil {
-		return fmt.Errorf("%s is not a valid policy file: %w", path, err)
+	d.Decode(policy)
+	if err := d.Err(); err != nil {
+		return err
 	}
 	if c.Configuration.Settings == nil {
 		c.Configuration.Settings = &apiv1.Settings{}

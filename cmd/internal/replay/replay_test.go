@@ -55,8 +55,9 @@ func TestWrongFilesSayWhatIsWrong(t *testing.T) {
 	cluster := `{"nodes":[{"names":"n[1-2]","cpus":4}]}`
 	for name, c := range map[string]struct{ cluster, trace, want string }{
 		"no nodes":        {`{"cluster_name":"x"}`, "", `no field "nodes"`},
-		"a field":         {`{"nodes":[{"names":"n1","cpu":4}]}`, "", `unknown field "cpu"`},
-		"a setting":       {`{"setings":{},"nodes":[{"names":"n1","cpus":4}]}`, "", `unknown field "setings"`},
+		"a field":         {`{"nodes":[{"names":"n1","cpu":4}]}`, "", `c.json:1: unknown key "cpu"; did you mean "cpus"?`},
+		"a setting":       {`{"setings":{},"nodes":[{"names":"n1","cpus":4}]}`, "", `unknown key "setings"; did you mean "settings"?`},
+		"a comma":         {"{\"nodes\": [\n{\"names\": \"n1\",,\n\"cpus\": 4}]}", "", "c.json:2: invalid syntax"},
 		"no CPUs":         {`{"nodes":[{"names":"n1"}]}`, "", "cpus is required"},
 		"too many":        {`{"nodes":[{"names":"n[1-900000]","cpus":4}]}`, "", "at most"},
 		"no run time":     {cluster, "0 sbatch -N1 x\n", `line 1: the run time is missing`},

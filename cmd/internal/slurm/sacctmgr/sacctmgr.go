@@ -2,6 +2,7 @@ package sacctmgr
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -125,41 +126,54 @@ func Run(ctx context.Context, s *session.Session) int {
 		fmt.Fprintln(s.Stderr, "Can't run this command in readonly mode.")
 		return 1
 	}
-	c := &call{s: s, options: o, request: &apiv1.ChangeAccountsRequest{}}
-	return c.run(ctx, verb, entityOf(words[1]), parse(words[2:]))
+	var code int
+	var shown string
+	err = session.RetryConflicts(ctx, func() (err error) {
+		c := &call{s: s, options: o, request: &apiv1.ChangeAccountsRequest{}}
+		code, err = c.run(ctx, verb, entityOf(words[1]), parse(words[2:]), &shown)
+		return err
+	})
+	if err != nil {
+		s.Errorf("%s", s.Sentence(err))
+	}
+	return code
 }
 
-func (c *call) run(ctx context.Context, verb, entity string, w *spec) int {
-	var err error
+// run reads the accounts and sends one change. It prints every error but the change's refusal, which it returns. shown is the
+// description that the user has agreed to: a repeated change is confirmed again only if it is a different one.
+func (c *call) run(ctx context.Context, verb, entity string, w *spec, shown *string) (code int, err error) {
 	if c.cluster, err = c.s.Cluster(ctx); err == nil {
 		c.have, err = c.cluster.Accounts().ListAccounts(ctx, &apiv1.ListAccountsRequest{})
 	}
 	if err != nil {
 		fmt.Fprintln(c.s.Stderr, fetch.Error("sacctmgr", err))
-		return 1
+		return 1, nil
 	}
 	c.withRoot()
 	if verb == "show" {
-		return c.show(entity, w)
+		return c.show(entity, w), nil
 	}
 	do := map[string]func(string, *spec) error{"add": c.add, "modify": c.modify, "delete": c.remove}[verb]
 	if err := do(entity, w); err != nil {
 		fmt.Fprintf(c.s.Stderr, " %v\n", err)
-		return 1
+		return 1, nil
 	}
-	if !c.options.Has("quiet") {
-		fmt.Fprint(c.s.Stdout, c.out.String())
+	if *shown == "" || *shown != c.out.String() {
+		*shown = c.out.String()
+		if !c.options.Has("quiet") {
+			fmt.Fprint(c.s.Stdout, *shown)
+		}
+		if !c.confirmed() {
+			fmt.Fprintln(c.s.Stdout, " Changes Discarded")
+			return 0, nil
+		}
 	}
-	if !c.confirmed() {
-		fmt.Fprintln(c.s.Stdout, " Changes Discarded")
-		return 0
-	}
-	c.request.RequestId, c.request.Expected = c.s.RequestID(), c.have.GetChanged()
+	// An unset revision would mean "any"; the zero revision means that no account has ever been changed.
+	c.request.RequestId, c.request.Expected = c.s.RequestID(), cmp.Or(c.have.GetChanged(), &apiv1.Revision{})
 	if _, err := c.cluster.Accounts().ChangeAccounts(ctx, c.request); err != nil {
-		c.s.Errorf("%s", c.s.Sentence(err))
-		return 1
+		return 1, err
 	}
-	return 0
+	return 0, nil
 }
 
 // confirmed asks whether a change is meant. Silence, and the end of the input, mean no.

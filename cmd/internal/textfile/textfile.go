@@ -1,0 +1,63 @@
+package textfile
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+)
+
+// MaxBytes bounds a file. It leaves room for the most accounts and users that a cluster can have.
+const MaxBytes = 32 << 20
+
+// ReadFile returns the text of a file; see Read.
+func ReadFile(path string) (string, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	return Read(path, file)
+}
+
+// Read returns UTF-8 with LF line ends and without a byte order mark. The input may be UTF-8, UTF-16 or Windows-1252.
+func Read(name string, r io.Reader) (string, error) {
+	data, err := io.ReadAll(io.LimitReader(r, MaxBytes+1))
+	if err != nil {
+		return "", err
+	}
+	if len(data) > MaxBytes {
+		return "", fmt.Errorf("%s is larger than %d MiB; check that it is the right file", name, MaxBytes>>20)
+	}
+	data, err = detectEncoding(data).NewDecoder().Bytes(data)
+	if err != nil {
+		return "", fmt.Errorf("decode %s: %w", name, err)
+	}
+	if bytes.IndexByte(data, 0) >= 0 {
+		return "", fmt.Errorf("%s is not a text file; check that it is the right file", name)
+	}
+	text := strings.TrimLeft(string(data), "\ufeff")
+	text = strings.TrimSuffix(text, "\x1a") // DOS tools end a file with Ctrl-Z.
+	return strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n").Replace(text), nil
+}
+
+func detectEncoding(data []byte) encoding.Encoding {
+	if len(data) >= 2 {
+		switch {
+		case bytes.HasPrefix(data, []byte{0xff, 0xfe}), data[0] != 0 && data[1] == 0:
+			return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
+		case bytes.HasPrefix(data, []byte{0xfe, 0xff}), data[0] == 0 && data[1] != 0:
+			return unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
+		}
+	}
+	if utf8.Valid(data) {
+		return encoding.Nop
+	}
+	return charmap.Windows1252
+}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/clusterfile"
+	"github.com/muster-hpc/muster/fsm"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+const (
+	// exitChanges is the exit code of a dry run that found changes.
+	exitChanges = 5
+	// maxKeptNames bounds the line about entries that are not in the file; --json has all.
+	maxKeptNames = 20
+)
+
+type applyOptions struct {
+	file, ifVersion      string
+	dryRun, prune, force bool
+}
+
+// applyReport is the outcome of "muster apply", and its JSON.
+type applyReport struct {
+	Changes  []clusterfile.Change `json:"changes"`
+	Kept     []string             `json:"kept"`
+	Affected []affectedJobs       `json:"affected"`
+	Warnings []string             `json:"warnings"`
+	Applied  bool                 `json:"applied"`
+	// Version is the cluster's when the command ends.
+	Version string `json:"version"`
+}
+
+type affectedJobs struct {
+	Effect  string   `json:"effect"`
+	Message string   `json:"message"`
+	JobIDs  []uint32 `json:"jobIds"`
+	Count   uint32   `json:"count"`
+	line    string
+}
+
+func (a *app) applyCommand() *cobra.Command {
+	var o applyOptions
+	c := &cobra.Command{
+		Use: "apply -f FILE", Short: "Apply a file of partitions, QOS, accounts and settings", Args: noArguments,
+		Long: `Make the cluster match a YAML or JSON file, in the format that "muster cluster export" prints.
+The command prints the differences and the affected jobs, and makes all changes or none. It stops no running job.
+
+A section that the file does not have is left alone. An entry that the file omits from a section is kept,
+unless --prune is given. A file with a version is refused if the cluster has changed since.
+
+With --dry-run the exit code is 0 for no changes and 5 for changes.
+See docs/operator/configuration.md for the format.`,
+		Example: "  muster cluster export > cluster.yaml\n  muster apply -f cluster.yaml --dry-run\n  muster apply -f cluster.yaml",
+		RunE:    func(c *cobra.Command, _ []string) error { return a.applyFile(c.Context(), o) },
+	}
+	flags := c.Flags()
+	flags.StringVarP(&o.file, "file", "f", "", "cluster `file`, or - for standard input")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "check the file and print its effects, but change nothing")
+	flags.BoolVar(&o.prune, "prune", false, "remove the entries that the file omits from its sections, with their usage")
+	flags.BoolVar(&o.force, "force", false, "ignore the file's version")
+	flags.StringVar(&o.ifVersion, "if-version", "", "refuse if the cluster has changed since this `version`, which a dry run prints")
+	return c
+}
+
+func (a *app) applyFile(ctx context.Context, o applyOptions) error {
+	if o.file == "" {
+		return usagef("name the cluster file with -f FILE, or -f - for standard input")
+	}
+	file, err := clusterfile.Load(o.file, a.in)
+	if err != nil {
+		return err
+	}
+	if o.force {
+		file.Version = nil
+	}
+	if o.ifVersion != "" {
+		if file.Version, err = fsm.ParseRevision(o.ifVersion); err != nil {
+			return usagef("--if-version: %v", err)
+		}
+	}
+	api, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	cluster, err := clusterfile.Fetch(ctx, api.Configuration())
+	if err != nil {
+		return err
+	}
+	plan, err := file.Plan(cluster, o.prune)
+	if err != nil {
+		return err
+	}
+	if !a.json {
+		a.printPlan(plan)
+	}
+	report := applyReport{
+		Changes: append([]clusterfile.Change{}, plan.Changes...), Kept: append([]string{}, plan.Kept...),
+		Affected: []affectedJobs{}, Warnings: append([]string{}, file.Warnings()...),
+		Version: fsm.FormatRevision(clusterfile.VersionOf(cluster)),
+	}
+	if len(plan.Changes) > 0 {
+		if err := file.CheckVersion(cluster, file.Version); err != nil {
+			return err
+		}
+		response, err := plan.Send(ctx, api.Configuration(), o.dryRun)
+		if err != nil {
+			return err
+		}
+		report.addResponse(file, response)
+	}
+	if a.json {
+		err = a.printValue(report)
+	} else {
+		a.printApplyReport(report)
+	}
+	if err == nil && o.dryRun && len(plan.Changes) > 0 {
+		return &exitError{code: exitChanges}
+	}
+	return err
+}
+
+func (r *applyReport) addResponse(file *clusterfile.File, response *apiv1.ApplyConfigurationResponse) {
+	for _, warning := range response.Warnings {
+		r.Warnings = append(r.Warnings, file.Locate(warning))
+	}
+	for _, jobs := range response.Affected {
+		r.Affected = append(r.Affected, affectedJobs{
+			Effect: jobs.Effect.String(), Message: jobs.Message, JobIDs: jobs.JobIds, Count: jobs.Count, line: rpc.DescribeAffected(jobs),
+		})
+	}
+	if response.Revision != nil {
+		r.Applied, r.Version = true, fsm.FormatRevision(response.Revision)
+	}
+}
+
+func (a *app) printPlan(plan *clusterfile.Plan) {
+	for _, change := range plan.Changes {
+		fmt.Fprintln(a.out, change)
+	}
+	if len(plan.Kept) == 0 {
+		return
+	}
+	names := strings.Join(plan.Kept[:min(len(plan.Kept), maxKeptNames)], ", ")
+	if more := len(plan.Kept) - maxKeptNames; more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	fmt.Fprintf(a.out, "Not in the file, and kept without --prune: %s\n", notation.Printable(names))
+}
+
+func (a *app) printApplyReport(r applyReport) {
+	a.printWarnings(r.Warnings)
+	if len(r.Changes) == 0 {
+		fmt.Fprintln(a.out, "No changes.")
+		return
+	}
+	if len(r.Affected) == 0 {
+		fmt.Fprintln(a.out, "\nNo job is affected.")
+	} else {
+		fmt.Fprintln(a.out, "\nAffected jobs:")
+	}
+	for _, jobs := range r.Affected {
+		fmt.Fprintln(a.out, "  "+notation.Printable(jobs.line))
+	}
+	if r.Applied {
+		fmt.Fprintf(a.out, "Applied. The cluster is at version %s.\n", r.Version)
+	} else {
+		fmt.Fprintf(a.out, "Dry run: nothing was changed. The cluster is at version %s.\n", r.Version)
+	}
+}
