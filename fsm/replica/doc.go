@@ -24,12 +24,14 @@
 //	raft/raft.db  log and stable store (raft-boltdb), a checksum in every record; README.md has the format
 //	snapshots/    TERM-INDEX.snap: description, state (zstd), checksum; the newest two are kept
 //	ballast       reserved space, given up when the disk is full
-//	quarantine    why this member must not serve; only a rejoin removes it
+//	quarantine    why this member must not serve; only a rejoin or a restore removes it
+//	seed/         a restored member that is being moved into place; the files that it replaces go to replaced-TIME/
 //
 // # Who calls it
 //
 // cmd/muster-controller opens it; rpc/server and sched/control use it through small interfaces of their own; e2e runs several in virtual
-// time through OpenInMemory. Programs that call Open must call CheckFilesMain first in main.
+// time through OpenInMemory. The commands that restore a cluster call Restore and ReadSurvivor. Programs that call Open or
+// ReadSurvivor must call CheckFilesMain first in main.
 //
 // # What it never does
 //

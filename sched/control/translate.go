@@ -440,7 +440,7 @@ var reasonOf = map[sched.Code]apiv1.WaitReason{
 }
 
 var codeOf = func() map[apiv1.WaitReason]sched.Code {
-	m := map[apiv1.WaitReason]sched.Code{}
+	m := map[apiv1.WaitReason]sched.Code{apiv1.WaitReason_WAIT_REASON_JOB_HELD_RESTORE: sched.HeldUser} // the planner leaves that reason alone
 	for code, reason := range reasonOf {
 		m[reason] = code
 	}
