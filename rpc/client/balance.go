@@ -22,6 +22,7 @@ type target struct {
 type balancer struct {
 	scheme      string
 	transport   *http.Transport
+	lineage     lineageTransport
 	credentials *credentials
 	timeout     time.Duration
 	hedgeAfter  time.Duration
@@ -37,6 +38,7 @@ func newBalancer(addresses []string, scheme string, transport *http.Transport, c
 	timeout time.Duration, log *slog.Logger) *balancer {
 	b := &balancer{scheme: scheme, transport: transport, credentials: credentials, timeout: timeout,
 		hedgeAfter: HedgeAfter, log: log}
+	b.lineage.next = transport
 	for _, address := range addresses {
 		if !slices.ContainsFunc(b.targets, func(t *target) bool { return t.address == address }) {
 			b.targets = append(b.targets, b.newTarget(address))
@@ -51,7 +53,7 @@ func (b *balancer) newTarget(address string) *target {
 
 // direct returns a transport to one controller, without retries.
 func (b *balancer) direct(address string) connect.Transport {
-	return newWire(b.transport, b.scheme+"://"+address)
+	return newWire(&b.lineage, b.scheme+"://"+address)
 }
 
 // order returns the targets, the preferred one first.

@@ -158,6 +158,7 @@ func (a *attempts) loop() ([]byte, error) {
 			hedge.Reset(silence)
 		case <-a.pause:
 			a.pause = nil
+			a.u.balancer.relocate(a.ctx)
 			a.round = a.u.balancer.order()
 			a.next()
 			hedge.Reset(silence)

@@ -122,6 +122,7 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 	c.credentials.voucher = voucher
 	c.credentials.roots = roots
 	c.credentials.take(answer)
+	c.balance.lineage.restored.Store(answer.RestoredIncarnation)
 	return c, nil
 }
 

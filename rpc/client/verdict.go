@@ -31,6 +31,7 @@ var transient = map[string]bool{
 	rpc.ReasonNoLeader:        true,
 	rpc.ReasonNoQuorum:        true,
 	rpc.ReasonBehind:          true,
+	rpc.ReasonSuperseded:      true,
 	rpc.ReasonQuarantined:     true,
 	rpc.ReasonOutcomeUnknown:  true,
 	rpc.ReasonShuttingDown:    true,
@@ -47,6 +48,7 @@ var undecided = map[string]bool{
 	rpc.ReasonQuarantined:     true,
 	rpc.ReasonNotBootstrapped: true,
 	rpc.ReasonTokenExpired:    true,
+	rpc.ReasonSuperseded:      true,
 	rpc.ReasonUnauthenticated: true,
 }
 
