@@ -26,6 +26,8 @@ const benchHelp = `Run benchmarks. Each starts its own local cluster, by default
 These take minutes and run only when named:
 
   queue        950,000 pending jobs: submission rate compared with a short queue, one scheduling pass, memory
+  backup       --jobs held jobs: time of a backup under load, submission rate during it compared with before and
+               after, and time of a restore until the restored controller answers
   steady       full load for --minutes; counts leader elections
   wide         one task on each of --nodes declared nodes (100 per process), started by srun and by a batch script on
                --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component
@@ -75,9 +77,10 @@ func (a *app) benchCommand() *cobra.Command {
 		},
 	}
 	c.Flags().IntVar(&o.Repeat, "repeat", 3, "number of `runs` per benchmark; the median is reported")
-	c.Flags().IntVar(&o.Clients, "clients", 256, "concurrent `clients` (submit, steady)")
-	c.Flags().IntVar(&o.Seconds, "seconds", 5, "`seconds` per run (submit)")
+	c.Flags().IntVar(&o.Clients, "clients", 256, "concurrent `clients` (submit, steady, backup)")
+	c.Flags().IntVar(&o.Seconds, "seconds", 5, "`seconds` per run (submit) or baseline (backup)")
 	c.Flags().IntVar(&o.Pending, "pending", 100_000, "number of pending `jobs` (list)")
+	c.Flags().IntVar(&o.Jobs, "jobs", 1_000_000, "number of job `records` (backup)")
 	c.Flags().IntVar(&o.Minutes, "minutes", 10, "duration in `minutes` (steady)")
 	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared `nodes` (wide)")
 	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "number of `nodes` for the batch script (wide)")

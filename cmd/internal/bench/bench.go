@@ -28,6 +28,8 @@ type Options struct {
 	Seconds int
 	// Pending is how many jobs "list" puts in the queue; default 100,000.
 	Pending int
+	// Jobs is how many job records "backup" backs up and restores; default 1,000,000.
+	Jobs int
 	// Minutes is how long "steady" loads the cluster; default 10.
 	Minutes int
 	// Nodes is over how many declared nodes "wide" launches; default 1,000.
@@ -68,6 +70,7 @@ var benchmarks = []struct {
 	{"checkpoints", benchmark{measure: checkpoints, alone: true}},
 	{"plan", benchmark{measure: plan, alone: true, named: true}},
 	{"queue", benchmark{measure: queue, named: true}},
+	{"backup", benchmark{measure: backupAndRestore, named: true}},
 	{"steady", benchmark{measure: steady, named: true}},
 	{"wide", benchmark{measure: wide, size: wideCluster, named: true}},
 	{"agents", benchmark{measure: agents, size: agentsCluster, named: true}},
@@ -132,6 +135,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		{"--clients", &o.Clients, 256, 10_000},
 		{"--seconds", &o.Seconds, 5, 86_400},
 		{"--pending", &o.Pending, 100_000, 1_000_000},
+		{"--jobs", &o.Jobs, 1_000_000, 5_000_000},
 		{"--minutes", &o.Minutes, 10, 7 * 24 * 60},
 		{"--nodes", &o.Nodes, 1000, 5000},
 		{"--batch-nodes", &o.BatchNodes, 500, 5000},
