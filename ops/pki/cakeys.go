@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -155,4 +156,28 @@ func (l *Live) writeSigningKey(ca *CA) error {
 
 func (l *Live) stagedPath(ca *CA) string {
 	return filepath.Join(l.dir, fmt.Sprintf("%s%.16s%s", stagedPrefix, ca.Pin(), stagedSuffix))
+}
+
+// HeldKeys returns the keys of HeldCAs in PEM, the signer's first.
+func (l *Live) HeldKeys() ([]byte, error) {
+	var keys []byte
+	for _, ca := range l.HeldCAs() {
+		keyPEM, err := ca.KeyPEM()
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, keyPEM...)
+	}
+	return keys, nil
+}
+
+// FindCA returns the CA that a certificate forms with one of the keys that HeldKeys returned, or nil.
+func FindCA(cert *x509.Certificate, keys []byte) *CA {
+	for _, block := range decodeBlocks(keys) {
+		key, err := parseKeyBlock(block)
+		if err == nil && findCertificateOfKey([]*x509.Certificate{cert}, key) != nil {
+			return &CA{cert: cert, key: key, certPEM: EncodeCertificates(cert)}
+		}
+	}
+	return nil
 }

@@ -26,12 +26,14 @@ type Live struct {
 	mu sync.Mutex
 }
 
-// contents is what the directory held at one time. It is not modified.
+// contents is what the directory held at one time.
 type contents struct {
 	identity  *Identity
 	trusted   []*x509.Certificate
 	keys      caKeys
 	serverTLS *tls.Config
+	// checked has the certificates that passed CheckIssuer: those of the few controllers.
+	checked sync.Map
 	// replaced is closed when other contents take over.
 	replaced chan struct{}
 }
@@ -218,4 +220,18 @@ func (l *Live) RaftTLS() *tls.Config {
 		return &l.Current().Certificate, nil
 	}
 	return config
+}
+
+// CheckIssuer refuses a certificate whose CA is not trusted any more. It is for connections that outlive their handshake,
+// and cheap enough to call for every message.
+func (l *Live) CheckIssuer(cert *x509.Certificate) error {
+	now := l.current.Load()
+	if _, ok := now.checked.Load(string(cert.Raw)); ok {
+		return nil
+	}
+	if FindIssuer(cert, now.trusted) == nil {
+		return fmt.Errorf("the certificate of %s is from a CA that was retired", cert.Subject.CommonName)
+	}
+	now.checked.Store(string(cert.Raw), struct{}{})
+	return nil
 }
