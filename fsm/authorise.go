@@ -59,7 +59,7 @@ func (m *Machine) authorise(cmd *logv1.Command) *apiv1.ErrorDetail {
 		allowed = IsOperator(&m.s.View, p)
 	case *logv1.Command_AdministerNodes:
 		allowed = IsOperator(&m.s.View, p)
-	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts:
+	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts, *logv1.Command_ChangeCertificates:
 		allowed = IsOperator(&m.s.View, p)
 	case *logv1.Command_RegisterHost:
 		allowed = p.Kind == memberKind

@@ -76,6 +76,8 @@ func (m *Machine) dispatch(cmd *logv1.Command) (*logv1.Result, error) {
 		return m.changeReservation(op.ChangeReservation), nil
 	case *logv1.Command_ChangeBackups:
 		return m.changeBackups(op.ChangeBackups), nil
+	case *logv1.Command_ChangeCertificates:
+		return m.changeCertificates(cmd.Principal, op.ChangeCertificates), nil
 	case *logv1.Command_PublishOutputs:
 		return m.publishOutputs(op.PublishOutputs), nil
 	case *logv1.Command_ChangeAccounts:

@@ -114,6 +114,16 @@ var table = map[string]Rule{
 	apiv1connect.EnrollmentServiceEnrollProcedure:       {Public: true, Finer: "a valid join token: Enroll"},
 	peerv1connect.CAKeyServiceFetchCAKeyProcedure:       {Kinds: members.Kinds, Finer: "a current member: FetchCAKey"},
 
+	apiv1connect.CertificateServiceGetCertificatesProcedure:   anybody,
+	apiv1connect.CertificateServiceRenewCertificatesProcedure: admins,
+	apiv1connect.CertificateServiceStartRotationProcedure:     admins,
+	apiv1connect.CertificateServiceSkipHostsProcedure:         admins,
+	apiv1connect.CertificateServiceAbortRotationProcedure:     admins,
+	apiv1connect.CertificateServiceImportCaKeyProcedure:       admins,
+	apiv1connect.RenewalServiceSyncCertificateProcedure: {Kinds: []apiv1.PrincipalKind{node, member},
+		Finer: "the certificate must be the caller's own: SyncCertificate"},
+	apiv1connect.RenewalServiceRenewExpiredProcedure: {Public: true, Finer: "the request must be signed with the certificate's key: RenewExpired"},
+
 	nodev1connect.AgentServiceJoinProcedure:  nodes,
 	nodev1connect.AgentServiceSyncProcedure:  nodes,
 	nodev1connect.AgentServiceSyncsProcedure: nodes,

@@ -48,7 +48,7 @@ func keepNode(ctx context.Context, dir string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	identity, err := pki.Load(filepath.Join(dir, "tls"))
+	identity, err := pki.Open(filepath.Join(dir, "tls"), record.GetSpec().GetName(), pki.RoleNode)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // serveLoginHost authenticates local users until ctx ends (nil) or it fails. It listens on no TCP port.
-func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.Identity, out *lines, log *slog.Logger) error {
+func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.Live, out *lines, log *slog.Logger) error {
 	calls := client.OpenDirect(client.Direct{Controllers: d.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), Log: log})
 	defer calls.Close()
 	agent, err := node.OpenLogin(node.LoginConfig{
@@ -35,11 +35,12 @@ func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.
 		return err
 	}
 	users := &http.Server{
-		Handler:           serve.LoginHandler(agent, d.Name, identity.Certificate, identity.CAPEM, log),
+		Handler:           serve.LoginHandler(agent, d.Name, tokenSigner(identity), log),
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ConnContext: serve.KeepCredentials, Protocols: plain(),
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
+	group.Go(func() { newRenewer(identity, calls, log).Run(ctx) })
 	group.Go(func() {
 		agent.Run(ctx)
 		_ = users.Close() // commands ask again

@@ -39,13 +39,9 @@ func serveNode(ctx context.Context, d declared, supervisors *run.Pool, blobs *no
 	if err != nil {
 		return err
 	}
-	identity, err := pki.Load(filepath.Join(dir, "tls"))
+	identity, err := pki.Open(filepath.Join(dir, "tls"), d.Name, pki.RoleNode)
 	if err != nil {
 		return err
-	}
-	if identity.Role() != pki.RoleNode || identity.Name() != d.Name {
-		return fmt.Errorf("the certificate in %s belongs to %s %q, not to %s %q", filepath.Join(dir, "tls"),
-			identity.Role(), identity.Name(), pki.RoleNode, d.Name)
 	}
 	if d.Login {
 		return serveLoginHost(ctx, &d, dir, identity, out, log)
@@ -69,7 +65,7 @@ func serveNode(ctx context.Context, d declared, supervisors *run.Pool, blobs *no
 }
 
 // serveLife runs a node as long as it has the devices that it said.
-func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Identity, monitor *gpu.Monitor, supervisors *run.Pool,
+func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Live, monitor *gpu.Monitor, supervisors *run.Pool,
 	blobs *node.BlobCache, ready func(address string), log *slog.Logger) error {
 	listener, err := net.Listen("tcp", d.Listen)
 	if err != nil {
@@ -114,7 +110,7 @@ func serveLife(ctx context.Context, d *declared, dir string, identity *pki.Ident
 }
 
 // runNode connects an agent or a lease keeper to the controllers and to its peers, and runs it.
-func runNode(ctx context.Context, identity *pki.Identity, listener net.Listener, cfg node.Config) error {
+func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, cfg node.Config) error {
 	direct := client.Direct{
 		Controllers: cfg.Addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
 		NodeName: cfg.Spec.GetName(), Log: cfg.Log,
@@ -158,26 +154,28 @@ func commands() string {
 }
 
 // answer runs the agent and what it answers; it ends when the agent does.
-func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identity *pki.Identity, listener net.Listener, name string, log *slog.Logger) error {
+func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identity *pki.Live, listener net.Listener, name string, log *slog.Logger) error {
 	local, err := serve.ListenLocal(agent.SocketPath())
 	if err != nil {
 		return err
 	}
 	h := host{agent}
-	guard := &rpc.Guard{Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
+	guard := &rpc.Guard{Verifier: rpc.NewRotatingVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
 	relay := serve.NewRelay(h, serve.Handler(hostWithOperators{h, calls}, guard, log), log)
+	renewer := newRenewer(identity, calls, log)
 	clients := &http.Server{
-		Handler: relay, TLSConfig: identity.ServerTLS(), ReadHeaderTimeout: headerTimeout,
+		Handler: relay, TLSConfig: identity.ServerTLS(), ReadHeaderTimeout: headerTimeout, ConnState: renewer.Track,
 		IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	users := &http.Server{
-		Handler:           serve.LocalHandler(h, name, identity.Certificate, identity.CAPEM, log),
+		Handler:           serve.RenewingLocalHandler(h, name, tokenSigner(identity), log),
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ConnContext: serve.KeepCredentials, Protocols: plain(),
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	wg.Go(func() { cancel(listening(clients.ServeTLS(listener, "", ""))) })
+	wg.Go(func() { renewer.Run(ctx) })
 	wg.Go(func() { cancel(listening(users.Serve(local))) })
 	systemd.NotifyReady(log)
 	err = agent.Run(ctx)
@@ -186,6 +184,7 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	}
 	// Readers that follow output begin again at their offsets, with the next agent.
 	_, _ = clients.Close(), users.Close()
+	cancel(nil)
 	wg.Wait()
 	relay.Close()
 	return err

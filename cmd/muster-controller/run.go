@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/renewal"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/deploy/systemd"
@@ -41,6 +42,7 @@ type controller struct {
 	server  *server.Server
 	peers   *client.Client
 	http    *http.Server
+	renewer *renewal.Renewer
 
 	// former is the marker as it was at the start, and formerErr why it could not be read.
 	former    marker
@@ -56,13 +58,12 @@ type controller struct {
 // ends hand over and leave.
 func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: o.level})).With("controller", o.name)
-	identity, err := pki.Load(filepath.Join(o.dir, "tls"))
+	identity, err := pki.Open(filepath.Join(o.dir, "tls"), o.name, pki.RoleController)
 	if err != nil {
 		return err
 	}
-	if identity.Name() != o.name || identity.Role() != pki.RoleController {
-		return fmt.Errorf("the certificate in %s/tls belongs to %s %q, not to controller %q: install this controller's own certificate",
-			o.dir, identity.Role(), identity.Name(), o.name)
+	if err := renewal.RenewLocally(identity, log); err != nil {
+		log.Warn("the controller cannot renew its own certificate", "error", err)
 	}
 	listener, err := net.Listen("tcp", o.listen)
 	if err != nil {
@@ -92,15 +93,17 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		Self: &apiv1.Member{Name: o.name, RaftAddress: member.Address(), ApiAddress: o.advertise,
 			SupportedLevel: fsm.MaxLevel, Version: version.Version},
 		Peers:    peers,
-		TLSDir:   filepath.Join(o.dir, "tls"),
+		Identity: identity,
 		Founder:  c,
 		Backups:  o.backupAuthor(),
-		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
+		Verifier: rpc.NewRotatingVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil),
 		Log:      log,
 	})
 	raftPeers.server.Store(c.server)
 	c.http = server.NewHTTPServer(c.server.Handler(), log)
 	c.http.TLSConfig = server.PaceHandshakes(identity.ServerTLS())
+	c.renewer = &renewal.Renewer{Identity: identity, Issuer: c.server, Log: log}
+	c.http.ConnState = c.renewer.Track
 	return c.serve(ctx, listener, stdout)
 }
 
@@ -119,6 +122,7 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 	}
 	part("serve the API", func() error { return c.http.ServeTLS(listener, "", "") })
 	part("serve requests", func() error { return c.server.Run(background) })
+	group.Go(func() { c.renewer.Run(background) })
 	part("lead", func() error { return c.member.Lead(background, c.control.Lead) })
 	part("write scheduled backups", func() error { return c.writeScheduledBackups(background) })
 	part("update the cluster marker file", func() error { return c.keepMarker(background) })

@@ -75,7 +75,7 @@ func (a *app) clusterStatus(ctx context.Context) error {
 	for _, alarm := range answer.Scheduler.GetAlarms() {
 		f.add("Alarm", "%s", alarm)
 	}
-	for _, warning := range answer.AccessWarnings {
+	for _, warning := range slices.Concat(answer.CertificateWarnings, answer.AccessWarnings) {
 		f.add("Warning", "%s", warning)
 	}
 	f.write(a.out)

@@ -84,7 +84,7 @@ var rules = []rule{
 	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint"}},
 	{"sched", []string{"sched", "proto/wiring", "proto/constraint", "proto/fabric"}},
 	{"checkpoint", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint"}},
-	{"rpc/server", []string{"proto", "rpc", "fsm", "checkpoint", "ops/nss", "ops/telemetry", "ops/version"}},
+	{"rpc/server", []string{"proto", "rpc", "fsm", "checkpoint", "ops/nss", "ops/pki", "ops/telemetry", "ops/version"}},
 	{"rpc/client", []string{"proto", "rpc", "ops/hostlayout"}},
 	{"rpc", []string{"proto", "rpc"}},
 	{"node/run", []string{"proto/muster/supervisor", "proto/muster/api", "proto/notation", "ops/mounts", "ops/procstat", "ops/atomicfile", "node/run"}},

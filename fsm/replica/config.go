@@ -47,6 +47,7 @@ type Config struct {
 	RaftAdvertise string
 	// TLS has this member's certificate and the cluster's CA in RootCAs. Both sides of a connection must show a certificate
 	// from that CA with the organisational unit "muster-controller". nil means no encryption and is for tests only.
+	// Without RootCAs, its VerifyConnection makes that check.
 	TLS *tls.Config
 	// CheckPeer refuses a revoked certificate. It is asked after every read from another member, so it must not wait. nil accepts all.
 	CheckPeer func(*x509.Certificate) error

@@ -93,6 +93,9 @@ func memberTLS(base *tls.Config) *tls.Config {
 	c.MinVersion = tls.VersionTLS13
 	c.InsecureSkipVerify = true // VerifyConnection verifies the chain, on both sides
 	c.ClientAuth = tls.RequireAnyClientCert
+	if base.RootCAs == nil && base.VerifyConnection != nil {
+		return c // its own check follows a rotation of the CA, which a fixed pool cannot
+	}
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
 		if len(cs.PeerCertificates) == 0 {
 			return errors.New("the peer presented no certificate")

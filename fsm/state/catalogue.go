@@ -26,10 +26,15 @@ const (
 	EntryHostPolicy
 	EntryBackups
 	EntryHistory
+	EntryCA
+	EntryCertificate
 	entryKinds
 )
 
-var entryNames = [entryKinds]string{"account", "user", "qos", "usage", "reservation", "host", "jointoken", "hostpolicy", "backups", "history"}
+var entryNames = [entryKinds]string{
+	"account", "user", "qos", "usage", "reservation", "host",
+	"jointoken", "hostpolicy", "backups", "history", "ca", "certificate",
+}
 
 // String returns the kind as it is written in keys.
 func (k EntryKind) String() string { return entryNames[k] }
@@ -128,6 +133,10 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryBackups
 	case *logv1.Entry_ConfigurationHistory:
 		return EntryHistory
+	case *logv1.Entry_CaRotation:
+		return EntryCA
+	case *logv1.Entry_HostCertificate:
+		return EntryCertificate
 	default:
 		return entryKinds
 	}

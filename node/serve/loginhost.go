@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"crypto/tls"
 	"log/slog"
 	"net/http"
 
@@ -18,10 +17,10 @@ type ClusterDirectory interface {
 }
 
 // LoginHandler is LocalHandler for a host that runs no jobs: it only issues tokens.
-func LoginHandler(host ClusterDirectory, name string, certificate tls.Certificate, caPEM []byte, log *slog.Logger) http.Handler {
+func LoginHandler(host ClusterDirectory, name string, signer Signer, log *slog.Logger) http.Handler {
 	server := connect.NewServer()
 	nodev1connect.RegisterVouchServiceHandler(server, &vouchService{
-		host: host, node: name, certificate: certificate, caPEM: caPEM, log: log,
+		host: host, node: name, signer: signer, log: log,
 	})
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxPiece))

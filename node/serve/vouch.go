@@ -72,9 +72,17 @@ func KeepCredentials(ctx context.Context, conn net.Conn) context.Context {
 // LocalHandler answers on the local socket: VouchService, ProgressService and LoginService. The certificate is the node's, with its key. It must be
 // served with KeepCredentials.
 func LocalHandler(host Host, node string, certificate tls.Certificate, caPEM []byte, log *slog.Logger) http.Handler {
+	return RenewingLocalHandler(host, node, func() (tls.Certificate, []byte) { return certificate, caPEM }, log)
+}
+
+// Signer returns the host's current certificate, with its key, and the CAs that it trusts.
+type Signer func() (certificate tls.Certificate, caPEM []byte)
+
+// RenewingLocalHandler is LocalHandler for a certificate that is renewed while it serves.
+func RenewingLocalHandler(host Host, node string, signer Signer, log *slog.Logger) http.Handler {
 	server := connect.NewServer()
 	nodev1connect.RegisterVouchServiceHandler(server, &vouchService{
-		host: host, node: node, certificate: certificate, caPEM: caPEM, log: log,
+		host: host, node: node, signer: signer, log: log,
 	})
 	nodev1connect.RegisterProgressServiceHandler(server, progressService{host})
 	registerLoginService(server, host, node)
@@ -84,11 +92,10 @@ func LocalHandler(host Host, node string, certificate tls.Certificate, caPEM []b
 }
 
 type vouchService struct {
-	host        ClusterDirectory
-	node        string
-	certificate tls.Certificate
-	caPEM       []byte
-	log         *slog.Logger
+	host   ClusterDirectory
+	node   string
+	signer Signer
+	log    *slog.Logger
 }
 
 // Vouch returns tokens for the user who owns the calling process: one for controllers, one for agents.
@@ -98,12 +105,18 @@ func (v *vouchService) Vouch(ctx context.Context, _ *nodev1.VouchRequest) (*node
 		return nil, rpc.Refuse(connect.CodeUnauthenticated, rpc.ReasonUnauthenticated, "", "could not get the caller's credentials from the kernel")
 	}
 	now := time.Now()
-	expires := timestamppb.New(now.Add(rpc.TokenLifetime))
+	certificate, caPEM := v.signer()
+	left := certificate.Leaf.NotAfter.Sub(now)
+	if left <= 0 { // busy, so that the command waits for the renewal that follows a start
+		return nil, rpc.Refuse(connect.CodeUnavailable, rpc.ReasonBusy, "host "+v.node, fmt.Sprintf(
+			"the certificate of this host expired at %s and is not renewed yet; see its agent's log", certificate.Leaf.NotAfter.Format(time.RFC3339)))
+	}
+	expires := timestamppb.New(now.Add(min(rpc.TokenLifetime, left))) // a token ends with the certificate that signs it
 	claim := &nodev1.UserToken{
 		Uid: cred.Uid, Gid: cred.Gid, User: loginName(cred.Uid), Node: v.node, Issued: timestamppb.New(now), Expires: expires,
 	}
 	cluster, controllers := v.host.Cluster()
-	answer := &nodev1.VouchResponse{Expires: expires, Controllers: controllers, CaPem: v.caPEM, ClusterName: cluster, Node: v.node}
+	answer := &nodev1.VouchResponse{Expires: expires, Controllers: controllers, CaPem: caPEM, ClusterName: cluster, Node: v.node}
 	if witness, ok := v.host.(restoreWitness); ok {
 		answer.RestoredIncarnation = witness.RestoredIncarnation()
 	}
@@ -113,7 +126,7 @@ func (v *vouchService) Vouch(ctx context.Context, _ *nodev1.VouchRequest) (*node
 	} {
 		claim.Audience = audience
 		var err error
-		if *token, err = rpc.SignToken(claim, v.certificate); err != nil {
+		if *token, err = rpc.SignToken(claim, certificate); err != nil {
 			v.log.Error("a token could not be signed", "uid", cred.Uid, "err", err)
 			return nil, rpc.Refuse(connect.CodeInternal, rpc.ReasonInternal, "", "the agent could not sign a token: "+err.Error())
 		}

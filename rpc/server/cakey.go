@@ -1,13 +1,17 @@
 package server
 
 import (
+	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -15,10 +19,17 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
+const (
+	// caKeyCheck is how often a controller asks the others for a CA's key that it lacks.
+	caKeyCheck = 2 * time.Second
+	// caKeyRetry is the pause after a key could not be stored, which needs an operator.
+	caKeyRetry = 10 * time.Minute
+)
+
 // caKeyService is peerv1connect.CAKeyServiceHandler.
 type caKeyService struct{ *Server }
 
-// FetchCAKey gives the CA's key to a controller that is a member.
+// FetchCAKey gives the CA's key to a controller that is a member. During a rotation the new CA's key follows it.
 func (s caKeyService) FetchCAKey(ctx context.Context, _ *peerv1.FetchCAKeyRequest) (*peerv1.FetchCAKeyResponse, error) {
 	caller := rpc.PrincipalOf(ctx)
 	view, err := s.view(ctx, nil)
@@ -30,45 +41,33 @@ func (s caKeyService) FetchCAKey(ctx context.Context, _ *peerv1.FetchCAKeyReques
 		return nil, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, rpc.Caller(caller),
 			fmt.Sprintf("controller %s is not a member of the cluster, and only members get the CA's key", caller.Name))
 	}
-	ca, err := s.readCA()
-	if errors.Is(err, pki.ErrNoCA) {
+	if s.identity == nil {
 		return &peerv1.FetchCAKeyResponse{}, nil
 	}
+	keys, err := s.identity.HeldKeys()
 	if err != nil {
 		return nil, err
 	}
-	key, err := ca.KeyPEM()
-	if err != nil {
-		return nil, err
+	if len(keys) > 0 {
+		s.log.Info("sending the CA's key to another controller", "to", caller.Name)
 	}
-	s.log.Info("sending the CA's key to another controller", "to", caller.Name)
-	return &peerv1.FetchCAKeyResponse{KeyPem: key}, nil
-}
-
-func (s *Server) readCA() (*pki.CA, error) {
-	if s.tlsDir == "" {
-		return nil, pki.ErrNoCA
-	}
-	return pki.LoadCA(s.tlsDir)
+	return &peerv1.FetchCAKeyResponse{KeyPem: keys}, nil
 }
 
 // loadCA returns the CA with its key, which it fetches from another controller if this one lacks it. Do not keep the result: the CA
 // can be rotated.
 func (s *Server) loadCA(ctx context.Context) (*pki.CA, error) {
-	ca, err := s.readCA()
-	if !errors.Is(err, pki.ErrNoCA) {
-		return ca, err
+	if s.identity == nil {
+		return nil, s.refuseWithoutCAKey()
 	}
-	for _, member := range s.members(s.replica.View()) {
-		if s.tlsDir == "" || member.Id == s.replica.ID() || member.ApiAddress == "" {
-			continue
+	if s.identity.Signer() == nil {
+		_ = s.identity.Reload() // the key may have been copied here a moment ago; the renewer reports damaged files
+		if err := s.collectCAKeys(ctx); err != nil {
+			return nil, err
 		}
-		ca, err := s.fetchCA(ctx, member.ApiAddress)
-		if err == nil {
-			s.log.Info("received the CA's key", "from", member.Name)
-			return ca, nil
-		}
-		s.log.Debug("could not fetch the CA's key", "from", member.Name, "error", err)
+	}
+	if ca := s.identity.Signer(); ca != nil {
+		return ca, nil
 	}
 	return nil, s.refuseWithoutCAKey()
 }
@@ -76,27 +75,97 @@ func (s *Server) loadCA(ctx context.Context) (*pki.CA, error) {
 func (s *Server) refuseWithoutCAKey() error {
 	return rpc.Refuse(connect.CodeFailedPrecondition, "CA_KEY_MISSING", "controller "+s.self.GetName(), fmt.Sprintf(
 		"controller %s lacks the CA's key, and no other controller that answers has it; "+
-			"copy ca-key.pem beside ca.pem in the tls directory of one controller, with mode 0600", s.self.GetName()))
+			"hand over ca-key.pem with `muster certs import-key FILE`, or change to a new CA with `muster certs rotate-ca`", s.self.GetName()))
 }
 
-// fetchCA asks one controller for the key, and stores it if it belongs to a CA that this controller trusts.
-func (s *Server) fetchCA(ctx context.Context, address string) (*pki.CA, error) {
+// keepCAKeys collects missing keys until ctx ends.
+func (s *Server) keepCAKeys(ctx context.Context) {
+	wait := caKeyCheck
+	for pause(ctx, wait, s.certificateChanges.next()) == nil {
+		wait = caKeyCheck
+		if err := errors.Join(s.collectCAKeys(ctx), s.identity.TidyStaged(time.Now())); err != nil {
+			s.log.Warn("cannot store the CA's key: make the tls directory writable", "error", err)
+			wait = caKeyRetry
+		}
+	}
+}
+
+// collectCAKeys asks the other controllers for the keys that this one lacks: that of the signing CA, and that of a rotation's new
+// CA. Only a failure to store a key is an error.
+func (s *Server) collectCAKeys(ctx context.Context) error {
+	view := s.replica.View()
+	for _, member := range s.members(view) {
+		lacksSigner := s.identity.Signer() == nil && !s.newCASigns(view)
+		newCA := s.findMissingNewCA(view)
+		if !lacksSigner && newCA == nil {
+			return nil
+		}
+		if member.Id == s.replica.ID() || member.ApiAddress == "" {
+			continue
+		}
+		keys, err := s.fetchCAKeys(ctx, member.ApiAddress)
+		if err != nil {
+			s.log.Debug("could not fetch the CA's key", "from", member.Name, "error", err)
+			continue
+		}
+		if lacksSigner {
+			err = s.adoptSigner(keys, member.Name)
+		}
+		if newCA != nil {
+			err = errors.Join(err, s.stageNewCA(newCA, keys))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findMissingNewCA returns the new CA of a rotation if this controller needs its key and lacks it.
+func (s *Server) findMissingNewCA(view *fsm.View) *x509.Certificate {
+	rotation := fsm.Rotation(view)
+	if !fsm.IsRotating(rotation) && !s.newCASigns(view) {
+		return nil
+	}
+	cert, err := x509.ParseCertificate(rotation.NewCa)
+	if err != nil || s.identity.HeldCA(pki.PinOf(cert)) != nil {
+		return nil
+	}
+	return cert
+}
+
+func (s *Server) fetchCAKeys(ctx context.Context, address string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	answer, err := peerv1connect.NewCAKeyServiceClient(s.peers.client.Peer(address)).FetchCAKey(ctx, &peerv1.FetchCAKeyRequest{})
-	if err != nil {
-		return nil, err
+	return answer.GetKeyPem(), err
+}
+
+// adoptSigner stores one of some keys as ca-key.pem, if it belongs to a trusted CA that may sign.
+func (s *Server) adoptSigner(keys []byte, from string) error {
+	rotation := fsm.Rotation(s.replica.View())
+	for _, cert := range s.identity.Trusted() {
+		ca := pki.FindCA(cert, keys)
+		tooEarly := bytes.Equal(cert.Raw, rotation.NewCa) && !fsm.NewCASigns(rotation)
+		if ca == nil || tooEarly {
+			continue
+		}
+		key, err := ca.KeyPEM()
+		if err != nil {
+			return err
+		}
+		if _, err := s.identity.SetSigner(key); err != nil {
+			return err
+		}
+		s.log.Info("received the CA's key", "from", from)
+		return nil
 	}
-	if len(answer.KeyPem) == 0 {
-		return nil, pki.ErrNoCA
+	return nil
+}
+
+func (s *Server) stageNewCA(cert *x509.Certificate, keys []byte) error {
+	if ca := pki.FindCA(cert, keys); ca != nil {
+		return s.identity.Stage(ca)
 	}
-	identity, err := pki.Load(s.tlsDir)
-	if err != nil {
-		return nil, err
-	}
-	ca, err := pki.ParseCA(identity.CAPEM, answer.KeyPem)
-	if err != nil {
-		return nil, err
-	}
-	return ca, ca.Save(s.tlsDir)
+	return nil
 }

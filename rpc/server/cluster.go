@@ -123,6 +123,7 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		JobsByState:   map[string]uint64{},
 	}
 	_, response.AccessWarnings = fsm.CheckPartitionLists(view, view.Configuration())
+	response.CertificateWarnings = s.certificateWarnings(view, time.Now())
 	for state, n := range view.JobCounts() {
 		response.JobsByState[strings.TrimPrefix(state.String(), "JOB_STATE_")] = uint64(n)
 	}

@@ -41,7 +41,8 @@ type enrollmentService struct{ *Server }
 func limitEnrollments(next http.Handler) http.Handler {
 	turns := make(chan struct{}, maxEnrollments)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.HasPrefix(r.URL.Path, "/"+apiv1connect.EnrollmentServiceName+"/") {
+		isEnrollment := strings.HasPrefix(r.URL.Path, "/"+apiv1connect.EnrollmentServiceName+"/")
+		if !isEnrollment && r.URL.Path != apiv1connect.RenewalServiceRenewExpiredProcedure {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -68,14 +69,10 @@ func limitEnrollments(next http.Handler) http.Handler {
 
 // GetAuthority returns the CAs that this controller trusts.
 func (s enrollmentService) GetAuthority(context.Context, *apiv1.GetAuthorityRequest) (*apiv1.GetAuthorityResponse, error) {
-	if s.tlsDir == "" {
+	if s.identity == nil {
 		return nil, s.refuseWithoutCAKey()
 	}
-	identity, err := pki.Load(s.tlsDir)
-	if err != nil {
-		return nil, err
-	}
-	return &apiv1.GetAuthorityResponse{CaPem: identity.CAPEM}, nil
+	return &apiv1.GetAuthorityResponse{CaPem: s.identity.Current().CAPEM}, nil
 }
 
 // Enroll registers a host and returns its certificates. Everything that can fail comes before the registration, so a refusal

@@ -89,11 +89,7 @@ func (s *Server) pinForJoinTokens(ctx context.Context) (pki.Pin, error) {
 	if _, err := s.loadCA(ctx); err != nil {
 		return pki.Pin{}, err
 	}
-	identity, err := pki.Load(s.tlsDir)
-	if err != nil {
-		return pki.Pin{}, err
-	}
-	issuer, err := identity.Issuer()
+	issuer, err := s.identity.Current().Issuer()
 	if err != nil {
 		return pki.Pin{}, err
 	}

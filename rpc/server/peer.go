@@ -65,7 +65,7 @@ func forwardable(sender *apiv1.Principal, command *logv1.Command) error {
 			principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER
 	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts, *logv1.Command_RegisterHost: // Apply checks the rest
 		allowed = principal.GetKind() != apiv1.PrincipalKind_PRINCIPAL_KIND_NODE
-	case *logv1.Command_ChangeBackups: // an admin's request, or the sender's own outcome
+	case *logv1.Command_ChangeBackups, *logv1.Command_ChangeCertificates: // an admin's request, or the sender's own outcome
 		isSender := principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER && principal.GetName() == sender.Name
 		allowed = isSender || principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER
 	case *logv1.Command_ReportTasks, *logv1.Command_ReportHealth:

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -90,8 +91,8 @@ type Config struct {
 	Verifier *rpc.Verifier
 	// Founder answers controllers that are about to bootstrap a cluster; nil means that this one would not, and never had a cluster.
 	Founder Founder
-	// TLSDir holds this controller's certificates, and the CA's key if it has that. Without it no host can join here.
-	TLSDir string
+	// Identity has this controller's certificates, and the CA's key if it has that. Without it no host can join or renew here.
+	Identity *pki.Live
 	// Backups writes the archives that admins ask for.
 	Backups BackupWriter
 	// Log takes the log.
@@ -111,7 +112,7 @@ type Server struct {
 	faults        Faults
 	founder       Founder
 	backups       BackupWriter
-	tlsDir        string
+	identity      *pki.Live
 
 	guard    *rpc.Guard
 	handler  http.Handler
@@ -133,6 +134,8 @@ type Server struct {
 	noQuorum atomic.Pointer[string] // why there is no leader, if too few controllers are there
 
 	hostAccess atomic.Pointer[cachedHostAccess]
+	// certificateChanges wakes the daemons' polls for certificates.
+	certificateChanges broadcast
 
 	// background owns what calls leave behind; Run waits for it.
 	background sync.WaitGroup
@@ -159,7 +162,7 @@ func New(config Config) *Server {
 		faults:        config.Faults,
 		founder:       config.Founder,
 		backups:       config.Backups,
-		tlsDir:        config.TLSDir,
+		identity:      config.Identity,
 		hub:           newHub(config.Replica),
 		sessions:      newSessions(),
 		gangs:         newGangs(),
@@ -205,6 +208,7 @@ func (s *Server) routes() http.Handler {
 	apiv1connect.RegisterHostServiceHandler(services, hostService{s})
 	apiv1connect.RegisterEnrollmentServiceHandler(services, enrollmentService{s})
 	peerv1connect.RegisterCAKeyServiceHandler(services, caKeyService{s})
+	s.registerCertificateServices(services)
 	s.registerHealth(services)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services,
@@ -223,6 +227,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.hub.run(ctx) })
 	group.Go(func() { s.announce(ctx) })
 	group.Go(func() { s.watchQuorum(ctx) })
+	group.Go(func() { s.manageCertificates(ctx) })
 	<-ctx.Done()
 	s.Drain()
 	s.end()

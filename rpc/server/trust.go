@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
-	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -63,9 +62,15 @@ func (s *Server) findRevocation(view *fsm.View, credential rpc.Credential) (refu
 	return refusal, host.RemoveTime != nil && keyIsRecorded
 }
 
-// CheckRaftPeer refuses a controller whose certificate is revoked. It never waits. A doubtful certificate is accepted unless this
-// controller follows a leader that its state knows: otherwise it may lag, and need this very peer to catch up.
+// CheckRaftPeer refuses a controller whose certificate is revoked or from a retired CA. It never waits. A doubtful certificate
+// is accepted unless this controller follows a leader that its state knows: otherwise it may lag, and need this very peer
+// to catch up.
 func (s *Server) CheckRaftPeer(certificate *x509.Certificate) error {
+	if s.identity != nil {
+		if err := s.identity.CheckIssuer(certificate); err != nil {
+			return err
+		}
+	}
 	credential, err := rpc.CredentialOf(certificate)
 	if err != nil {
 		return err
@@ -78,17 +83,12 @@ func (s *Server) CheckRaftPeer(certificate *x509.Certificate) error {
 	return rpc.FromDetail(refusal)
 }
 
-// ownKey returns the fingerprint of this controller's key, or "" if it cannot be read.
+// ownKey returns the fingerprint of this controller's key, or "" if it has none.
 func (s *Server) ownKey() string {
-	if s.tlsDir == "" {
+	if s.identity == nil {
 		return ""
 	}
-	identity, err := pki.Load(s.tlsDir)
-	if err != nil {
-		s.log.Warn("cannot read this controller's certificate", "error", err)
-		return ""
-	}
-	return rpc.KeyFingerprint(identity.Certificate.Leaf)
+	return rpc.KeyFingerprint(s.identity.Current().Certificate.Leaf)
 }
 
 // cachedHostAccess is what agents are told about other hosts, with the revisions of the entries that it was made from.

@@ -115,9 +115,18 @@ func (c *Cluster) admit(ctx context.Context, s *state, p *process, offset int64)
 	return s.save(c.dir)
 }
 
+// toolIdentity returns the certificate of `muster dev` itself. After a rotation of the CA the stored one is refused, but the
+// controllers then hold the key to issue another.
+func (c *Cluster) toolIdentity() (*pki.Identity, error) {
+	if ca, err := pki.LoadCA(filepath.Join(c.dir, "c1", "tls")); err == nil {
+		return ca.Issue(toolName, pki.RoleController)
+	}
+	return pki.Load(filepath.Join(c.dir, toolName, "tls"))
+}
+
 // ask makes a client for the given controllers with the rights of a member.
 func (c *Cluster) ask(addresses ...string) (*client.Client, error) {
-	identity, err := pki.Load(filepath.Join(c.dir, toolName, "tls"))
+	identity, err := c.toolIdentity()
 	if err != nil {
 		return nil, err
 	}

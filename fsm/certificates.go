@@ -1,0 +1,178 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// Bounds of Settings.certificate_lifetime_s. The shortest is for tests; the longest is half of a generated CA's.
+const (
+	minCertificateLifetimeS = 10
+	maxCertificateLifetimeS = 10 * 365 * 86_400
+)
+
+func checkCertificateLifetime(settings *apiv1.Settings) *apiv1.ErrorDetail {
+	lifetime := settings.GetCertificateLifetimeS()
+	if lifetime == 0 || (lifetime >= minCertificateLifetimeS && lifetime <= maxCertificateLifetimeS) {
+		return nil
+	}
+	return refuse("CONFIGURATION_INVALID", "settings.certificate_lifetime_s", "certificate_lifetime_s is %d; it must be between %d and %d",
+		lifetime, minCertificateLifetimeS, maxCertificateLifetimeS)
+}
+
+func certificateKey(name string, controller bool) string {
+	if controller {
+		return state.EntryCertificate.Key("controller/" + name)
+	}
+	return state.EntryCertificate.Key("agent/" + name)
+}
+
+// ReportedCertificate returns what a daemon last reported, or nil. A report from a host that was removed since does not count.
+func ReportedCertificate(v *View, name string, controller bool) *apiv1.HostCertificate {
+	report := v.Entry(certificateKey(name, controller)).GetHostCertificate()
+	if report == nil || !isCurrentDaemon(v, report) {
+		return nil
+	}
+	return report
+}
+
+func isCurrentDaemon(v *View, report *apiv1.HostCertificate) bool {
+	if CheckCertificate(v, report.Name, report.Controller, report.Key) != nil {
+		return false
+	}
+	return !report.Controller || isControllerName(v, report.Name)
+}
+
+// DaemonCertificates returns a record for each of the cluster's controllers, then for each agent, by name. The record of a
+// daemon that has not reported has no serial number.
+func DaemonCertificates(v *View) []*apiv1.HostCertificate {
+	var records []*apiv1.HostCertificate
+	add := func(names []string, controller bool) {
+		slices.SortFunc(names, func(a, b string) int { return cmp.Or(notation.Compare(a, b), cmp.Compare(a, b)) })
+		for _, name := range slices.Compact(names) {
+			silent := &apiv1.HostCertificate{Name: name, Controller: controller}
+			records = append(records, cmp.Or(ReportedCertificate(v, name, controller), silent))
+		}
+	}
+	var controllers []string
+	for member := range v.Members() {
+		controllers = append(controllers, member.Name)
+	}
+	add(controllers, true)
+	add(agentNames(v), false)
+	return records
+}
+
+// agentNames may name an agent more than once.
+func agentNames(v *View) []string {
+	var names []string
+	for host := range Hosts(v) {
+		if HasAgent(v, host.Name) {
+			names = append(names, host.Name)
+		}
+	}
+	for entry := range v.Entries(state.EntryCertificate) {
+		if report := entry.GetHostCertificate(); !report.Controller && isCurrentDaemon(v, report) {
+			names = append(names, report.Name)
+		}
+	}
+	return names
+}
+
+// HasAgent reports whether the cluster knows an agent of this name: a node, a host that joined, or one that has reported.
+func HasAgent(v *View, name string) bool {
+	if HostRemoved(v, name) {
+		return false
+	}
+	joined := HostRecord(v, name).GetAgentKey() != ""
+	return joined || v.NodeByName(name) != nil || ReportedCertificate(v, name, false) != nil
+}
+
+func (m *Machine) changeCertificates(p *apiv1.Principal, c *logv1.ChangeCertificates) *logv1.Result {
+	if refusal := m.checkCertificateRights(p, c); refusal != nil {
+		return refused(refusal)
+	}
+	var refusal *apiv1.ErrorDetail
+	switch change := c.GetChange().(type) {
+	case *logv1.ChangeCertificates_Report:
+		refusal = m.recordCertificate(change.Report)
+	case *logv1.ChangeCertificates_Renew:
+		refusal = m.requestRenewals(change.Renew.GetNames())
+	case *logv1.ChangeCertificates_Start:
+		refusal = m.startRotation(change.Start)
+	case *logv1.ChangeCertificates_FinishPhase:
+		refusal = m.finishRotationPhase(change.FinishPhase)
+	case *logv1.ChangeCertificates_Skip:
+		refusal = m.skipInRotation(change.Skip.GetNames())
+	case *logv1.ChangeCertificates_Abort:
+		refusal = m.abortRotation()
+	default:
+		refusal = refuse("REQUEST_MALFORMED", "certificates", "the request specifies no change to the certificates")
+	}
+	return &logv1.Result{Refusal: refusal}
+}
+
+func (m *Machine) checkCertificateRights(p *apiv1.Principal, c *logv1.ChangeCertificates) *apiv1.ErrorDetail {
+	switch c.GetChange().(type) {
+	case *logv1.ChangeCertificates_Report, *logv1.ChangeCertificates_FinishPhase:
+		if p.GetKind() != memberKind {
+			return refuse("PERMISSION_DENIED", "user "+p.GetName(), "only a controller may record certificates or advance a rotation")
+		}
+		return nil
+	default:
+		return requireAdmin(&m.s.View, p, "renew certificates or rotate the CA")
+	}
+}
+
+func (m *Machine) recordCertificate(report *apiv1.HostCertificate) *apiv1.ErrorDetail {
+	if report.GetName() == "" || report.GetSerial() == "" {
+		return refuse("REQUEST_MALFORMED", "certificates", "a certificate report needs a name and a serial number")
+	}
+	previous := m.s.Entry(certificateKey(report.Name, report.Controller)).GetHostCertificate()
+	record := proto.CloneOf(report)
+	record.RenewalRequested = previous.GetRenewalRequested() && previous.Serial == record.Serial
+	m.putCertificate(record)
+	return nil
+}
+
+func (m *Machine) putCertificate(record *apiv1.HostCertificate) {
+	m.s.PutEntry(&logv1.Entry{
+		Key:      certificateKey(record.Name, record.Controller),
+		Revision: m.rev,
+		Item:     &logv1.Entry_HostCertificate{HostCertificate: record},
+	})
+}
+
+// requestRenewals marks both daemons of the named hosts, or of all hosts.
+func (m *Machine) requestRenewals(names []string) *apiv1.ErrorDetail {
+	v := &m.s.View
+	var records []*apiv1.HostCertificate
+	if len(names) == 0 {
+		records = DaemonCertificates(v)
+	}
+	for _, name := range names {
+		agent := ReportedCertificate(v, name, false)
+		controller := ReportedCertificate(v, name, true)
+		if agent == nil && controller == nil {
+			return refuse("HOST_UNKNOWN", "host "+name, "no host named %s has reported a certificate; see `muster certs`", name)
+		}
+		records = append(records, agent, controller)
+	}
+	for _, record := range records {
+		if record.GetSerial() != "" {
+			marked := proto.CloneOf(record)
+			marked.RenewalRequested = true
+			m.putCertificate(marked)
+		}
+	}
+	// Controllers watch the rotation's entry to wake the daemons' polls.
+	m.putRotation(Rotation(v))
+	return nil
+}
