@@ -137,6 +137,7 @@ func (a *app) root() *cobra.Command {
 	add("jobs", a.submitCommand(), a.runCommand(), a.jobsCommand(), a.showCommand(), a.logsCommand(), a.cancelCommand(),
 		a.holdCommand(), a.releaseCommand(), a.requeueCommand(), a.eventsCommand(), a.outputCommand(), a.whyCommand())
 	add("recovery", a.checkpointCommand(), a.heartbeatCommand(), a.noticeCommand(), a.goodputCommand(), a.postmortemCommand())
+	add("cluster", a.initCommand(), a.joinCommand(), a.hostCommand())
 	add("cluster", a.nodesCommand(), a.pamCheckCommand(), a.clusterCommand(), a.applyCommand(), a.importCommand(), a.planCommand(), a.backupCommand(), a.hostsCommand(), a.joinTokenCommand())
 	add("cluster", a.linksCommand())
 	add("tools", a.devCommand(), a.benchCommand(), a.simulateCommand(), a.versionCommand())

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/ops/procstat"
 )
 
@@ -101,7 +102,7 @@ func (m detached) start(ctx context.Context, d Daemon) error {
 
 	process := exec.Command("/bin/sh", "-c", launcher, m.pidPath(d), m.host.Program(d), "--config", m.host.ConfigPath(d))
 	process.Dir = "/"
-	process.Env = append(daemonEnvironment(), "NOTIFY_SOCKET="+notifications.LocalAddr().String())
+	process.Env = append(daemonEnvironment(), hostlayout.RootVariable+"="+m.host.Layout.Root, "NOTIFY_SOCKET="+notifications.LocalAddr().String())
 	process.Stdout, process.Stderr = log, log
 	process.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := process.Start(); err != nil {

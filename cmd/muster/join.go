@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/hostsetup"
+	"github.com/muster-hpc/muster/ops/enroll"
+)
+
+// maxTokenBytes is far above a token with the addresses of nine controllers.
+const maxTokenBytes = 64 << 10
+
+const joinHelp = `Add this host to a cluster, as a compute node, a login host or a controller. The token says which;
+"muster init" and "muster join-token create" print tokens. With "-" the token is read from standard input.
+
+The command gets the host's certificates, writes its configuration to /etc/muster, starts the daemons, and waits
+until the node is UP or the controller votes. It is safe to repeat. See docs/operator/install.md.`
+
+func (a *app) joinCommand() *cobra.Command {
+	var o hostsetup.JoinOptions
+	var role string
+	c := &cobra.Command{
+		Use: "join TOKEN", Short: "Add this host to a cluster", Long: joinHelp, Args: exactlyOne("a join token"),
+		Example: "  muster join muster1.node.…\n  muster join - --name n17 --agent-option features=ib < token",
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if role != "" {
+				if o.Role, err = enroll.ParseRole(role); err != nil {
+					return usagef("--role: %v", err)
+				}
+			}
+			return a.joinCluster(c.Context(), args[0], o)
+		},
+	}
+	o.Settings.AddFlags(c.Flags())
+	c.Flags().StringVar(&role, "role", "", "refuse a token for another `role` than this: node, login or controller")
+	c.Flags().BoolVar(&o.RunJobs, "run-jobs", false, "make a new controller a compute node too")
+	return c
+}
+
+func (a *app) joinCluster(ctx context.Context, token string, o hostsetup.JoinOptions) (err error) {
+	if token == "-" {
+		text, err := io.ReadAll(io.LimitReader(a.in, maxTokenBytes))
+		if err != nil {
+			return fmt.Errorf("read the join token from standard input: %w", err)
+		}
+		token = string(text)
+	}
+	if o.Token, err = enroll.ParseToken(token); err != nil {
+		return err
+	}
+	host, err := hostctl.Open()
+	if err != nil {
+		return err
+	}
+	o.Progress = a.progressWriter()
+	joined, err := hostsetup.Join(ctx, host, o)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return a.printValue(joined)
+	}
+	fmt.Fprintf(a.out, "%s has joined cluster %s with the role %s.\n", joined.Name, joined.Cluster, joined.Role)
+	return nil
+}
+
+// progressWriter keeps the steps of a long command out of its JSON.
+func (a *app) progressWriter() io.Writer {
+	if a.json {
+		return a.errOut
+	}
+	return a.out
+}
