@@ -1,5 +1,6 @@
 // Package manual tests the documentation. It runs the commands of the user guides against a local cluster, compares
-// their output with what the page shows, and checks that links resolve. It has no code outside its tests.
+// their output with what the page shows, and checks that links resolve. Follow does the same for an operator's
+// page, on the hosts of package hosts.
 //
 // Each page gets one bash, an empty working directory and a fresh cluster, so job ids start at 1. The test starts the
 // cluster unless the page runs `muster dev up` itself.
