@@ -139,7 +139,7 @@ func (a *app) root() *cobra.Command {
 	add("recovery", a.checkpointCommand(), a.heartbeatCommand(), a.noticeCommand(), a.goodputCommand(), a.postmortemCommand())
 	add("cluster", a.initCommand(), a.joinCommand(), a.hostCommand())
 	add("cluster", a.nodesCommand(), a.pamCheckCommand(), a.clusterCommand(), a.applyCommand(), a.importCommand(), a.planCommand(), a.backupCommand(), a.hostsCommand(), a.joinTokenCommand())
-	add("cluster", a.linksCommand())
+	add("cluster", a.doctorCommand(), a.linksCommand())
 	add("tools", a.devCommand(), a.benchCommand(), a.simulateCommand(), a.versionCommand())
 	return root
 }
