@@ -350,7 +350,7 @@ func (m *Machine) removeHosts(names []string, unknownOK bool) *apiv1.ErrorDetail
 			}
 		}
 		if isControllerName(&m.s.View, name) {
-			return refuse("HOST_IS_CONTROLLER", hostSubject(name), "host %s is a controller; run `muster cluster remove %s` first", name, name)
+			return refuse("HOST_IS_CONTROLLER", hostSubject(name), "host %s is a controller; run `muster cluster members remove %s` first", name, name)
 		}
 		if refusal := m.checkLockout(name); refusal != nil {
 			return refusal

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"path/filepath"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"github.com/muster-hpc/muster/cmd/internal/hostctl"
 	"github.com/muster-hpc/muster/ops/enroll"
-	"github.com/muster-hpc/muster/ops/hostlayout"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -29,18 +27,32 @@ func (a *app) addAsControllerFlags(c *cobra.Command) connector {
 	var dir, address string
 	flags := c.PersistentFlags()
 	flags.BoolVar(&asController, "as-controller", false, "on a controller: authenticate with its certificate instead of through an agent")
-	flags.StringVar(&dir, "controller-dir", "", "with --as-controller: its data `directory` (default: that of an installed controller)")
-	flags.StringVar(&address, "controller-address", "", "with --as-controller: its API `address` (default: localhost and the default port)")
+	flags.StringVar(&dir, "controller-dir", "", "with --as-controller: its data `directory` (default: from its configuration file)")
+	flags.StringVar(&address, "controller-address", "", "with --as-controller: its API `address` (default: from its configuration file)")
 	return func(ctx context.Context) (*client.Client, error) {
 		if asController {
-			tlsDir := filepath.Join(cmp.Or(dir, hostlayout.FromEnvironment().ControllerDir()), "tls")
-			return enroll.DialAsController(cmp.Or(address, net.JoinHostPort("localhost", strconv.Itoa(hostlayout.APIPort))), tlsDir)
+			return dialAsController(dir, address)
 		}
 		if dir != "" || address != "" {
 			return nil, usagef("--controller-dir and --controller-address need --as-controller")
 		}
 		return a.open(ctx)
 	}
+}
+
+func dialAsController(dir, address string) (*client.Client, error) {
+	if dir == "" || address == "" {
+		host, err := hostctl.Open()
+		if err != nil {
+			return nil, err
+		}
+		config, err := host.ReadConfig(hostctl.Controller)
+		if err != nil {
+			return nil, fmt.Errorf("%w; run this on a controller, or give --controller-dir and --controller-address", err)
+		}
+		dir, address = cmp.Or(dir, config.Dir), cmp.Or(address, config.LocalAddress())
+	}
+	return enroll.DialAsController(address, filepath.Join(dir, "tls"))
 }
 
 func (a *app) hostsCommand() *cobra.Command {
@@ -135,7 +147,7 @@ func (a *app) removeHostsCommand(connect connector) *cobra.Command {
 		Use: "remove HOSTS...", Short: "Revoke the certificates of hosts and free their names", Args: atLeastOne("a host list"),
 		Long: "Revoke the certificates of hosts at once, and free their names for `muster join`.\n" +
 			"A compute node falls silent like a failed one, and stays in `muster nodes` for its successor;\n" +
-			"`muster nodes remove` retires it altogether. For a controller, run `muster cluster remove` first.",
+			"`muster nodes remove` retires it altogether. For a controller, run `muster cluster members remove` first.",
 		RunE: func(c *cobra.Command, args []string) error {
 			names, err := parseNames(args)
 			if err != nil {
