@@ -1,31 +1,30 @@
 package rpc
 
 import (
+	"strings"
 	"testing"
 
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
 
 func procedures() map[string]bool {
 	all := map[string]bool{HealthCheckProcedure: true}
-	for _, file := range []protoreflect.FileDescriptor{
-		apiv1.File_muster_api_v1_job_proto, apiv1.File_muster_api_v1_cluster_proto, apiv1.File_muster_api_v1_common_proto,
-		apiv1.File_muster_api_v1_checkpoint_proto, apiv1.File_muster_api_v1_goodput_proto,
-		apiv1.File_muster_api_v1_account_proto, apiv1.File_muster_api_v1_reservation_proto, apiv1.File_muster_api_v1_plan_proto,
-		nodev1.File_muster_node_v1_node_proto, peerv1.File_muster_peer_v1_peer_proto,
-	} {
+	protoregistry.GlobalFiles.RangeFiles(func(file protoreflect.FileDescriptor) bool {
+		if !strings.HasPrefix(string(file.Package()), "muster.") {
+			return true
+		}
 		for i := range file.Services().Len() {
 			service := file.Services().Get(i)
 			for j := range service.Methods().Len() {
 				all["/"+string(service.FullName())+"/"+string(service.Methods().Get(j).Name())] = true
 			}
 		}
-	}
+		return true
+	})
 	return all
 }
 
@@ -96,6 +95,20 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.peer.v1.HistoryService/CheckHistory": {"member"},
 		"/muster.peer.v1.PeerService/Digest":          {"member"}, "/muster.peer.v1.PeerService/Quarantine": {"member"},
 		"/muster.peer.v1.PeerService/ChangeMember": {"member"}, "/muster.peer.v1.PeerService/Status": {"member"}, "/muster.peer.v1.PeerService/AskPlan": {"member"},
+
+		"/muster.api.v1.HostService/CreateJoinToken":    {"root", "operator", "member"},
+		"/muster.api.v1.HostService/ListJoinTokens":     {"root", "operator", "member"},
+		"/muster.api.v1.HostService/RevokeJoinToken":    {"root", "operator", "member"},
+		"/muster.api.v1.HostService/ChangeHosts":        {"root", "operator", "member"},
+		"/muster.api.v1.HostService/ListHosts":          everybody,
+		"/muster.api.v1.HostService/RegisterController": {"member"},
+		"/muster.api.v1.EnrollmentService/GetAuthority": {"nobody", "root", "operator", "alice", "node", "member"},
+		"/muster.api.v1.EnrollmentService/Enroll":       {"nobody", "root", "operator", "alice", "node", "member"},
+		"/muster.peer.v1.CAKeyService/FetchCAKey":       {"member"},
+
+		"/muster.api.v1.BackupService/CreateBackup":    operators,
+		"/muster.api.v1.BackupService/GetBackupStatus": operators,
+		"/muster.api.v1.BackupService/ChangeBackups":   operators,
 	}
 	settings := &apiv1.Settings{OperatorUids: []uint32{77}}
 	for procedure := range procedures() {

@@ -80,6 +80,7 @@ func procedures(listener pki.Role) (all []protoreflect.MethodDescriptor) {
 	add(nodev1.File_muster_node_v1_node_proto, "AgentService")
 	add(peerv1.File_muster_peer_v1_peer_proto, "PeerService")
 	add(peerv1.File_muster_peer_v1_peer_proto, "HistoryService")
+	add(peerv1.File_muster_peer_v1_ca_key_proto, "CAKeyService")
 	slices.SortStableFunc(all, func(a, b protoreflect.MethodDescriptor) int {
 		return strings.Compare(last(a), last(b))
 	})

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,8 @@ import (
 type cluster struct {
 	t  testing.TB
 	ca *pki.CA
+	// tlsRoot, if set, has a directory with each controller's certificates.
+	tlsRoot string
 
 	mu      sync.Mutex
 	term    uint64
@@ -343,11 +346,17 @@ func newCluster(t testing.TB, n int, faults ...Faults) *cluster {
 // newClusterAt is newCluster at a feature level.
 func newClusterAt(t testing.TB, n int, level uint32, faults ...Faults) *cluster {
 	t.Helper()
+	return newClusterIn(t, "", n, level, faults...)
+}
+
+// newClusterIn is newClusterAt with the controllers' certificates under tlsRoot, unless that is empty.
+func newClusterIn(t testing.TB, tlsRoot string, n int, level uint32, faults ...Faults) *cluster {
+	t.Helper()
 	ca, err := pki.NewCA("test")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, ca: ca, term: 1, changed: make(chan struct{})}
+	c := &cluster{t: t, ca: ca, tlsRoot: tlsRoot, term: 1, changed: make(chan struct{})}
 	for i := range n {
 		name := fmt.Sprintf("c%d", i+1)
 		machine := fsm.New()
@@ -391,6 +400,12 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 		Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_CONTROLLERS, nil), Log: slog.New(slog.DiscardHandler)}
 	if len(faults) > 0 {
 		config.Faults = faults[0]
+	}
+	if c.tlsRoot != "" {
+		config.TLSDir = filepath.Join(c.tlsRoot, r.name)
+		if err := identity.Save(config.TLSDir); err != nil {
+			c.t.Fatal(err)
+		}
 	}
 	r.server = New(config)
 	http := httptest.NewUnstartedServer(nil)
