@@ -47,7 +47,8 @@ func NewWriter(w io.Writer) *Writer {
 func (w *Writer) Write(r *logv1.Record) error {
 	var err error
 	w.block = protowire.AppendVarint(w.block, uint64(proto.Size(r)))
-	if w.block, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(w.block, r); err != nil {
+	// Size has just computed the sizes of all parts, and records do not change.
+	if w.block, err = (proto.MarshalOptions{Deterministic: true, UseCachedSize: true}).MarshalAppend(w.block, r); err != nil {
 		return fmt.Errorf("encode record %d: %w", w.records, err)
 	}
 	w.records++
@@ -91,6 +92,7 @@ type Reader struct {
 	r       io.Reader
 	buf     []byte
 	block   []byte // rest of the present block
+	encoded []byte // the record last read
 	blocks  int
 	records uint64
 	done    bool
@@ -114,7 +116,8 @@ func (r *Reader) Read() (*logv1.Record, error) {
 		return nil, fmt.Errorf("snapshot block %d: record %d has an impossible length", r.blocks, r.records)
 	}
 	record := &logv1.Record{}
-	if err := proto.Unmarshal(r.block[n:n+int(size)], record); err != nil {
+	r.encoded = r.block[n : n+int(size)]
+	if err := proto.Unmarshal(r.encoded, record); err != nil {
 		return nil, fmt.Errorf("snapshot record %d: %w", r.records, err)
 	}
 	r.block = r.block[n+int(size):]

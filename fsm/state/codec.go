@@ -133,8 +133,10 @@ func Restore(r io.Reader, clean func(proto.Message) error) (*State, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := clean(record); err != nil {
-			return nil, fmt.Errorf("snapshot: %w", err)
+		if !reader.IsKnown() {
+			if err := clean(record); err != nil {
+				return nil, fmt.Errorf("snapshot: %w", err)
+			}
 		}
 		if err := l.load(record); err != nil {
 			return nil, fmt.Errorf("snapshot: %w", err)
