@@ -138,6 +138,9 @@ var table = map[string]Rule{
 	nodev1connect.ProgressServiceHeartbeatProcedure:  {Local: true},
 	nodev1connect.PeerServiceLeaseProcedure:          {Kinds: []apiv1.PrincipalKind{node}},
 
+	nodev1connect.MembershipServiceAnnounceControllersProcedure: members,
+	peerv1connect.RestoreServiceReportInventoryProcedure:        members,
+
 	peerv1connect.PeerServiceProposeProcedure:         members,
 	peerv1connect.PeerServiceReadIndexProcedure:       members,
 	peerv1connect.PeerServiceReportLivenessProcedure:  members,

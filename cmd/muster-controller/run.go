@@ -92,6 +92,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 		ErrNotLeading: control.ErrNotLeading,
 		Self: &apiv1.Member{Name: o.name, RaftAddress: member.Address(), ApiAddress: o.advertise,
 			SupportedLevel: fsm.MaxLevel, Version: version.Version},
+		Agents:   client.OpenPeers(identity.ClientTLS(pki.RoleNode, "")),
 		Peers:    peers,
 		Identity: identity,
 		Founder:  c,

@@ -181,6 +181,7 @@ func (s *Server) members(view *fsm.View) []*apiv1.Member {
 	slices.SortFunc(list, func(a, b *apiv1.Member) int {
 		return cmp.Or(notation.Compare(a.Name, b.Name), cmp.Compare(a.Id, b.Id))
 	})
+	s.setPresentAddresses(list)
 	return list
 }
 

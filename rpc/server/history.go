@@ -38,11 +38,12 @@ func (s peerService) CheckHistory(ctx context.Context, request *peerv1.CheckHist
 	return &peerv1.CheckHistoryResponse{}, nil
 }
 
-// refuseOtherCluster refuses an agent whose position is in another cluster. A controller without state cannot tell yet.
+// refuseOtherCluster refuses an agent whose position is in another cluster, or after a restore that replaced this controller.
+// A controller without state cannot tell yet.
 func (s *Server) refuseOtherCluster(view *fsm.View, position *logv1.Position) error {
 	switch id := position.GetClusterId(); {
 	case id == "" || id == view.ClusterID():
-		return nil
+		return s.refuseIfSuperseded(view, position.GetRestoredIncarnation())
 	case view.ClusterID() == "":
 		return s.behind(context.DeadlineExceeded, "the cluster's first entry")
 	}
@@ -100,6 +101,7 @@ func (s *Server) withPosition(ctx context.Context, response *nodev1.JoinResponse
 		return nil, err
 	}
 	response.Position = fsm.PositionOf(view)
+	s.setPresentAddresses(response.Members)
 	return response, nil
 }
 

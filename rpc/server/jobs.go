@@ -138,6 +138,9 @@ func (s jobService) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if err := s.awaitJobAdoption(view, request.JobId); err != nil {
+		return nil, err
+	}
 	job := view.Job(request.JobId)
 	if job == nil {
 		return nil, jobUnknown(request.JobId)
@@ -173,6 +176,9 @@ func (s jobService) CreateStep(ctx context.Context, request *apiv1.CreateStepReq
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.awaitAttemptAdoption(s.replica.View(), request.JobId, request.Attempt); err != nil {
 		return nil, err
 	}
 	op := &logv1.CreateStep{JobId: request.JobId, Spec: proto.CloneOf(request.Spec), Attempt: request.Attempt}
@@ -238,6 +244,9 @@ func stepUnknown(job, step uint32) error {
 func (s jobService) GetStep(ctx context.Context, request *apiv1.GetStepRequest) (*apiv1.GetStepResponse, error) {
 	view, err := s.view(ctx, request.Read)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.awaitStepAdoption(view, request); err != nil {
 		return nil, err
 	}
 	find := func(view *fsm.View) (*apiv1.Step, error) {

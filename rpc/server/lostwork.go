@@ -15,7 +15,7 @@ import (
 // The Sync that reports the last of it reaped still lists it, and is answered with the complete orders.
 func (h *hold) ordersEndingLostWork(view *fsm.View) []*nodev1.DesiredAttempt {
 	isEarlier := func(a *nodev1.ActualAttempt) bool { return a.Fence.GetIncarnation() < view.Incarnation() }
-	if h.request.Position != nil || view.Incarnation() <= 1 || !slices.ContainsFunc(h.request.Actual, isEarlier) {
+	if h.request.Position != nil || view.Incarnation() <= 1 || fsm.OpenRestore(view) != nil || !slices.ContainsFunc(h.request.Actual, isEarlier) {
 		return nil
 	}
 	orders := desired(view, h.request.Node, h.server.gangs)

@@ -157,6 +157,9 @@ func (s *Server) changeMember(ctx context.Context, request *apiv1.ChangeMemberRe
 		if m.GetId() == "" || m.GetRaftAddress() == "" {
 			return nil, malformed("add_learner", "a new controller needs an id and the address of its Raft port")
 		}
+		if err := refuseFormerMember(s.replica.View(), m.Id); err != nil {
+			return nil, err
+		}
 		if err = s.replica.AddLearner(ctx, m.Id, m.RaftAddress); err == nil {
 			err = s.forgetRemoved(ctx) // it may have come back under a new id
 		}
@@ -251,7 +254,7 @@ func (s *Server) principal() *apiv1.Principal {
 }
 
 // Status tells how this controller is.
-func (s peerService) Status(_ context.Context, request *peerv1.StatusRequest) (*peerv1.StatusResponse, error) {
+func (s peerService) Status(ctx context.Context, request *peerv1.StatusRequest) (*peerv1.StatusResponse, error) {
 	view, leader := s.replica.View(), s.replica.Leader()
 	response := &peerv1.StatusResponse{
 		Member: &apiv1.Member{
@@ -270,6 +273,7 @@ func (s peerService) Status(_ context.Context, request *peerv1.StatusRequest) (*
 		DiskFull: s.replica.DiskFull(),
 		LeaderId: leader.ID,
 	}
+	s.answerGreeting(ctx, request.GetCaller(), response)
 	if s.founder != nil {
 		response.MayBootstrap, response.ClusterId = s.founder.Founding()
 	}

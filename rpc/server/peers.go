@@ -21,24 +21,27 @@ type Peers struct {
 	mu      sync.Mutex
 	clients map[string]peerClient // by address
 	found   map[string]string     // address by id, from seeds
+	moved   map[string]string     // address by id, of members that are not where the state has them
 }
 
 // peerClient calls the services that another controller offers to controllers.
 type peerClient interface {
 	peerv1connect.PeerServiceClient
 	peerv1connect.HistoryServiceClient
+	peerv1connect.RestoreServiceClient
 }
 
 type peerClients struct {
 	peerv1connect.PeerServiceClient
 	peerv1connect.HistoryServiceClient
+	peerv1connect.RestoreServiceClient
 }
 
 // NewPeers makes the connections to the other controllers of a member. The client has this controller's certificate; seeds
 // are API addresses to ask while the state names nobody.
 func NewPeers(c *client.Client, r Replica, seeds []string) *Peers {
 	return &Peers{client: c, replica: r, seeds: seeds,
-		clients: map[string]peerClient{}, found: map[string]string{}}
+		clients: map[string]peerClient{}, found: map[string]string{}, moved: map[string]string{}}
 }
 
 // at returns the service of the controller at an address.
@@ -48,7 +51,8 @@ func (p *Peers) at(address string) peerClient {
 	c, ok := p.clients[address]
 	if !ok {
 		connection := p.client.Peer(address)
-		c = peerClients{peerv1connect.NewPeerServiceClient(connection), peerv1connect.NewHistoryServiceClient(connection)}
+		c = peerClients{peerv1connect.NewPeerServiceClient(connection), peerv1connect.NewHistoryServiceClient(connection),
+			peerv1connect.NewRestoreServiceClient(connection)}
 		p.clients[address] = c
 	}
 	return c
@@ -58,6 +62,9 @@ func (p *Peers) at(address string) peerClient {
 func (p *Peers) announced(id string) string {
 	if id == "" {
 		return ""
+	}
+	if address := p.movedTo(id); address != "" {
+		return address
 	}
 	for member := range p.replica.View().Members() {
 		if member.Id == id {

@@ -21,6 +21,9 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt) {
 	}
 	state, hasAllJobs := view.(*fsm.View)
 	d.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasAllJobs && state.Level() >= level.CheckpointOrigins}
+	if hasAllJobs && fsm.OpenRestore(state) != nil {
+		return // jobs that the restored state lacks may resume from these checkpoints
+	}
 	if d.Want != nodev1.WorkState_WORK_STATE_RUNNING || !exceedsKeep(view.Ledger(d.Job.Id), options.Keep) {
 		return
 	}

@@ -95,6 +95,8 @@ type Config struct {
 	Identity *pki.Live
 	// Backups writes the archives that admins ask for.
 	Backups BackupWriter
+	// Agents tells silent agents where the controllers are; nil means that they are not told.
+	Agents Announcer
 	// Log takes the log.
 	Log *slog.Logger
 	// Faults plants bugs.
@@ -111,6 +113,8 @@ type Server struct {
 	log           *slog.Logger
 	faults        Faults
 	founder       Founder
+	agents        Announcer
+	began         time.Time
 	backups       BackupWriter
 	identity      *pki.Live
 
@@ -130,8 +134,10 @@ type Server struct {
 	caughtUp atomic.Bool // a read has been linearizable since the start
 	checking atomic.Bool // the leader is being asked about the position of a Sync
 	roster   atomic.Pointer[roster]
-	blocked  atomic.Pointer[string]
-	noQuorum atomic.Pointer[string] // why there is no leader, if too few controllers are there
+	// supersededBy is the incarnation of the restore that has replaced this controller; 0 if none has.
+	supersededBy atomic.Uint64
+	blocked      atomic.Pointer[string]
+	noQuorum     atomic.Pointer[string] // why there is no leader, if too few controllers are there
 
 	hostAccess atomic.Pointer[cachedHostAccess]
 	// certificateChanges wakes the daemons' polls for certificates.
@@ -161,6 +167,8 @@ func New(config Config) *Server {
 		log:           log,
 		faults:        config.Faults,
 		founder:       config.Founder,
+		agents:        config.Agents,
+		began:         time.Now(),
 		backups:       config.Backups,
 		identity:      config.Identity,
 		hub:           newHub(config.Replica),
@@ -183,7 +191,10 @@ func New(config Config) *Server {
 		Refuse:   s.refuse,
 		Log:      log,
 	}
-	s.handler = s.routes()
+	s.handler = s.exchangeLineage(s.routes())
+	if s.peers != nil {
+		s.peers.client.ExchangeLineage(lineageHolder{s})
+	}
 	return s
 }
 
@@ -191,7 +202,7 @@ func New(config Config) *Server {
 func (s *Server) Handler() http.Handler { return s.handler }
 
 func (s *Server) routes() http.Handler {
-	services := connect.NewServer(s.guard.Interceptor(), s.nameLeader)
+	services := connect.NewServer(s.guard.Interceptor(), s.checkLineage, s.nameLeader)
 	apiv1connect.RegisterJobServiceHandler(services, jobService{s})
 	apiv1connect.RegisterClusterServiceHandler(services, clusterService{s})
 	apiv1connect.RegisterCheckpointServiceHandler(services, checkpointService{s})
@@ -209,6 +220,7 @@ func (s *Server) routes() http.Handler {
 	apiv1connect.RegisterEnrollmentServiceHandler(services, enrollmentService{s})
 	peerv1connect.RegisterCAKeyServiceHandler(services, caKeyService{s})
 	s.registerCertificateServices(services)
+	peerv1connect.RegisterRestoreServiceHandler(services, peerService{s})
 	s.registerHealth(services)
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, services,
@@ -227,6 +239,8 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.hub.run(ctx) })
 	group.Go(func() { s.announce(ctx) })
 	group.Go(func() { s.watchQuorum(ctx) })
+	group.Go(func() { s.greetPeers(ctx) })
+	group.Go(func() { s.announceToAgents(ctx) })
 	group.Go(func() { s.manageCertificates(ctx) })
 	<-ctx.Done()
 	s.Drain()

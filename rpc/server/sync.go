@@ -97,6 +97,7 @@ func (s agentService) Sync(ctx context.Context, request *nodev1.SyncRequest) (*n
 		return &nodev1.SyncResponse{Revision: view.Revision(), Unchanged: true}, nil
 	}
 	s.liveness.add(request, session)
+	s.passInventory(ctx, view, request)
 	h := &hold{server: s.Server, request: request, session: session, superseded: superseded}
 	view = h.findings(ctx, view)
 	if len(request.Reports) > 0 {
@@ -311,7 +312,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		response.Rejoin = true
 		return response
 	}
-	response.Position = fsm.PositionOf(view)
+	response.Position, response.Restore = fsm.PositionOf(view), fsm.OpenRestore(view)
 	settings := view.Settings()
 	if orders := h.ordersEndingLostWork(view); orders != nil {
 		response.Desired, response.Settings = orders, settings
