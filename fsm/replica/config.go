@@ -171,7 +171,7 @@ func (c *Config) check() error {
 		return errors.New("replica: Config.RaftListen is empty: name the HOST:PORT for other members")
 	case c.LevelOf == nil:
 		return errors.New("replica: Config.LevelOf is nil: the feature level of a command cannot be determined")
-	case c.TLS != nil && c.TLS.RootCAs == nil:
+	case c.TLS != nil && c.TLS.RootCAs == nil && c.TLS.VerifyConnection == nil:
 		return errors.New("replica: Config.TLS has no RootCAs: members are known by the cluster's own CA")
 	}
 	return c.Profile.check()
