@@ -268,7 +268,7 @@ func waive(n *apiv1.Node) {
 // tick lets state time pass: conditions expire, reboots time out, and drains that were withheld happen when the hour allows.
 func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
 	for _, n := range slices.Collect(m.s.AilingNodes()) {
-		m.judge(m.expireReboot(n))
+		m.judge(m.tickReboot(n))
 	}
 	m.turnReservations()
 	if t.GetCharge() {

@@ -109,7 +109,7 @@ func (m *Machine) issueReboots() {
 	due := m.dueForReboot
 	for _, number := range due {
 		n := m.s.Node(number)
-		if !isDueForReboot(n) {
+		if !isDueForReboot(n) || OpenRestore(&m.s.View) != nil { // After a restore the node may run jobs that are yet to be adopted.
 			continue
 		}
 		if refusal := checkCanReboot(n); refusal != nil { // The agent has changed since the request.
@@ -139,8 +139,11 @@ func (m *Machine) rebootTimeoutS() uint32 {
 	return cmp.Or(m.s.Settings().RebootTimeoutS, DefaultRebootTimeoutS)
 }
 
-// expireReboot marks a reboot as timed out when its node has not come back in time.
-func (m *Machine) expireReboot(n *apiv1.Node) *apiv1.Node {
+// tickReboot times a reboot out when its node has not come back in time, and looks again at one that a restore has delayed.
+func (m *Machine) tickReboot(n *apiv1.Node) *apiv1.Node {
+	if isDueForReboot(n) {
+		m.dueForReboot = append(m.dueForReboot, n.Number)
+	}
 	if n.Reboot.GetState() != rebootIssued {
 		return n
 	}

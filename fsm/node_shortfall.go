@@ -44,12 +44,13 @@ func (m *Machine) acceptHardware(n *apiv1.Node) *apiv1.ErrorDetail {
 	if n.Shortfall == nil {
 		return nil
 	}
-	hasMissingGPUs := len(inventory.PresentGPUs(n)) < len(n.Spec.Gpus)
 	m.s.Touch(n.Number)
 	m.judge(m.changeNode(n, func(n *apiv1.Node) {
 		n.Shortfall = nil
-		if hasMissingGPUs {
-			n.Resumes++ // At a resume the agent takes missing GPUs out of its inventory.
+		if spec := inventory.WithoutMissingGPUs(n); spec != nil {
+			// At a resume the agent forgets missing GPUs. It stops reporting them before it joins with its new specification.
+			n.Spec = spec
+			n.Resumes++
 		}
 	}))
 	return nil

@@ -176,10 +176,9 @@ func (s *State) PutStep(step *apiv1.Step) {
 	s.changed(ChangeStep, key.attempt, key.order, old.GetRevision(), step.Revision)
 }
 
-// Ailing reports whether checks found something on a node or drained it, or its reboot may time out.
+// Ailing reports whether checks found something on a node or drained it, or it has a reboot.
 func Ailing(n *apiv1.Node) bool {
-	isRebooting := n.Reboot.GetState() == apiv1.RebootState_REBOOT_STATE_ISSUED
-	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil || isRebooting
+	return len(n.Conditions) > 0 || n.DrainedByHealth || n.HealthDrainWithheld || n.ResumeTime != nil || n.Reboot != nil
 }
 
 // PutNode stores a node. Its revision must be set. It does not touch the node: see Touch.

@@ -336,7 +336,7 @@ func (v *View) Nodes() iter.Seq[*apiv1.Node] {
 	}
 }
 
-// AilingNodes yields the nodes that checks found something on, that are drained because of that, or that are rebooting, by number.
+// AilingNodes yields the nodes that checks found something on, that are drained because of that, or that have a reboot, by number.
 func (v *View) AilingNodes() iter.Seq[*apiv1.Node] {
 	return func(yield func(*apiv1.Node) bool) {
 		for number := range v.ailing.All() {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -36,6 +38,22 @@ func PresentGPUs(n *apiv1.Node) []*apiv1.Gpu {
 	return slices.DeleteFunc(slices.Clone(n.GetSpec().GetGpus()), func(g *apiv1.Gpu) bool {
 		return g.Type == unusedGPUType || missing.Has(int(g.Index))
 	})
+}
+
+// WithoutMissingGPUs returns a node's specification in which the missing GPUs are unused numbers; nil if no GPU is missing.
+func WithoutMissingGPUs(n *apiv1.Node) *apiv1.NodeSpec {
+	present := PresentGPUs(n)
+	var spec *apiv1.NodeSpec
+	for i, g := range n.Spec.Gpus {
+		if g.Type == unusedGPUType || slices.Contains(present, g) {
+			continue
+		}
+		if spec == nil {
+			spec = proto.CloneOf(n.Spec)
+		}
+		spec.Gpus[i] = &apiv1.Gpu{Index: g.Index, Type: unusedGPUType, Numa: -1}
+	}
+	return spec
 }
 
 // Of counts the hardware that a node has.
