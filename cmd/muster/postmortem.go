@@ -104,6 +104,9 @@ func inquire(ctx context.Context, api *client.Client, id uint32) (*inquest, erro
 		return q, nil
 	}
 	list, err := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: slices.Sorted(maps.Keys(names))})
+	if rpc.Reason(err) == "NODE_UNKNOWN" { // One of them was removed since.
+		list, err = api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	}
 	if err != nil {
 		return nil, err
 	}

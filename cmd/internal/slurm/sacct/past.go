@@ -1,9 +1,11 @@
 package sacct
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
@@ -25,7 +27,39 @@ func nodeNames(ctx context.Context, cluster session.Cluster, details []*apiv1.Ge
 	for _, n := range answer.GetNodes() {
 		names[n.GetNumber()] = n.GetSpec().GetName()
 	}
+	for _, detail := range details {
+		if len(detail.GetAttempts()) == 0 {
+			continue
+		}
+		for _, step := range detail.GetSteps() {
+			if err := addRemovedNodes(ctx, cluster, step, names); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return names, nil
+}
+
+// addRemovedNodes adds the names of a step's nodes that are in no listing any more. The controllers still name them for the step.
+func addRemovedNodes(ctx context.Context, cluster session.Cluster, step *apiv1.Step, names map[uint32]string) error {
+	var numbers []uint32
+	for _, group := range step.GetPlacement().GetGroups() {
+		numbers = append(numbers, group.GetNodes()...)
+	}
+	if !slices.ContainsFunc(numbers, func(number uint32) bool { return names[number] == "" }) {
+		return nil
+	}
+	answer, err := cluster.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: step.GetJobId(), StepId: step.GetId(), Attempt: step.GetAttempt()})
+	if connect.CodeOf(err) == connect.CodeNotFound { // The job has expired meanwhile.
+		return nil
+	}
+	if err != nil || len(answer.GetShares()) != len(numbers) {
+		return err
+	}
+	for i, share := range answer.GetShares() {
+		names[numbers[i]] = share.GetNode()
+	}
+	return nil
 }
 
 // past is the job as it was with an earlier attempt: its own nodes and devices, and the state in which that left it.
@@ -51,7 +85,7 @@ func past(job *apiv1.Job, at *apiv1.Attempt, names map[uint32]string) *apiv1.Job
 			status.NumTasks += n * g.GetTasks()
 			status.MemoryMb += uint64(n) * g.GetMemoryMb()
 			for _, number := range g.GetNodes() {
-				hosts = append(hosts, names[number])
+				hosts = append(hosts, cmp.Or(names[number], "removed"))
 			}
 		}
 		status.NodeList = notation.Fold(hosts)
