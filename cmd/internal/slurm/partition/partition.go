@@ -16,7 +16,7 @@ var Keys = []string{
 }
 
 // ErrUnknownKey is returned for a key that is not among Keys.
-var ErrUnknownKey = errors.New("the key is not supported; these are: " + strings.Join(Keys, ", "))
+var ErrUnknownKey = errors.New("the key is not supported yet; these are: " + strings.Join(Keys, ", "))
 
 // Set changes one field. The key may be in any case.
 func Set(p *apiv1.Partition, key, text string) error {

@@ -169,15 +169,14 @@ func update(ctx context.Context, c *call) error {
 			return c.updateJob(ctx, list)
 		case "nodename":
 			return c.updateNode(ctx, list)
-		case "partitionname", "partition":
-			if a.key == "partitionname" {
-				return errors.New("update PartitionName is not supported yet: partitions are part of the configuration; change it with `muster cluster configure`")
-			}
+		case "partitionname":
+			isName := func(other assignment) bool { return other.key == a.key }
+			return c.updatePartition(ctx, a.text, slices.DeleteFunc(list, isName))
 		case "stepid", "suspendexcnodes", "suspendexcparts", "suspendexcstates", "powercap":
 			return fmt.Errorf("update %s is not supported yet", a.key)
 		}
 	}
-	return errors.New("No valid entity in update command\nInput line must include \"JobId\" or \"NodeName\"")
+	return errors.New("No valid entity in update command\nInput line must include \"JobId\", \"NodeName\" or \"PartitionName\"")
 }
 
 // updateJob makes one change for each key.

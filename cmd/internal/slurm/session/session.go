@@ -36,6 +36,8 @@ type Cluster interface {
 	Jobs() apiv1connect.JobServiceClient
 	// Cluster is the cluster service.
 	Cluster() apiv1connect.ClusterServiceClient
+	// Configuration is the service that tells the configuration with its revision.
+	Configuration() apiv1connect.ConfigurationServiceClient
 	// Accounts is the service of accounts, shares and priorities.
 	Accounts() apiv1connect.AccountServiceClient
 	// Reservations is the service of reservations.
