@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxVisits bounds the values that a document expands to, because aliases can multiply a small file.
-	maxVisits = 4_000_000
+	// baseVisits and visitsPerByte bound the values that a document expands to, because aliases can multiply a small file.
+	baseVisits, visitsPerByte = 50_000, 4
 	// maxMergeDepth bounds "<<" within "<<", which may be a cycle.
 	maxMergeDepth = 16
 	// maxErrors bounds the errors of one report to a screenful.
@@ -30,9 +30,9 @@ type Document struct {
 	// Root is the top-level value.
 	Root *yaml.Node
 
-	lines  map[position]int
-	visits int
-	errs   []error
+	lines             map[position]int
+	visits, maxVisits int
+	errs              []error
 }
 
 // position is a decoded message, or one of its fields.
@@ -43,7 +43,7 @@ type position struct {
 
 // Parse reads the syntax of one YAML or JSON document.
 func Parse(name, text string) (*Document, error) {
-	d := &Document{Name: name, lines: map[position]int{}}
+	d := &Document{Name: name, lines: map[position]int{}, maxVisits: baseVisits + visitsPerByte*len(text)}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		text = jsonIndent.ReplaceAllString(text, " ")
 	}
@@ -133,10 +133,10 @@ func IsNull(n *yaml.Node) bool {
 // resolve follows an alias. It returns null once the document has expanded too far.
 func (d *Document) resolve(n *yaml.Node) *yaml.Node {
 	d.visits++
-	if d.visits == maxVisits {
-		d.Errorf(n, "the file expands to more than %d values; use fewer aliases", maxVisits)
+	if d.visits == d.maxVisits {
+		d.Errorf(n, "the file expands to more than %d values; use fewer aliases", d.maxVisits)
 	}
-	if d.visits >= maxVisits {
+	if d.visits >= d.maxVisits {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Line: n.Line}
 	}
 	if n.Kind == yaml.AliasNode {
@@ -167,7 +167,7 @@ func (d *Document) mergedPairs(n *yaml.Node, identify func(string) string, depth
 	}
 	if depth > maxMergeDepth {
 		d.Errorf(n, "\"<<\" is nested more than %d deep, or refers to itself", maxMergeDepth)
-		d.visits = maxVisits
+		d.visits = d.maxVisits
 		return nil
 	}
 	var pairs, merged []Pair
@@ -181,11 +181,12 @@ func (d *Document) mergedPairs(n *yaml.Node, identify func(string) string, depth
 			continue
 		}
 		name := d.Text(key)
-		if first, repeated := seen[identify(name)]; repeated {
+		identity := identify(name)
+		if first, repeated := seen[identity]; repeated {
 			d.Errorf(key, "%q is already set in line %d; remove one of the two", name, first)
 			continue
 		}
-		seen[identify(name)] = key.Line
+		seen[identity] = key.Line
 		pairs = append(pairs, Pair{Key: name, Line: key.Line, Value: value})
 	}
 	for _, pair := range merged {
