@@ -129,6 +129,7 @@ func TestVanishedDevicesKeepTheirOwner(t *testing.T) {
 	p.Groups[0].Gres = []*apiv1.GresShare{{Name: "ib", Mask: []uint64{3}}}
 	fence := r.start(job, p)
 	join(nodeSpec("n1", 4, 1))
+	r.must(root, acceptanceOfN1())
 	n := r.check().Node(1)
 	if !slices.Equal(n.GpusAllocatedMask, []uint64{0xf}) || len(n.GresAllocated) != 1 {
 		t.Fatalf("node is %s", text(n))

@@ -463,9 +463,9 @@ func TestNumbersOfDevicesThatComeToMeanOthers(t *testing.T) {
 		ends, drains bool
 	}{
 		"its GPU is another":     {change: func(s *apiv1.NodeSpec) { s.Gpus[1].Uuid = "new" }, ends: true},
-		"its GPU is gone":        {change: func(s *apiv1.NodeSpec) { s.Gpus = s.Gpus[:1] }, ends: true},
+		"its GPU is gone":        {change: func(s *apiv1.NodeSpec) { s.Gpus = s.Gpus[:1] }, ends: true, drains: true},
 		"a free GPU is another":  {change: func(s *apiv1.NodeSpec) { s.Gpus[0].Uuid = "new" }},
-		"no GPU is known":        {change: func(s *apiv1.NodeSpec) { s.Gpus = nil }},
+		"no GPU is known":        {change: func(s *apiv1.NodeSpec) { s.Gpus = nil }, drains: true},
 		"its card is another":    {change: func(s *apiv1.NodeSpec) { s.Gres[0], s.Gres[1] = s.Gres[1], s.Gres[0] }, drains: true},
 		"a free card is another": {change: func(s *apiv1.NodeSpec) { s.Gres[0].DeviceFiles[0] = "/dev/c" }},
 	} {
@@ -476,6 +476,7 @@ func TestNumbersOfDevicesThatComeToMeanOthers(t *testing.T) {
 		}
 		join := &logv1.JoinNode{Spec: spec, Instance: instance("boot-n1", "1")}
 		r.must(agentOf("n1"), join)
+		r.must(root, acceptanceOfN1())
 		job, p := r.submit(alice, batchSpec()), r.placement(1, 2, 1)
 		p.Groups[0].Gres = []*apiv1.GresShare{{Name: "ib", Mask: []uint64{2}}}
 		r.start(job, p)

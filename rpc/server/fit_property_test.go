@@ -72,8 +72,9 @@ func checkRandomCluster(t *testing.T, seed uint64) {
 			}
 		}
 		if change != nil {
+			before := len(r.entries)
 			change()
-			emptyCluster = append(emptyCluster, r.entries[len(r.entries)-1])
+			emptyCluster = append(emptyCluster, r.entries[before:]...)
 		}
 	}
 }

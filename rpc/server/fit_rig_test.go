@@ -55,6 +55,10 @@ func gpuNode(name string) *apiv1.NodeSpec {
 func (r *fitRig) register(spec *apiv1.NodeSpec) {
 	r.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: &logv1.JoinNode{
 		Spec: spec, Instance: instance(spec.Name), TakesOver: true}}})
+	if r.cluster.leader.View().NodeByName(spec.Name).GetShortfall() != nil { // The test has made the node smaller on purpose.
+		accept := &logv1.AdministerNodes_AcceptHardware{AcceptHardware: &apiv1.AcceptHardwareRequest{Names: []string{spec.Name}}}
+		r.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_AdministerNodes{AdministerNodes: &logv1.AdministerNodes{Request: accept}}})
+	}
 }
 
 func (r *fitRig) registerGPUNodes(count int) {
