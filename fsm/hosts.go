@@ -153,10 +153,13 @@ func (m *Machine) registerHost(r *logv1.RegisterHost) *logv1.Result {
 	if isSameHost(previous, r.Host) {
 		return &logv1.Result{}
 	}
-	if refusal := checkNewHost(&m.s.View, r.Host); refusal != nil {
+	record := m.newHostRecord(r.Host, token.Trusted)
+	if isPromotion(previous, r.Host) {
+		record.NameReused = previous.NameReused
+	} else if refusal := checkNewHost(&m.s.View, r.Host); refusal != nil {
 		return refused(refusal)
 	}
-	m.putHost(m.newHostRecord(r.Host, token.Trusted))
+	m.putHost(record)
 	used := proto.CloneOf(token)
 	used.Joins++
 	m.putJoinToken(used)
@@ -199,6 +202,14 @@ func isSameHost(record, asked *apiv1.Host) bool {
 		return false
 	}
 	return record.Role == asked.Role && record.AgentKey == asked.AgentKey && record.ControllerKey == asked.ControllerKey
+}
+
+// isPromotion reports whether a node or login host, which has proved that it holds its key, becomes a controller too.
+func isPromotion(record, asked *apiv1.Host) bool {
+	if record == nil || record.RemoveTime != nil {
+		return false
+	}
+	return record.Role != roleController && asked.Role == roleController && record.AgentKey == asked.AgentKey
 }
 
 // CheckHostName refuses a name that no host can have.
