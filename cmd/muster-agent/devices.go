@@ -72,9 +72,9 @@ func (d *declared) watchGPUs(ctx context.Context, dir string, log *slog.Logger) 
 	wg.Go(func() { m.Run(ctx) })
 	timer := time.NewTimer(firstProbe)
 	defer timer.Stop()
-	for m.Readings() == nil && !saysUnknown(m) {
+	for changed := m.Changed(); m.Readings() == nil && !saysUnknown(m); changed = m.Changed() {
 		select {
-		case <-m.Changed():
+		case <-changed:
 			continue
 		case <-timer.C:
 			log.Warn("could not read the GPUs yet; the node joins with the last known inventory", "node", d.Name)
@@ -94,7 +94,11 @@ func (d *declared) interval() time.Duration {
 
 // saysUnknown reports whether the probe has answered that it knows nothing.
 func saysUnknown(m *gpu.Monitor) bool {
-	for _, f := range m.Health() {
+	findings := m.Health()
+	if len(findings) == 0 { // a machine without GPUs needs no driver, so that answer leaves no finding
+		return true
+	}
+	for _, f := range findings {
 		if f.Code == gpu.CodeDriverUnknown {
 			return true
 		}
