@@ -238,27 +238,6 @@ func proposeRecoveryKey(ctx context.Context, c *client.Client, key *backup.Recov
 	return err
 }
 
-// ensureRecoveryKey creates, stores and prints the recovery key of a new cluster. It changes nothing if the cluster has one.
-func (a *app) ensureRecoveryKey(ctx context.Context, c *client.Client) error {
-	status, err := c.Backups().GetBackupStatus(ctx, &apiv1.GetBackupStatusRequest{})
-	if err != nil {
-		return explainOldControllers(err)
-	}
-	if status.Recipient != "" {
-		fmt.Fprintf(a.out, "The cluster has a recovery key (public half %s).\nIf it is lost, run `muster backup key create --replace`.\n",
-			status.Recipient)
-		return nil
-	}
-	key, err := backup.NewRecoveryKey()
-	if err != nil {
-		return err
-	}
-	if err := proposeRecoveryKey(ctx, c, key, ""); err != nil {
-		return err
-	}
-	return a.printRecoveryKey(key)
-}
-
 // printRecoveryKey prints a valid key file, so that the output can be redirected to one.
 func (a *app) printRecoveryKey(key *backup.RecoveryKey) error {
 	if a.json {
