@@ -17,6 +17,9 @@ func helpPage(t *testing.T, args ...string) string {
 	if err := vocabulary.Check(stdout.String()); err != nil {
 		t.Errorf("%v: %v", args, err)
 	}
+	if strings.Contains(stdout.String(), "\n  -dir") {
+		t.Errorf("%v: flags have one hyphen", args)
+	}
 	return stdout.String()
 }
 
@@ -26,7 +29,7 @@ func TestHelpListsEveryCommandAndEachHasItsOwn(t *testing.T) {
 		t.Errorf("an unknown command exits with %d", code)
 	}
 	overviews := []string{helpPage(t, "--help"), helpPage(t, "-h"), helpPage(t, "help"), unknown.String()}
-	for _, name := range []string{"leave", "witness", "keeper", "version"} {
+	for _, name := range []string{"config", "leave", "witness", "keeper", "version"} {
 		for _, overview := range overviews {
 			if !strings.Contains(overview, "\n  "+name+" ") {
 				t.Errorf("%s is not listed in:\n%s", name, overview)

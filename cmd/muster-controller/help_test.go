@@ -18,6 +18,9 @@ func helpPage(t *testing.T, args ...string) string {
 	if err := vocabulary.Check(stdout.String()); err != nil {
 		t.Errorf("%v: %v", args, err)
 	}
+	if strings.Contains(stdout.String(), "\n  -dir") {
+		t.Errorf("%v: flags have one hyphen", args)
+	}
 	return stdout.String()
 }
 
@@ -27,7 +30,7 @@ func TestHelpListsEveryCommandAndEachHasItsOwn(t *testing.T) {
 		t.Fatal("an unknown command succeeds")
 	}
 	overviews := []string{helpPage(t, "--help"), helpPage(t, "-h"), helpPage(t, "help"), unknown.Error()}
-	for _, name := range []string{"rejoin", "verify", "version"} {
+	for _, name := range []string{"config", "rejoin", "verify", "version"} {
 		for _, overview := range overviews {
 			if !strings.Contains(overview, "\n  "+name+" ") {
 				t.Errorf("%s is not listed in:\n%s", name, overview)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,10 @@ func TestFlagsThatMakeNoSenseAreExplained(t *testing.T) {
 	if err := os.WriteFile(bad, []byte(`{"clusterName": 7}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	empty, file := filepath.Join(dir, "empty.json"), filepath.Join(dir, "controller.yaml")
+	if err := errors.Join(os.WriteFile(empty, []byte(`{}`), 0o644), os.WriteFile(file, []byte("\ntiming: lucky\n"), 0o644)); err != nil {
+		t.Fatal(err)
+	}
 	full := []string{"--dir", dir, "--name", "c1", "--listen", "127.0.0.1:0", "--raft", "127.0.0.1:0"}
 	for name, c := range map[string]struct {
 		args []string
@@ -27,6 +32,8 @@ func TestFlagsThatMakeNoSenseAreExplained(t *testing.T) {
 		"rejoin that founds":      {append(append([]string{"rejoin"}, full...), "--bootstrap", bad, "--join", "a:1"), "omit --bootstrap"},
 		"a configuration too few": {append(full[:8:8], "--bootstrap", filepath.Join(dir, "none")), "none"},
 		"a bad configuration":     {append(full[:8:8], "--bootstrap", bad), "bad.json"},
+		"an empty configuration":  {append(full[:8:8], "--bootstrap", empty), "cluster's name"},
+		"a bad value in the file": {append(full[:8:8], "--config", file), "controller.yaml:2: invalid --timing"},
 		"a bad seed":              {append(full[:8:8], "--join", "a:1,b"), "\"b\""},
 		"a bad profile":           {append(full[:8:8], "--timing", "lucky"), "lucky"},
 		"an unknown verb":         {[]string{"reboot"}, "reboot"},
