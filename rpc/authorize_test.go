@@ -109,6 +109,15 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.api.v1.BackupService/CreateBackup":    operators,
 		"/muster.api.v1.BackupService/GetBackupStatus": operators,
 		"/muster.api.v1.BackupService/ChangeBackups":   operators,
+
+		"/muster.api.v1.CertificateService/GetCertificates":   everybody,
+		"/muster.api.v1.CertificateService/RenewCertificates": operators,
+		"/muster.api.v1.CertificateService/StartRotation":     operators,
+		"/muster.api.v1.CertificateService/SkipHosts":         operators,
+		"/muster.api.v1.CertificateService/AbortRotation":     operators,
+		"/muster.api.v1.CertificateService/ImportCaKey":       operators,
+		"/muster.api.v1.RenewalService/SyncCertificate":       {"node", "member"},
+		"/muster.api.v1.RenewalService/RenewExpired":          {"nobody", "root", "operator", "alice", "node", "member"},
 	}
 	settings := &apiv1.Settings{OperatorUids: []uint32{77}}
 	for procedure := range procedures() {

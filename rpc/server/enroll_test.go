@@ -51,7 +51,19 @@ func newSite(t *testing.T, controllers int, featureLevel uint32) site {
 		t.Fatal(err)
 	}
 	t.Cleanup(admin.Close)
-	return site{c, admin}
+	s := site{c, admin}
+	s.reloadCertificates()
+	return s
+}
+
+// reloadCertificates makes the controllers notice changed files, as a daemon does every few seconds.
+func (s site) reloadCertificates() {
+	s.t.Helper()
+	for _, member := range s.members {
+		if err := member.server.identity.Reload(); err != nil {
+			s.t.Fatal(err)
+		}
+	}
 }
 
 func (s site) createToken(options enroll.TokenOptions) enroll.Token {
@@ -368,6 +380,7 @@ func TestAControllerFetchesTheCAKeyAndOnlyMembersGetIt(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	s.reloadCertificates()
 	before := s.registry()
 	_, err = s.tryJoin(s.newMachine(), "n2", token)
 	wantReason(t, "a join when no controller has the key", err, "CA_KEY_MISSING")
@@ -468,6 +481,7 @@ func TestARestoredControllerRegistersItsNewKeys(t *testing.T) {
 		if err := s.issue("c1", pki.RoleController).Save(dir); err != nil {
 			t.Fatal(err)
 		}
+		s.reloadCertificates()
 		if err := enroll.RegisterController(t.Context(), s.members[0].address, dir, m.agentDir(), true); err != nil {
 			t.Fatal(err)
 		}

@@ -402,8 +402,11 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 		config.Faults = faults[0]
 	}
 	if c.tlsRoot != "" {
-		config.TLSDir = filepath.Join(c.tlsRoot, r.name)
-		if err := identity.Save(config.TLSDir); err != nil {
+		dir := filepath.Join(c.tlsRoot, r.name)
+		if err := identity.Save(dir); err != nil {
+			c.t.Fatal(err)
+		}
+		if config.Identity, err = pki.Open(dir, r.name, pki.RoleController); err != nil {
 			c.t.Fatal(err)
 		}
 	}
