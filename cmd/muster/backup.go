@@ -34,7 +34,7 @@ func (a *app) backupCommand() *cobra.Command {
 		Use: "backup", Short: "Create, check and restore backups", Long: backupHelp, Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return a.showBackupSchedule(c.Context()) },
 	}
-	c.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand())
+	c.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand())
 	c.AddCommand(a.backupScheduleCommand(), a.backupKeyCommand())
 	return c
 }

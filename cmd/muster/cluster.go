@@ -25,7 +25,7 @@ func (a *app) clusterCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error { return a.clusterStatus(c.Context()) },
 	}
 	c.AddCommand(status, a.membersCommand(), a.transferCommand(), a.configureCommand(), a.configurationCommand(), a.exportCommand(), a.levelCommand())
-	c.AddCommand(a.upgradeCommand())
+	c.AddCommand(a.upgradeCommand(), a.recoverCommand(), a.heldCommand())
 	return c
 }
 

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -28,6 +29,7 @@ const (
 
 func main() {
 	store.Main() // does not return in the child process that looks at checkpoints
+	replica.CheckFilesMain()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	a := &app{in: os.Stdin, out: os.Stdout, errOut: os.Stderr, colour: term.IsTerminal(int(os.Stdout.Fd())) && os.Getenv("NO_COLOR") == ""}
 	code := a.execute(ctx, os.Args[1:])
@@ -140,6 +142,7 @@ func (a *app) root() *cobra.Command {
 	add("cluster", a.initCommand(), a.joinCommand(), a.hostCommand())
 	add("cluster", a.nodesCommand(), a.pamCheckCommand(), a.clusterCommand(), a.applyCommand(), a.importCommand(), a.planCommand(), a.backupCommand(), a.hostsCommand(), a.joinTokenCommand())
 	add("cluster", a.doctorCommand(), a.linksCommand())
+	add("cluster", a.certsCommand())
 	add("tools", a.devCommand(), a.benchCommand(), a.simulateCommand(), a.versionCommand())
 	return root
 }

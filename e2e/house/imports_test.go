@@ -105,6 +105,7 @@ var rules = []rule{
 	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/version", "ops/nss", "ops/mounts", "ops/filepattern", "ops/stepbinding", "cmd/internal"}},
 	{"cmd/internal/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/launch"}},
 	{"cmd/internal/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "cmd"}},
+	{"cmd/internal/disaster", []string{"proto", "rpc", "ops", "fsm"}},
 	{"cmd", []string{"proto", "rpc", "ops", "checkpoint", "sched/simulate", "cmd"}},
 	{"examples", []string{"examples"}},
 	{"e2e", []string{""}},
