@@ -39,7 +39,9 @@ func (r hostRules) CheckCredential(_ context.Context, credential rpc.Credential)
 	if !listed || revoked[i].AgentKey == credential.Key {
 		return nil
 	}
-	// Controllers' keys are not listed, so a controller with a reused name is refused too. Controllers do not call agents.
+	if credential.Role == rpc.RoleController && revoked[i].AgentKey != "" {
+		return nil // controllers' keys are not listed, and the one that has the name now must be able to announce itself
+	}
 	return rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonHostRemoved, "host "+credential.Name, fmt.Sprintf(
 		"host %s was removed from the cluster and its certificate is revoked; to add it again, run `muster join` on it with a new token", credential.Name))
 }
