@@ -106,6 +106,11 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.api.v1.EnrollmentService/Enroll":       {"nobody", "root", "operator", "alice", "node", "member"},
 		"/muster.peer.v1.CAKeyService/FetchCAKey":       {"member"},
 
+		"/muster.api.v1.ConfigurationService/GetConfiguration":   everybody,
+		"/muster.api.v1.ConfigurationService/ApplyConfiguration": operators,
+		"/muster.node.v1.MembershipService/AnnounceControllers":  {"member"},
+		"/muster.peer.v1.RestoreService/ReportInventory":         {"member"},
+
 		"/muster.api.v1.BackupService/CreateBackup":    operators,
 		"/muster.api.v1.BackupService/GetBackupStatus": operators,
 		"/muster.api.v1.BackupService/ChangeBackups":   operators,

@@ -356,7 +356,7 @@ func TestHostsNeedTheirFeatureLevel(t *testing.T) {
 	wantReason(t, "a token", err, "LEVEL_TOO_LOW")
 	_, err = s.tryJoin(s.newMachine(), "n1", enroll.Token{Role: enroll.Node, CAPin: s.ca.Pin(), Controllers: []string{s.members[0].address}})
 	wantReason(t, "a join", err, "LEVEL_TOO_LOW")
-	if !strings.Contains(rpc.Sentence(err), "muster cluster upgrade finalize") {
+	if !strings.Contains(rpc.Detail(err).GetSentence(), "muster cluster upgrade finalize") {
 		t.Errorf("no remedy in %v", err)
 	}
 }

@@ -49,7 +49,7 @@ func TestRootOnAnUntrustedHostReadsOnlyTheJobsThatRunThere(t *testing.T) {
 
 	_, err := nodeRoot.Hosts().ListJoinTokens(t.Context(), &apiv1.ListJoinTokensRequest{})
 	wantReason(t, "a read for admins", err, rpc.ReasonHostNotTrusted)
-	if !strings.Contains(rpc.Sentence(err), "muster hosts trust n1") {
+	if !strings.Contains(rpc.Detail(err).GetSentence(), "muster hosts trust n1") {
 		t.Errorf("no remedy in %v", err)
 	}
 	_, err = nodeRoot.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{
