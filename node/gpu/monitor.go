@@ -55,12 +55,14 @@ type Monitor struct {
 	cfg      Config
 	children *children
 
-	mu        sync.Mutex
-	facts     Facts
-	readAt    time.Time
-	since     map[string]time.Time
-	slowed    map[string]Finding
-	last      []Finding
+	mu     sync.Mutex
+	facts  Facts
+	readAt time.Time
+	since  map[string]time.Time
+	slowed map[string]Finding
+	last   []Finding
+	// hasJudged is false until the first event, which is a change even if it leaves no finding.
+	hasJudged bool
 	changed   chan struct{}
 	unwritten bool
 	wroteAt   time.Time
@@ -252,10 +254,10 @@ func (m *Monitor) unknown(u *nodev1.GpuUnknown) {
 // judge finds out whether findings changed, tells it, and writes what must be remembered.
 func (m *Monitor) judge(now time.Time) {
 	findings := m.findings(now)
-	if !slices.EqualFunc(findings, m.last, same) {
+	if !m.hasJudged || !slices.EqualFunc(findings, m.last, same) {
 		m.notify()
 	}
-	m.last = findings
+	m.last, m.hasJudged = findings, true
 	m.writeLocked(now.Add(-writeEvery))
 }
 
