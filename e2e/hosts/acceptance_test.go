@@ -62,10 +62,10 @@ func trainThroughNodeKill(t *testing.T, site *Site) {
 	parent := site.t
 	site.t = t
 	defer func() { site.t = parent }()
-	runOrFail(t, "sh", "-c", `cp -R ../../examples/pytorch/. "$0" && chmod -R a+rX "$0"`, site.Shared)
+	runOrFail(t, "sh", "-c", `cd ../../examples && cp -R pytorch/. "$0" && cp -R train "$1" && chmod -R a+rX "$0" "$1/train"`, site.Shared, site.Dir)
 	login := site.Host("login1")
 	job := login.MustAs(OrdinaryUser, `grep -v -e --gpus-per-node -e --mem ddp.sbatch > cpu.sbatch &&
-		TRAIN_ARGS='--dir saved --steps 200 --pace 0.05' sbatch --parsable --ntasks-per-node=1 --mem=1G --requeue --open-mode=append \
+		TRAIN_ARGS='--dir saved --steps 200 --pace 0.1' sbatch --parsable --ntasks-per-node=1 --mem=1G --requeue --open-mode=append \
 		--checkpoint-dir=saved cpu.sbatch`)
 	show := func(field string) string { return login.Must(fmt.Sprintf("sacct -X -n -P -j %s -o %s", job, field)) }
 	listNodes := func() []string { return strings.Fields(login.Must("scontrol show hostnames " + show("NodeList"))) }
@@ -75,8 +75,9 @@ func trainThroughNodeKill(t *testing.T, site *Site) {
 		return string(text)
 	}
 
-	site.Eventually("a checkpoint is recorded", func() bool {
-		return strings.Contains(login.MustAs(OrdinaryUser, "muster checkpoint list "+job), "step-") || hasEnded()
+	site.Eventually("a checkpoint is saved", func() bool {
+		_, err := os.Stat(filepath.Join(site.Shared, "saved", "step-00000050.pt"))
+		return err == nil || hasEnded()
 	})
 	if hasEnded() {
 		t.Fatalf("the job ended before a node was killed:\n%s", readOutput())
