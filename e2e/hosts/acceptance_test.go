@@ -118,6 +118,8 @@ func TestOrdinaryUserRunsJobsOnOneMachineSetUpUnderAStrictUmask(t *testing.T) {
 	host.Address = namespaceSubnet + "99"
 	host.Boot()
 	host.Must("rm -r $MUSTER_ROOT/run; umask 077; muster host start")
+	// Until it has joined, the agent gives commands the address that it remembers.
+	site.Eventually("the agent has joined", func() bool { return host.Run("sinfo").Code == 0 })
 	if user := host.MustAs(OrdinaryUser, job); user != OrdinaryUser {
 		t.Errorf("after a reboot with another address the job printed %q", user)
 	}
