@@ -49,7 +49,7 @@ func Inspect(dir string, now time.Time) Report {
 	_, err = LoadCA(dir)
 	report.HasCAKey = err == nil
 	if identity.checkKeyType() != nil {
-		report.add(true, fmt.Sprintf("the host key is an %s key, but Muster needs ECDSA", report.KeyType), keyTypeRemedy)
+		report.add(report.Role == RoleNode, fmt.Sprintf("the host key is an %s key, but Muster needs ECDSA", report.KeyType), keyTypeRemedy)
 	}
 	report.checkIssuer(identity, now)
 	report.checkValidity(identity, now)

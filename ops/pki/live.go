@@ -48,7 +48,8 @@ func Open(dir, name string, role Role) (*Live, error) {
 	if err := identity.checkOwner(name, role); err != nil {
 		return nil, fmt.Errorf("the certificate in %s %w", dir, err)
 	}
-	if err := identity.checkKeyType(); err != nil {
+	// Only nodes sign users' tokens. A controller works with any key, though only a site can renew its certificate then.
+	if err := identity.checkKeyType(); err != nil && role == RoleNode {
 		return nil, fmt.Errorf("the certificates in %s: %w", dir, err)
 	}
 	live := &Live{dir: dir}

@@ -187,6 +187,19 @@ func TestRSAHostKeyIsRefusedWithTheRemedy(t *testing.T) {
 	}
 }
 
+// Released controllers run with such keys.
+func TestAControllerStartsWithAnRSAKey(t *testing.T) {
+	c, dir := ca(t), t.TempDir()
+	key := must(rsa.GenerateKey(rand.Reader, 2048))
+	template := must(c.newHostTemplate(Subject{Name: "c1", Role: RoleController}, time.Now()))
+	certPEM := encodeCert(must(x509.CreateCertificate(rand.Reader, template, c.cert, key.Public(), c.key)))
+	check(t, must(newIdentity(c.PEM(), certPEM, must(encodeKey(key)))).Save(dir))
+	must(Open(dir, "c1", RoleController))
+	if report := Inspect(dir, time.Now()); len(report.Problems) != 1 || report.Problems[0].Fatal {
+		t.Errorf("Inspect: %+v", report)
+	}
+}
+
 func TestInspectFindsEachProblem(t *testing.T) {
 	now := time.Now()
 	for want, damage := range map[string]func(dir string) time.Time{

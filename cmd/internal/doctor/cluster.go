@@ -59,7 +59,7 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 		for _, warning := range status.CertificateWarnings {
 			c.warn(warning, "see `muster certs`")
 		}
-		return "the members that answer have ECDSA keys and current certificates"
+		return "the members that answer have usable keys and current certificates"
 	})
 	backups, err := api.Backups().GetBackupStatus(ctx, &apiv1.GetBackupStatusRequest{})
 	r.run("backup", func(c *check) string { return checkBackups(c, backups, err, len(status.Members), time.Now()) })

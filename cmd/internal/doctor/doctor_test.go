@@ -67,7 +67,7 @@ func TestProbesTellClosedForeignAndMisdirectedPortsAndWrongClocks(t *testing.T) 
 	foreign := httptest.NewTLSServer(http.NotFoundHandler())
 	defer foreign.Close()
 	endpoints := []*endpoint{
-		{host: "n1", address: serveAs(t, "n1", 0)},
+		{host: "n1", address: serveAs(t, "n1", 0), kind: agentPort},
 		{host: "n2", address: serveAs(t, "n2", -time.Hour)},
 		{host: "n3", address: serveAs(t, "n9", 15*time.Second)},
 		{host: "n4", address: foreign.Listener.Addr().String()},

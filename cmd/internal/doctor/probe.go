@@ -162,7 +162,7 @@ func (e *endpoint) checkCertificate(c *check, now time.Time) {
 	case left < pki.OverdueMargin(pki.LifetimeOf(e.certificate)):
 		c.add(e.subject(), Warning, "the certificate is overdue for renewal and expires on "+day, renew)
 	}
-	if keyType := e.certificate.PublicKeyAlgorithm; keyType != x509.ECDSA {
+	if keyType := e.certificate.PublicKeyAlgorithm; keyType != x509.ECDSA && e.kind == agentPort {
 		c.add(e.subject(), Failure, fmt.Sprintf("the host key is an %s key, so its users are refused", keyType),
 			"give it an ECDSA P-256 key: run `muster hosts remove`, then `muster join` there")
 	}
