@@ -19,3 +19,5 @@ func (c *controller) block(sentence string) {
 	}
 	c.log.Error("scheduling is halted", "reason", sentence)
 }
+
+var _ server.Previewer = (*control.Control)(nil)

@@ -106,6 +106,11 @@ var rules = []rule{
 	{"cmd/internal/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/launch"}},
 	{"cmd/internal/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "cmd"}},
 	{"cmd/internal/disaster", []string{"proto", "rpc", "ops", "fsm"}},
+	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.
+	{"cmd/internal/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
+	{"cmd/internal/slurmimport", []string{"proto", "rpc", "fsm", "node/gpu", "cmd/internal"}},
+	{"cmd/internal/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
+	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal"}},
 	{"cmd", []string{"proto", "rpc", "ops", "checkpoint", "sched/simulate", "cmd"}},
 	{"examples", []string{"examples"}},
 	{"e2e", []string{""}},

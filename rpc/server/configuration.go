@@ -15,7 +15,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
-	"github.com/muster-hpc/muster/sched/control"
 )
 
 const (
@@ -115,7 +114,9 @@ func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command
 	after, refusal := fsm.Preview(view, change)
 	if refusal == nil {
 		response.Warnings = configurationWarnings(view, after)
-		response.Affected = control.AffectedJobs(view, after)
+		if previewer, ok := s.control.(Previewer); ok {
+			response.Affected = previewer.AffectedJobs(view, after)
+		}
 	} else {
 		after = view
 	}
@@ -205,4 +206,10 @@ func configurationWarnings(before, after *fsm.View) []*apiv1.ErrorDetail {
 		}
 	}
 	return warnings
+}
+
+// Previewer is the scheduler's part in previewing a change of the configuration. Followers answer it too.
+type Previewer interface {
+	// AffectedJobs names the jobs that the second view treats worse than the first, grouped by cause.
+	AffectedJobs(before, after *fsm.View) []*apiv1.AffectedJobs
 }

@@ -237,3 +237,8 @@ func comparePreemption(old, updated *jobJudge, attempt *apiv1.Attempt) string {
 	}
 	return fmt.Sprintf("can be %s for jobs of %s", outcome, strings.Join(preemptors, ", "))
 }
+
+// AffectedJobs is the function of that name, for the server. It works on followers too.
+func (*Control) AffectedJobs(before, after *fsm.View) []*apiv1.AffectedJobs {
+	return AffectedJobs(before, after)
+}
