@@ -129,6 +129,7 @@ func (a *app) root() *cobra.Command {
 	flags.DurationVar(&a.timeout, "timeout", 0, "timeout for each request (default: $MUSTER_TIMEOUT, then 30s)")
 	root.AddGroup(&cobra.Group{ID: "jobs", Title: "Jobs (for users):"}, &cobra.Group{ID: "recovery", Title: "Checkpoints and recovery (for users):"},
 		&cobra.Group{ID: "cluster", Title: "Cluster administration (for operators):"},
+		&cobra.Group{ID: "hosts", Title: "Installation and hosts (for operators):"},
 		&cobra.Group{ID: "tools", Title: "Development and testing:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, c := range commands {
@@ -139,10 +140,9 @@ func (a *app) root() *cobra.Command {
 	add("jobs", a.submitCommand(), a.runCommand(), a.jobsCommand(), a.showCommand(), a.logsCommand(), a.cancelCommand(),
 		a.holdCommand(), a.releaseCommand(), a.requeueCommand(), a.eventsCommand(), a.outputCommand(), a.whyCommand())
 	add("recovery", a.checkpointCommand(), a.heartbeatCommand(), a.noticeCommand(), a.goodputCommand(), a.postmortemCommand())
-	add("cluster", a.initCommand(), a.joinCommand(), a.hostCommand())
-	add("cluster", a.nodesCommand(), a.pamCheckCommand(), a.clusterCommand(), a.applyCommand(), a.importCommand(), a.planCommand(), a.backupCommand(), a.hostsCommand(), a.joinTokenCommand())
-	add("cluster", a.doctorCommand(), a.linksCommand())
-	add("cluster", a.certsCommand())
+	add("cluster", a.nodesCommand(), a.clusterCommand(), a.applyCommand(), a.planCommand(), a.backupCommand(), a.doctorCommand())
+	add("hosts", a.initCommand(), a.joinCommand(), a.joinTokenCommand(), a.hostCommand(), a.hostsCommand(), a.certsCommand(),
+		a.importCommand(), a.linksCommand(), a.pamCheckCommand())
 	add("tools", a.devCommand(), a.benchCommand(), a.simulateCommand(), a.versionCommand())
 	return root
 }
