@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/retention"
 )
 
@@ -72,7 +73,8 @@ func (a *Agent) listFinished() []finishedItem {
 			continue
 		}
 		for id, s := range at.steps {
-			if !orderedSteps[stepKey{key, id}] && a.settledStep(s) {
+			isScript := id == environ.BatchStep // it goes with its attempt, whose entry in the run log needs it
+			if !isScript && !orderedSteps[stepKey{key, id}] && a.settledStep(s) {
 				finished = append(finished, finishedItem{key: key, attempt: at, step: s, age: a.boot() - s.settled})
 			}
 		}

@@ -307,7 +307,7 @@ func (s *setup) startRestored(ctx context.Context, namesInUse []string, finish f
 	}
 	s.reportSettling(ctx, api)
 	for _, name := range namesInUse {
-		s.say("Host %s is also a node. If it is lost, run `muster nodes fenced %[1]s` and `muster hosts remove %[1]s` before it joins again.", name)
+		s.say("Host %s is also a node. If it is lost, run `muster nodes fenced %[1]s --reason TEXT` and `muster hosts remove %[1]s` before it joins again.", name)
 	}
 	s.say("One controller tolerates no failure: join two more, and then take a backup.")
 	return finish(ctx, api)
