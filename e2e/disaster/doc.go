@@ -1,0 +1,2 @@
+// Package disaster tests restores, recoveries and changes of address on installed hosts. It follows docs/operator/recovery.md.
+package disaster
