@@ -468,6 +468,20 @@ func TestARemovedControllerIsRefusedOnBothPorts(t *testing.T) {
 	check("its predecessor", old, rpc.ReasonHostRemoved)
 }
 
+// newcomer is a member that has received a snapshot, but not yet its own announcement.
+type newcomer struct{ *fakeReplica }
+
+func (newcomer) ID() string { return "id-new" }
+
+func TestAJoiningControllerAcceptsAKeyThatItsSnapshotPredates(t *testing.T) {
+	s := newSite(t, 1, fsm.MaxLevel)
+	s.enrollHost(s.newMachine(), "c2", enroll.TokenOptions{Role: enroll.Controller})
+	laterKey := s.issue("c2", pki.RoleController).Certificate.Leaf
+	wantReason(t, "a current controller", s.members[0].server.CheckRaftPeer(laterKey), rpc.ReasonHostRemoved)
+	joining := &Server{replica: newcomer{s.members[0]}}
+	wantReason(t, "a joining controller", joining.CheckRaftPeer(laterKey), "")
+}
+
 func TestARestoredControllerRegistersItsNewKeys(t *testing.T) {
 	s := newSite(t, 1, fsm.MaxLevel)
 	dir, m := filepath.Join(s.tlsRoot, "c1"), s.newMachine()

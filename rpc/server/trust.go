@@ -63,8 +63,8 @@ func (s *Server) findRevocation(view *fsm.View, credential rpc.Credential) (refu
 }
 
 // CheckRaftPeer refuses a controller whose certificate is revoked or from a retired CA. It never waits. A doubtful certificate
-// is accepted unless this controller follows a leader that its state knows: otherwise it may lag, and need this very peer
-// to catch up.
+// is accepted unless this controller's state knows both the leader and this controller: otherwise it may lag, and need this
+// very peer to catch up. The snapshot of a restored cluster, for example, has the leader's name with its former key.
 func (s *Server) CheckRaftPeer(certificate *x509.Certificate) error {
 	if s.identity != nil {
 		if err := s.identity.CheckIssuer(certificate); err != nil {
@@ -77,7 +77,8 @@ func (s *Server) CheckRaftPeer(certificate *x509.Certificate) error {
 	}
 	view := s.replica.View()
 	refusal, certain := s.findRevocation(view, credential)
-	if !certain && view.Member(s.replica.Leader().ID) == nil {
+	mayLag := view.Member(s.replica.Leader().ID) == nil || view.Member(s.replica.ID()) == nil
+	if !certain && mayLag {
 		return nil
 	}
 	return rpc.FromDetail(refusal)
