@@ -1,0 +1,53 @@
+package server
+
+import (
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+func TestNoCheckpointIsDeletedUntilARestoreIsSettled(t *testing.T) {
+	c := newCluster(t, 1)
+	alice := c.user(1000, "alice")
+	job := batch("a")
+	job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{"/data"}, Keep: 1}
+	answer, err := alice.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
+	if err != nil || answer.Results[0].Refusal != nil {
+		t.Fatal(answer, err)
+	}
+	id := answer.Results[0].JobId
+	fence := c.started(id, "n1")
+	for step := uint64(1); step <= 4; step++ {
+		if _, err := commit(t, alice, saved(id, fence, step, fmt.Sprint("/data/step-", step))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	countPrunable := func() int {
+		order := desired(c.members[0].View(), 1, nil)[0]
+		return len(order.Prunable) + len(order.Retention.GetPrunable())
+	}
+	before := countPrunable()
+	if before == 0 {
+		t.Fatal("retention removes nothing even without a restore")
+	}
+
+	const incarnation = 50_000
+	now := timestamppb.Now()
+	restore := &logv1.Restore{Incarnation: incarnation, Time: now, StateRevision: c.members[0].View().Revision(), LastJobId: id}
+	c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
+		Incarnation: incarnation, JobIdsAbove: 1000, Rollback: &logv1.Rollback{Time: now, Restore: restore}}}})
+	if n := countPrunable(); n != 0 {
+		t.Errorf("%d removals are ordered before the nodes have reported", n)
+	}
+
+	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_SettleRestore{SettleRestore: &logv1.SettleRestore{
+		Incarnation: incarnation, Step: &logv1.SettleRestore_Finish{Finish: &logv1.FinishRestore{}}}}})
+	if n := countPrunable(); n != before {
+		t.Errorf("%d removals are ordered after the restore is settled, want %d", n, before)
+	}
+}
