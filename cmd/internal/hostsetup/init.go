@@ -173,11 +173,11 @@ func (s *setup) issueCertificates(ca *pki.CA, clusterName string) (err error) {
 			return err
 		}
 	}
-	controller, err := ca.Issue(s.settings.Name, pki.RoleController, s.certificateHosts()...)
+	controller, err := s.issueIdentity(ca, pki.RoleController, s.certificateHosts())
 	if err != nil {
 		return err
 	}
-	agent, err := ca.Issue(s.settings.Name, pki.RoleNode)
+	agent, err := s.issueIdentity(ca, pki.RoleNode, nil)
 	if err != nil {
 		return err
 	}
@@ -216,4 +216,21 @@ func (s *setup) startFirstHost(ctx context.Context, record *InitRecord) error {
 	}
 	_, err = s.awaitAgent(ctx)
 	return err
+}
+
+// issueIdentity makes a key and a certificate for this host, with the lifetime that a joining host gets by default.
+func (s *setup) issueIdentity(ca *pki.CA, role pki.Role, hosts []string) (*pki.Identity, error) {
+	key, err := pki.NewHostKey()
+	if err != nil {
+		return nil, err
+	}
+	request, err := key.CSR()
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := ca.Sign(request, pki.Subject{Name: s.settings.Name, Role: role, Hosts: hosts})
+	if err != nil {
+		return nil, err
+	}
+	return pki.NewIdentity(ca.PEM(), certificate, key.PEM())
 }

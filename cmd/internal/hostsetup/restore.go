@@ -226,7 +226,7 @@ func (s *setup) describeController(ctx context.Context, state *fsm.View) (*apiv1
 // installCertificates keeps the certificates that the host has from the CA, so that an agent with running jobs is not disturbed.
 func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
 	if !s.hasCertificateFrom(s.controller, ca) {
-		controller, err := ca.Issue(s.settings.Name, pki.RoleController, s.certificateHosts()...)
+		controller, err := s.issueIdentity(ca, pki.RoleController, s.certificateHosts())
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
 	if s.hasCertificateFrom(s.agent, ca) {
 		return nil
 	}
-	agent, err := ca.Issue(s.settings.Name, pki.RoleNode)
+	agent, err := s.issueIdentity(ca, pki.RoleNode, nil)
 	if err != nil {
 		return err
 	}
