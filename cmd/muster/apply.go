@@ -48,7 +48,13 @@ type affectedJobs struct {
 func (a *app) applyCommand() *cobra.Command {
 	var o applyOptions
 	c := &cobra.Command{
-		Use: "apply -f FILE", Short: "Apply a file of partitions, QOS, accounts and settings", Args: noArguments,
+		Use: "apply -f FILE", Short: "Apply a file of partitions, QOS, accounts and settings",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usagef("muster apply takes its file with -f: muster apply -f %s", args[0])
+			}
+			return nil
+		},
 		Long: `Make the cluster match a YAML or JSON file, in the format that "muster cluster export" prints.
 The command prints the differences and the affected jobs, and makes all changes or none. It stops no running job.
 

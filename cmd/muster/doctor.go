@@ -78,7 +78,8 @@ func knownMembers(ctx context.Context, api *client.Client) doctor.Members {
 	}
 	members := doctor.Members{API: api.Controllers()}
 	stale := &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}
-	status, _ := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{Read: stale}) // The check of the ports reports why not.
+	status, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{Read: stale})
+	members.Err = err
 	for _, m := range status.GetMembers() {
 		members.Raft = append(members.Raft, m.RaftAddress)
 	}

@@ -22,6 +22,12 @@ func TestTheDoctorPageFindsAStoppedAgent(t *testing.T) {
 	if got := node.Run("muster doctor host --strict"); got.Code != 1 || !strings.Contains(got.Stdout, "chmod 600") {
 		t.Errorf("a key that others can read: exit %d\n%s", got.Code, got.Stdout)
 	}
+	login := site.Host("login1")
+	login.Must("muster join " + site.Token("login"))
+	controller.Must("muster hosts remove login1")
+	if got := login.Run("muster doctor"); got.Code != 1 || !strings.Contains(got.Stdout, "removed") {
+		t.Errorf("on a removed host: exit %d\n%s", got.Code, got.Stdout)
+	}
 	controller.Kill()
 	if got := node.Run("muster doctor"); got.Code != 1 || !strings.Contains(got.Stdout, "API port 7800 refuses connections") {
 		t.Errorf("without a controller: exit %d\n%s", got.Code, got.Stdout)

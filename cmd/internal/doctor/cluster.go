@@ -91,7 +91,7 @@ func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 			c.add(m.Name, Failure, "quarantined: "+m.Quarantine, "run `muster-controller rejoin` there; see docs/operator/controllers.md")
 		}
 		for _, trouble := range m.Troubles {
-			c.add(m.Name, Failure, trouble, "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)")
+			c.add(cmp.Or(m.Name, m.RaftAddress), Failure, trouble, "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)")
 		}
 	}
 	for _, alarm := range status.Scheduler.GetAlarms() {
@@ -136,6 +136,9 @@ func checkVersions(c *check, status *apiv1.GetClusterResponse, nodes []*apiv1.No
 	var versions []string
 	supported := ^uint32(0)
 	for _, m := range status.Members {
+		if m.Name == "" { // It is still joining, which the check of the controllers reports.
+			continue
+		}
 		versions = append(versions, m.Version)
 		supported = min(supported, m.SupportedLevel)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/hostctl"
 	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // daemon is a daemon that is configured on this host.
@@ -49,7 +50,12 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 		return checkClockSync(c)
 	})
 	if len(daemons) > 0 {
-		r.run("certificates", func(c *check) string { return checkCertificates(c, daemons) })
+		r.run("certificates", func(c *check) string {
+			if rpc.Reason(members.Err) == rpc.ReasonHostRemoved {
+				c.fail(rpc.Sentence(members.Err), "run `muster join` with a new token, or remove Muster from this host")
+			}
+			return checkCertificates(c, daemons)
+		})
 	}
 	r.run("disk", func(c *check) string { return checkDisks(c, host, daemons) })
 
@@ -65,7 +71,11 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 }
 
 // Members has the addresses of a cluster's controllers.
-type Members struct{ API, Raft []string }
+type Members struct {
+	API, Raft []string
+	// Err is why the controllers did not list their members; nil if they did, or were not asked.
+	Err error
+}
 
 func findComputeAgent(daemons []daemon) (daemon, bool) {
 	for _, d := range daemons {

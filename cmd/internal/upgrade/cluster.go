@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -62,7 +63,7 @@ func Observe(ctx context.Context, api apiv1connect.ClusterServiceClient) (Cluste
 	cluster := Cluster{Level: status.Level}
 	for _, m := range status.Members {
 		cluster.Controllers = append(cluster.Controllers, Controller{
-			Member: Member{Name: m.Name, Host: hostOf(m.ApiAddress), Version: m.Version, Trouble: controllerTrouble(m)},
+			Member: Member{Name: cmp.Or(m.Name, m.RaftAddress), Host: hostOf(m.ApiAddress), Version: m.Version, Trouble: controllerTrouble(m)},
 			ID:     m.Id, Voter: m.Voter, Leader: m.Leader, SupportedLevel: m.SupportedLevel,
 			caughtUp: m.AppliedIndex >= status.GetInfo().GetRevision().GetIndex(),
 		})

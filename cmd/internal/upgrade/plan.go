@@ -80,6 +80,10 @@ func (c Cluster) nextController(goal Goal) (Step, error) {
 	if len(outdated) == 0 {
 		return Step{Action: Done}, nil
 	}
+	if at := slices.IndexFunc(outdated, func(m Controller) bool { return m.Host == "" }); at >= 0 {
+		return Step{}, fmt.Errorf("the controller at %s is still joining: wait for it, or remove it with `muster cluster members remove %s`",
+			outdated[at].Name, outdated[at].ID)
+	}
 	next := slices.MinFunc(outdated, func(a, b Controller) int { return cmp.Compare(restartCost(a), restartCost(b)) })
 	return c.restartStep(goal, Step{Action: RestartController, Members: []Member{next.Member}}, next)
 }

@@ -77,6 +77,8 @@ func TestStepsComeInASafeOrder(t *testing.T) {
 			steps:  "restart-controller c2, restart-controller c3, restart-controller c4, transfer-leadership c4, restart-controller c1, done"},
 		"a learner does not count for the quorum": {controllers: 3, change: func(c *Cluster) { c.Controllers[2].Voter = false },
 			steps: "restart-controller c3", refusal: "--allow-outage"},
+		"a controller that is joining is waited for": {controllers: 3, change: func(c *Cluster) { c.Controllers[2].Host = "" },
+			refusal: "still joining"},
 		"one controller needs consent": {controllers: 1, refusal: "--allow-outage"},
 		"one controller with consent":  {controllers: 1, goal: Goal{AllowOutage: true}, steps: "restart-controller c1, done"},
 		"nodes that are down are named": {nodes: 3, change: func(c *Cluster) { c.Agents[1].Trouble = "down" },
