@@ -203,7 +203,8 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 				member.Troubles = append(member.Troubles, diskFull)
 			}
 			group.Go(func() {
-				if address := s.twin(ctx, []string{member.ApiAddress}); address != "" {
+				announced := s.replica.View().Member(member.Id).GetApiAddress() // member has the address of this process
+				if address := s.twin(ctx, []string{announced}); address != "" {
 					member.Troubles = append(member.Troubles, "a duplicate of it is running at "+address)
 				}
 			})
