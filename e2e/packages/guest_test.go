@@ -18,8 +18,13 @@ import (
 	"time"
 )
 
-// guestTimeout bounds a boot or one script. Software emulation on a busy machine is some 50 times slower than hardware.
-const guestTimeout = 6 * time.Minute
+// Software emulation on a busy machine is some 50 times slower than hardware.
+const (
+	// scriptTimeout bounds one script; installing the packages can take 4 minutes. The guest enforces it, so that its shell stays usable.
+	scriptTimeout = 10 * time.Minute
+	// guestTimeout bounds a boot or an answer.
+	guestTimeout = scriptTimeout + time.Minute
+)
 
 // guest is a Debian machine under QEMU, without a network. testdata/build-image describes its shell.
 type guest struct {
@@ -102,13 +107,31 @@ func bootGuest(t *testing.T, files, kernelOptions string) *guest {
 	})
 	g.awaitBoot()
 	g.run("tar -xf /dev/nvme0n2 -C /srv --no-overwrite-dir")
-	t.Cleanup(func() {
-		if t.Failed() {
-			logs, _ := g.try("journalctl --no-pager -n 120 -u 'muster-*'; tail -n 20 /var/lib/muster/agent/keeper/log /home/alice/*.out; systemd-cgls -l")
-			t.Logf("the guest's logs:\n%s", logs)
-		}
-	})
+	t.Cleanup(g.showLogsOnFailure)
 	return g
+}
+
+// runStage runs a subtest on the same machine, and reports whether it passed.
+func (g *guest) runStage(name string, stage func(*guest)) bool {
+	return g.t.Run(name, func(t *testing.T) {
+		inStage := *g
+		inStage.t = t
+		t.Cleanup(inStage.showLogsOnFailure)
+		stage(&inStage)
+	})
+}
+
+func (g *guest) showLogsOnFailure() {
+	if !g.t.Failed() {
+		return
+	}
+	logs, _ := g.try(`set +e
+journalctl --no-pager -n 120 -u 'muster-*'
+tail -n 20 /var/lib/muster/agent/keeper/log /home/alice/*.out
+systemd-cgls -l
+timeout 30 muster nodes
+timeout 30 scontrol show job`)
+	g.t.Logf("the guest's logs:\n%s", logs)
 }
 
 func (g *guest) readAnswers(output io.Reader) {
@@ -152,7 +175,7 @@ func (g *guest) send(script string) {
 // try runs a script as root, with bash -e.
 func (g *guest) try(script string) (output string, succeeded bool) {
 	g.t.Helper()
-	g.send(script)
+	g.send(fmt.Sprintf("timeout --verbose --foreground %.0f bash -ec %s", scriptTimeout.Seconds(), quote(script)))
 	status, encoded, _ := strings.Cut(g.readAnswer(), " ")
 	decoded, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil {
@@ -161,8 +184,15 @@ func (g *guest) try(script string) (output string, succeeded bool) {
 	return strings.TrimSpace(string(decoded)), status == "0"
 }
 
+// logScript shows the progress of a slow test, in UTC like the guest's logs.
+func (g *guest) logScript(script string) {
+	g.t.Helper()
+	g.t.Logf("%s %.120q", time.Now().UTC().Format(time.TimeOnly), script)
+}
+
 func (g *guest) run(script string) string {
 	g.t.Helper()
+	g.logScript(script)
 	output, succeeded := g.try(script)
 	if !succeeded {
 		g.t.Fatalf("%s\nfailed in the guest:\n%s", script, output)
@@ -172,8 +202,10 @@ func (g *guest) run(script string) string {
 
 // asAlice wraps a script so that an ordinary user runs it in her home directory.
 func asAlice(script string) string {
-	return "cd /home/alice; runuser -u alice -- bash -ec '" + strings.ReplaceAll(script, "'", `'\''`) + "'"
+	return "cd /home/alice; runuser -u alice -- bash -ec " + quote(script)
 }
+
+func quote(script string) string { return "'" + strings.ReplaceAll(script, "'", `'\''`) + "'" }
 
 func (g *guest) want(script, want string) {
 	g.t.Helper()
@@ -185,7 +217,8 @@ func (g *guest) want(script, want string) {
 // await repeats a script until it succeeds.
 func (g *guest) await(script string) {
 	g.t.Helper()
-	for deadline := time.Now().Add(guestTimeout); ; time.Sleep(time.Second) {
+	g.logScript(script)
+	for deadline := time.Now().Add(scriptTimeout); ; time.Sleep(time.Second) {
 		output, succeeded := g.try(script)
 		if succeeded {
 			return

@@ -8,7 +8,10 @@ import (
 	"testing"
 )
 
-const jobsCgroup = "/system.slice/muster-jobs.service"
+const (
+	jobsCgroup   = "/system.slice/muster-jobs.service"
+	agentDropIns = "/run/systemd/system/muster-agent.service.d"
+)
 
 // longJob has a batch step and an srun step. It records each start, and its task runs until JOB.stop exists.
 const longJob = `#!/bin/bash
@@ -64,7 +67,8 @@ func installInGuest(t *testing.T, kernelOptions string, versions ...string) *gue
 	g.want("systemctl list-units --no-legend --state=active 'muster*'", "")
 	g.want("systemd-analyze verify --man=no /usr/lib/systemd/system/muster-*.service", "")
 	// Under emulation a lease keeper can take 15 s to start, which is longer than the default lease.
-	g.run("printf 'settings:\n  lease_ms: 40000\n  lost_after_ms: 180000\n' >/srv/cluster.yaml; muster init -f /srv/cluster.yaml")
+	g.run("echo 'settings: {lease_ms: 60000, lost_after_ms: 240000, prepare_timeout_ms: 240000}' >/srv/cluster.yaml")
+	g.run("muster init -f /srv/cluster.yaml")
 	g.want("find /etc/systemd/system -maxdepth 1 -name 'muster*'", "")
 	return g
 }
@@ -72,21 +76,55 @@ func installInGuest(t *testing.T, kernelOptions string, versions ...string) *gue
 func TestSystemdKeepsJobsThroughRestartsAndUpgrades(t *testing.T) {
 	g := installInGuest(t, "", "v1.0.0", "v1.0.1")
 	g.want("stat -fc %T /sys/fs/cgroup", "cgroup2fs")
-	g.want(asAlice(procedure(t, "Resource limits"))+" 2>/dev/null", "unlimited\n131072\nunlimited")
-	j := g.startJob()
-	g.run("systemctl restart muster-agent")
+	g.runStage("limits", checkLimits)
+
+	// One job lives through all of these stages, unless one fails.
+	var j job
+	runJobStage := func(name string, stage func(job)) {
+		passed := g.runStage(name, func(g *guest) {
+			if j.id == "" {
+				j = g.startJob()
+			}
+			j.guest = g
+			stage(j)
+		})
+		if !passed {
+			j = job{}
+			g.reset()
+		}
+	}
+	runJobStage("agent restart", checkAgentRestart)
+	runJobStage("confinement", checkConfinement)
+	runJobStage("agent outages", checkAgentOutages)
+	runJobStage("upgrade", checkUpgrade)
+	runJobStage("completion", func(j job) { j.finish(0) })
+
+	if !g.runStage("adoption", checkAdoption) {
+		g.reset()
+	}
+	if !g.runStage("reboot", checkReboot) {
+		g.reset()
+	}
+	g.runStage("removal", checkRemoval)
+}
+
+// reset clears what a failed stage has left, so that the later stages still say something.
+func (g *guest) reset() {
+	g.t.Helper()
+	g.run("rm -rf " + agentDropIns + "; systemctl daemon-reload; systemctl restart muster-controller muster-agent")
+	g.await("scancel --user alice; jobs=$(squeue --noheader); test -z \"$jobs\"")
+}
+
+func checkLimits(g *guest) {
+	g.want(asAlice(procedure(g.t, "Resource limits"))+" 2>/dev/null", "unlimited\n131072\nunlimited")
+}
+
+func checkAgentRestart(j job) {
+	j.run("systemctl restart muster-agent")
 	j.wantUndisturbed("a restart of the agent")
-	checkConfinement(j)
-	checkAgentOutages(j)
-	checkUpgrade(j)
-	j.finish(0)
-	checkAdoption(g)
-	checkReboot(g)
-	checkRemoval(g)
 }
 
 func checkConfinement(j job) {
-	j.t.Helper()
 	group := jobsCgroup + "/muster/guest/job_" + j.id + ".1"
 	j.want("cat /proc/"+j.pid+"/cgroup", "0::"+group+"/step_0/task_0")
 	j.want("cat /sys/fs/cgroup"+group+"/memory.max", fmt.Sprint(300<<20))
@@ -101,10 +139,9 @@ func checkConfinement(j job) {
 }
 
 func checkAgentOutages(j job) {
-	j.t.Helper()
 	j.run("systemctl daemon-reload; systemctl stop muster-agent")
 	j.await("grep -x 0::" + jobsCgroup + "/supervisors /proc/$(pgrep muster-keeper)/cgroup")
-	j.run("sleep 60; test -L /run/muster/agent.sock") // beyond the lease and the fence window
+	j.run("sleep 70; test -L /run/muster/agent.sock") // beyond the lease and the fence window
 	j.run("systemctl start muster-agent")
 	j.wantUndisturbed("the agent was stopped")
 
@@ -119,7 +156,6 @@ func checkAgentOutages(j job) {
 }
 
 func checkUpgrade(j job) {
-	j.t.Helper()
 	daemons := mainPID("muster-agent") + "; " + mainPID("muster-controller")
 	before := j.run(daemons)
 	j.run("cd /srv/v1.0.1\n" + procedure(j.t, "Install a deb or rpm"))
@@ -134,15 +170,13 @@ func checkUpgrade(j job) {
 
 // checkAdoption starts a job as agents without a unit for jobs do: at the top of the hierarchy, with supervisors in the agent's unit.
 func checkAdoption(g *guest) {
-	g.t.Helper()
-	const dropIn = "/run/systemd/system/muster-agent.service.d"
 	const restart = "; systemctl daemon-reload; systemctl restart muster-agent"
-	g.run("mkdir " + dropIn + "; printf '[Service]\nEnvironment=\nLimitMEMLOCK=64K\n' >" + dropIn + "/old.conf" + restart)
+	g.run("mkdir " + agentDropIns + "; printf '[Service]\nEnvironment=\nLimitMEMLOCK=64K\n' >" + agentDropIns + "/old.conf" + restart)
 	j := g.startJob()
 	group := "/muster/guest/job_" + j.id + ".1"
 	g.want("cat /proc/"+j.pid+"/cgroup", "0::"+group+"/step_0/task_0")
 	g.run("grep 'locked memory *unlimited' /proc/" + j.pid + "/limits") // the agent raised it
-	g.run("rm -r " + dropIn + restart)
+	g.run("rm -r " + agentDropIns + restart)
 	j.wantUndisturbed("the switch to a unit for jobs")
 	wantContains(g.t, g.run(asAlice("srun --overlap --jobid="+j.id+" cat /proc/self/cgroup")), "0::"+group+"/step_")
 	j.finish(0)
@@ -150,7 +184,6 @@ func checkAdoption(g *guest) {
 }
 
 func checkReboot(g *guest) {
-	g.t.Helper()
 	g.run("systemctl stop muster-controller; systemctl restart muster-agent; systemctl start muster-controller")
 	j := g.startJob()
 	g.reboot()
@@ -160,8 +193,7 @@ func checkReboot(g *guest) {
 }
 
 func checkRemoval(g *guest) {
-	g.t.Helper()
-	g.await("! pgrep -f 'supervisor /var/lib/muster'")
+	g.await("! pgrep -f '[s]upervisor /var/lib/muster'")
 	g.run(procedure(g.t, "Remove a package"))
 	g.want("systemctl list-units --no-legend --state=active muster-agent.service muster-controller.service", "")
 	g.run("test ! -L /usr/bin/sbatch; test -s /etc/muster/agent.yaml")
