@@ -22,6 +22,8 @@ const (
 	handoverPoll    = 5 * time.Millisecond
 	// restartPause is the pause before a watchdog that did not come up is started again.
 	restartPause = 5 * time.Second
+	// slowStartLimit is how much longer a watchdog may take to come up while its process runs.
+	slowStartLimit = 2 * time.Minute
 	// provenAfter is how long an agent must have worked before its program replaces the keeper's on a busy node.
 	provenAfter = 10 * time.Minute
 )
@@ -165,7 +167,7 @@ func (l *Link) install() {
 }
 
 func (l *Link) startWatchdog() {
-	if time.Now().Before(l.notBefore) {
+	if time.Now().Before(l.notBefore) || l.watchdogIsStarting() {
 		return
 	}
 	if !l.notBefore.IsZero() {
@@ -179,6 +181,11 @@ func (l *Link) startWatchdog() {
 	if err := l.spawnWatchdog(); err != nil {
 		l.log.Error("the watchdog cannot be started; jobs that self-fence would not survive an outage of this agent", "err", err)
 	}
+}
+
+// watchdogIsStarting keeps an overloaded node from piling up watchdogs, of which Heartbeat would kill each that comes up but the last.
+func (l *Link) watchdogIsStarting() bool {
+	return time.Since(l.notBefore) < slowStartLimit && canRun(l.watchdog)
 }
 
 func (l *Link) spawnWatchdog() error {
