@@ -78,7 +78,7 @@ test-integration: build ## slow cluster tests, and tests that need root or other
 
 .PHONY: test-systemd
 test-systemd: ## install and upgrade the deb under a real systemd in a QEMU guest (needs root, qemu-system-x86 and mmdebstrap)
-	MUSTER_TEST_SYSTEMD=1 $(TEST) -tags integration -count 1 -timeout 40m -v -run Systemd ./e2e/packages
+	MUSTER_TEST_SYSTEMD=1 $(TEST) -tags integration -count 1 -timeout 90m -v -run Systemd ./e2e/packages
 
 .PHONY: test-race
 test-race: ## unit tests under the race detector
