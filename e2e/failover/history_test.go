@@ -194,6 +194,7 @@ func TestAnAgentUsesTheCurrentControllersForEveryCallAndAfterARestart(t *testing
 	}
 	kill := start()
 	awaitFile(c, "n1/cluster")
+	c.Must(c.Dir, "muster", "nodes", "accept", "n1") // It declares less hardware than `muster dev` did.
 	c.Dev("kill", "c3")
 	c.WaitState(historyPatience, submitScript(c, "echo first"), "COMPLETED")
 	kill()
