@@ -82,7 +82,7 @@ func (f *File) CheckVersion(cluster *apiv1.GetConfigurationResponse, version *ap
 		return nil
 	}
 	return fmt.Errorf("%s is stale: it is based on version %s, and the cluster is at %s. Changes since:\n%s\n"+
-		"Nothing was applied. Merge these changes into the file and set its version to %s, or use --force to override them.",
+		"Nothing was applied. Merge these changes into the file and set its version to %s, or use --force to override them",
 		f.document.Name, fsm.FormatRevision(version), fsm.FormatRevision(current),
 		"  "+strings.Join(fsm.DescribeChanges(cluster.History, version), "\n  "), fsm.FormatRevision(current))
 }
