@@ -44,7 +44,7 @@ func TestALogThatMayLackAttemptsBeginsAgainAndKeepsItsEntries(t *testing.T) {
 	} {
 		log := filled(t, defaultMaxBytes, 3)
 		if err := log.Begin(revision(40), false); err != nil || log.Read().Since.Index != 1 || !log.Read().FirstJoin {
-			t.Fatalf("a complete log began again: %v", err)
+			t.Fatalf("a complete log restarted: %v", err)
 		}
 		if err := spoil(log); err != nil || log.Read().Since != nil {
 			t.Fatalf("after %s the log is complete since %v: %v", name, log.Read().Since, err)

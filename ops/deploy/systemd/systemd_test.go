@@ -51,14 +51,14 @@ func TestUnitsRunTheInstalledProgramsWithTheHostsConfiguration(t *testing.T) {
 
 func TestAPackagesUnitsTakeThePlaceOfWrittenOnes(t *testing.T) {
 	root := t.TempDir()
-	mustInstall(t, root, "/root/go/bin", true)
+	mustInstall(t, root, "/opt/go/bin", true)
 	installPackage(t, root)
 	mustInstall(t, root, "/usr/bin", true)
 	mustInstall(t, root, "/usr/bin", false)
 	if left, _ := os.ReadDir(filepath.Join(root, localDir)); len(left) > 0 {
 		t.Errorf("%v hide the package's units", left)
 	}
-	mustInstall(t, root, "/root/go/bin", true)
+	mustInstall(t, root, "/opt/go/bin", true)
 }
 
 func TestASitesOwnUnitIsKept(t *testing.T) {
