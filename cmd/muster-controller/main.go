@@ -21,9 +21,11 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/gctune"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
@@ -32,8 +34,11 @@ import (
 func main() {
 	replica.CheckFilesMain()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	var tuner sync.WaitGroup
+	tuner.Go(func() { gctune.Run(ctx) })
 	err := command(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
+	tuner.Wait()
 	if err == nil {
 		return
 	}
