@@ -8,13 +8,11 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
 )
 
 // This file has the contents of a Sync. Package contact decides when it is sent, and to which controller.
-
-// minHoldShare divides the lease: a Sync may be held for that part of it, however short the fence window is.
-const minHoldShare = 12
 
 // control is what the controllers have told the agent. Guarded by Agent.mu.
 type control struct {
@@ -92,16 +90,10 @@ func (a *Agent) newSync(address string) contact.Sync {
 	return contact.Sync{Request: req, Apply: func(res *nodev1.SyncResponse) bool { return a.applySync(sent, res) }}
 }
 
-// holdTime is how long a controller may hold a Sync: a third of the lease. With self-fencing steps it is also at most a third of
-// the fence window. When renewals stop, all leases then end within two thirds of the window, so each node finds peers without a
-// lease before its own deadline. a.mu is held.
+// holdTime is how long a controller may hold a Sync. a.mu is held.
 func (a *Agent) holdTime() time.Duration {
-	length := a.control.leaseLength()
 	window := time.Duration(a.control.settings.GetFenceWindowMs()) * time.Millisecond
-	if window > 0 && a.hasSelfFencingSteps() {
-		return min(length/3, max(window/3, length/minHoldShare))
-	}
-	return length / 3
+	return lease.HoldTime(a.control.leaseLength(), window, a.hasSelfFencingSteps())
 }
 
 // expectsPreparedStep reports whether the orders have steps to prepare and none of them is ready. Once one is, the next Sync must

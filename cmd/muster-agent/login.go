@@ -40,7 +40,7 @@ func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
-	group.Go(func() { newRenewer(identity, calls, log).Run(ctx) })
+	group.Go(func() { newRenewer(identity, agent.Cluster, calls, log).Run(ctx) })
 	group.Go(func() {
 		agent.Run(ctx)
 		_ = users.Close() // commands ask again

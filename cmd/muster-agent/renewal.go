@@ -10,8 +10,13 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-func newRenewer(identity *pki.Live, controllers *client.Client, log *slog.Logger) *renewal.Renewer {
-	return &renewal.Renewer{Identity: identity, Issuer: &renewal.Remote{Identity: identity, Client: controllers}, Log: log}
+// newRenewer polls the controllers in the order in which cluster lists them.
+func newRenewer(identity *pki.Live, cluster func() (name string, controllers []string), calls *client.Client, log *slog.Logger) *renewal.Renewer {
+	controllers := func() []string {
+		_, addresses := cluster()
+		return addresses
+	}
+	return &renewal.Renewer{Identity: identity, Issuer: &renewal.Remote{Identity: identity, Client: calls, Controllers: controllers}, Log: log}
 }
 
 func tokenSigner(identity *pki.Live) serve.Signer {

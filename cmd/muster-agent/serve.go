@@ -162,7 +162,7 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	h := host{agent}
 	guard := &rpc.Guard{Verifier: rpc.NewRotatingVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
 	relay := serve.NewRelay(h, serve.Handler(hostWithOperators{h, calls}, guard, log), log)
-	renewer := newRenewer(identity, calls, log)
+	renewer := newRenewer(identity, agent.Cluster, calls, log)
 	clients := &http.Server{
 		Handler: relay, TLSConfig: identity.ServerTLS(), ReadHeaderTimeout: headerTimeout, ConnState: renewer.Track,
 		IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),

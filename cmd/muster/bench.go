@@ -33,8 +33,8 @@ These take minutes and run only when named:
                --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component
   plan         scheduler CPU time with 10,000 nodes of 8 GPUs and 10,000 pending jobs: a plain pass, a pass with 100
                backfill reservations, a pass after a job ends, and a pass over 1,000,000 jobs
-  agents       --agents virtual agents, each with its own certificate and TLS connection, for a minute: CPU of leader,
-               followers and agents per agent-minute, memory, log entries, lost leases; then the leader is killed
+  agents       --agents simulated agents, each with its own certificate, TLS connections and a job with --requeue: CPU per
+               agent-minute, memory and log entries; then the leader is killed: expired leases and ended attempts
   output       --ranks tasks on 4 nodes each write --bytes through srun --label, and every byte is verified: throughput
                and peak memory of agents, supervisors, controllers and srun
 
@@ -49,6 +49,9 @@ func (a *app) benchCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 2 && args[0] == bench.EmitCommand { // a task of "output"
 				return emit(a.out, args[1])
+			}
+			if len(args) == 1 && args[0] == bench.HostAgentsCommand { // a process of "agents"
+				return bench.HostAgents(c.Context(), os.Stdin, a.out)
 			}
 			o.Names = args
 			o.Progress = func(line string) { fmt.Fprintln(a.errOut, line) }
@@ -85,6 +88,7 @@ func (a *app) benchCommand() *cobra.Command {
 	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared `nodes` (wide)")
 	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "number of `nodes` for the batch script (wide)")
 	c.Flags().IntVar(&o.Agents, "agents", 10_000, "number of virtual `agents` (agents)")
+	c.Flags().BoolVar(&o.Idle, "idle", false, "run no jobs on the simulated nodes (agents)")
 	c.Flags().IntVar(&o.Ranks, "ranks", 64, "number of `tasks` (output)")
 	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of each task's output, where M means MiB (output)")
 	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")

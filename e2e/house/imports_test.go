@@ -104,7 +104,7 @@ var rules = []rule{
 	{"cmd/muster-controller", []string{"proto", "fsm", "sched", "rpc", "ops", "cmd/internal", "checkpoint"}},
 	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/version", "ops/nss", "ops/mounts", "ops/filepattern", "ops/stepbinding", "cmd/internal"}},
 	{"cmd/internal/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/launch"}},
-	{"cmd/internal/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "cmd"}},
+	{"cmd/internal/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
 	{"cmd/internal/disaster", []string{"proto", "rpc", "ops", "fsm"}},
 	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.
 	{"cmd/internal/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},

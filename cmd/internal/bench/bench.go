@@ -38,6 +38,8 @@ type Options struct {
 	BatchNodes int
 	// Agents is how many virtual agents "agents" runs; default 10,000.
 	Agents int
+	// Idle leaves the nodes of "agents" without jobs.
+	Idle bool
 	// Ranks is how many tasks write in "output"; default 64.
 	Ranks int
 	// Bytes is how much each of them writes, such as 100M; default 100M.

@@ -19,10 +19,3 @@ func forgetPeak() {
 	debug.FreeOSMemory()
 	_ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) // If it fails the figure is too high, never too low.
 }
-
-// openFiles is how many files this process may have open.
-func openFiles() (uint64, error) {
-	var limit syscall.Rlimit
-	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit)
-	return limit.Cur, err
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/ops/pki"
@@ -15,10 +16,12 @@ import (
 // Remote is an agent's Issuer: it calls the controllers. It serves one caller at a time.
 type Remote struct {
 	Identity *pki.Live
-	// Client has the agent's certificate and the controllers' addresses.
+	// Client has the agent's certificate.
 	Client *client.Client
-	// failed is the controller at which the last call failed.
-	failed string
+	// Controllers returns the controllers' addresses in the order in which the agent's Syncs would use them.
+	Controllers func() []string
+	// failed are the controllers at which calls have failed since the last answer.
+	failed []string
 }
 
 // SyncCertificate polls one controller. No handshake accepts an expired certificate, so an agent with one proves that
@@ -34,22 +37,28 @@ func (r *Remote) SyncCertificate(ctx context.Context, request *apiv1.SyncCertifi
 		answer, err = apiv1connect.NewRenewalServiceClient(r.Client.Peer(address)).SyncCertificate(ctx, request)
 	}
 	if err != nil {
-		r.failed = address
+		r.failed = append(r.failed, address)
+		return nil, err
 	}
-	return answer, err
+	r.failed = nil
+	return answer, nil
 }
 
-// chooseController spreads the agents' polls over the controllers, and avoids the one that failed last.
+// chooseController prefers the controllers to which the agent's Syncs keep connections open, so that a poll costs no TLS
+// handshake. A certificate that is due is offered to any controller, because some may lack the CA's key.
 func (r *Remote) chooseController() (string, error) {
-	addresses := r.Client.Controllers()
+	addresses := r.Controllers()
 	if len(addresses) == 0 {
 		return "", errors.New("no controller address is known")
 	}
-	i := rand.N(len(addresses))
-	if addresses[i] == r.failed {
-		i = (i + 1) % len(addresses)
+	untried := slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return slices.Contains(r.failed, address) })
+	if len(untried) == 0 {
+		untried, r.failed = addresses, nil
 	}
-	return addresses[i], nil
+	if isDue := time.Now().After(pki.RenewalTime(r.Identity.Current().Certificate.Leaf)); isDue {
+		return untried[rand.N(len(untried))], nil
+	}
+	return untried[0], nil
 }
 
 func (r *Remote) renewExpired(ctx context.Context, address string) (*apiv1.SyncCertificateResponse, error) {

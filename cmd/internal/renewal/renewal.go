@@ -50,7 +50,7 @@ func (r *Renewer) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { r.watchFiles(ctx) })
 	group.Go(func() { r.watchTrust(ctx) })
-	r.poll(ctx)
+	r.Poll(ctx)
 	group.Wait()
 }
 
@@ -82,7 +82,8 @@ func RenewLocally(identity *pki.Live, log *slog.Logger) error {
 	return err
 }
 
-func (r *Renewer) poll(ctx context.Context) {
+// Poll is the part of Run that calls the Issuer. It returns when ctx ends.
+func (r *Renewer) Poll(ctx context.Context) {
 	var warned string
 	retry := firstRetry
 	for ctx.Err() == nil {

@@ -1,0 +1,132 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/muster-hpc/muster/cmd/internal/dev"
+)
+
+const (
+	// agentsPerProcess keeps a process below 8,000 open files: an agent may be connected to all three controllers.
+	agentsPerProcess = 2500
+	// censusInterval is the pause between two looks at the agents, and agentsPatience how long the last agent is waited for.
+	censusInterval = 200 * time.Millisecond
+	agentsPatience = 5 * time.Minute
+)
+
+// fleet is the processes that host the simulated agents.
+type fleet struct {
+	agents int
+	hosts  []hostProcess
+}
+
+type hostProcess struct {
+	cmd      *exec.Cmd
+	requests *json.Encoder
+	answers  *json.Decoder
+}
+
+// start starts the processes, whose agents then join. The caller calls stop, also after an error.
+func (f *fleet) start(ctx context.Context, r *run) error {
+	status, err := r.cluster.Status(ctx)
+	if err != nil {
+		return err
+	}
+	config := hostConfig{Dir: filepath.Join(r.cluster.Dir(), "simulated"), CADir: filepath.Join(r.cluster.Dir(), "ca")}
+	for _, p := range status.Processes {
+		if p.Role == dev.RoleController {
+			config.Controllers = append(config.Controllers, p.Address)
+		}
+	}
+	for config.Last < f.agents {
+		config.First = config.Last + 1
+		config.Last = min(config.Last+agentsPerProcess, f.agents)
+		if err := f.startHost(config); err != nil {
+			return fmt.Errorf("start a process for simulated agents: %w", err)
+		}
+	}
+	return nil
+}
+
+func (f *fleet) startHost(config hostConfig) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(self, "bench", HostAgentsCommand)
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // idle threads that look for work would take CPU from the controllers
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	host := hostProcess{cmd: cmd, requests: json.NewEncoder(in), answers: json.NewDecoder(out)}
+	f.hosts = append(f.hosts, host)
+	return host.requests.Encode(config)
+}
+
+func (f *fleet) stop() {
+	for _, host := range f.hosts {
+		_ = host.cmd.Process.Kill() // it has nothing to save
+		_ = host.cmd.Wait()
+	}
+}
+
+func (f *fleet) takeCensus(request censusRequest) (census, error) {
+	total := newCensus()
+	for _, host := range f.hosts {
+		if err := host.requests.Encode(request); err != nil {
+			return total, fmt.Errorf("ask a process of simulated agents: %w", err)
+		}
+	}
+	for _, host := range f.hosts {
+		var share census
+		if err := host.answers.Decode(&share); err != nil {
+			return total, fmt.Errorf("read from a process of simulated agents: %w", err)
+		}
+		total.add(share)
+	}
+	return total, nil
+}
+
+// awaitAll waits until count includes every agent. what completes the error's "N of M agents".
+func (f *fleet) awaitAll(ctx context.Context, request censusRequest, what string, count func(census) int) error {
+	ctx, cancel := context.WithTimeout(ctx, agentsPatience)
+	defer cancel()
+	for {
+		now, err := f.takeCensus(request)
+		if err != nil || count(now) >= f.agents {
+			return err
+		}
+		if err := rest(ctx, censusInterval); err != nil {
+			return fmt.Errorf("%d of %d simulated agents %s: %w", count(now), f.agents, what, err)
+		}
+	}
+}
+
+// usage adds up the CPU time and the resident memory of the processes.
+func (f *fleet) usage() (usage, error) {
+	var total usage
+	for _, host := range f.hosts {
+		u, err := usageOf(host.cmd.Process.Pid)
+		if err != nil {
+			return total, err
+		}
+		total.cpu += u.cpu
+		total.presentMB += u.presentMB
+	}
+	return total, nil
+}

@@ -1,0 +1,205 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-hpc/muster/cmd/internal/renewal"
+	"github.com/muster-hpc/muster/node/simulated"
+	"github.com/muster-hpc/muster/ops/pki"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// HostAgentsCommand is the argument of `muster bench` that runs HostAgents.
+const HostAgentsCommand = "host-agents"
+
+const (
+	// joinsAtOnce bounds the agents of one process that have begun to join and have no lease yet.
+	joinsAtOnce = 12
+	// simulatedCPUs is what each simulated node declares, and each job asks for.
+	simulatedCPUs = 64
+	// simulatedFeature keeps the jobs off the cluster's real node.
+	simulatedFeature = "simulated"
+)
+
+// hostConfig is the first message to a process that hosts agents.
+type hostConfig struct {
+	// Dir gets a tls directory for each agent; CADir has the cluster's CA.
+	Dir, CADir  string
+	Controllers []string
+	// The agents are named vFirst to vLast.
+	First, Last int
+}
+
+// censusRequest is each further message. It is answered with a census.
+type censusRequest struct {
+	RenewedSince time.Time
+	// Reset begins a new period of measurement after this census.
+	Reset bool
+}
+
+// census sums up agents.
+type census struct {
+	simulated.Counters
+	Leased, WithStandby, Running, Renewed int
+	LeastLease                            time.Duration
+}
+
+func newCensus() census { return census{LeastLease: math.MaxInt64} }
+
+func (c *census) add(other census) {
+	c.Syncs += other.Syncs
+	c.FailedSyncs += other.FailedSyncs
+	c.Rejoins += other.Rejoins
+	c.ExpiredLeases += other.ExpiredLeases
+	c.SelfFenced += other.SelfFenced
+	c.EndedAttempts += other.EndedAttempts
+	c.Leased += other.Leased
+	c.WithStandby += other.WithStandby
+	c.Running += other.Running
+	c.Renewed += other.Renewed
+	c.LeastLease = min(c.LeastLease, other.LeastLease)
+}
+
+// agentHost runs simulated agents in this process.
+type agentHost struct {
+	hostConfig
+	ca    *pki.CA
+	group *errgroup.Group
+
+	mu     sync.Mutex
+	leased []*simulated.Agent
+}
+
+// HostAgents runs a share of the simulated agents of the benchmark "agents", and answers requests for a census until in ends.
+func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
+	requests := json.NewDecoder(in)
+	h := &agentHost{}
+	err := requests.Decode(&h.hostConfig)
+	if err != nil {
+		return fmt.Errorf("read which agents to simulate: %w", err)
+	}
+	if h.ca, err = pki.LoadCA(h.CADir); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	h.group, ctx = errgroup.WithContext(ctx)
+	for offset := range joinsAtOnce {
+		h.group.Go(func() error {
+			for number := h.First + offset; number <= h.Last; number += joinsAtOnce {
+				if err := h.startAgent(ctx, fmt.Sprintf("v%d", number)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	err = h.answerRequests(ctx, requests, json.NewEncoder(out))
+	cancel()
+	_ = h.group.Wait() // answerRequests has returned the first failure
+	return err
+}
+
+func (h *agentHost) answerRequests(ctx context.Context, requests *json.Decoder, answers *json.Encoder) error {
+	for {
+		var request censusRequest
+		if err := requests.Decode(&request); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := answers.Encode(h.takeCensus(request)); err != nil {
+			return err
+		}
+	}
+}
+
+// startAgent returns when the agent has a lease. Its connections and its poll for certificates are those of muster-agent.
+func (h *agentHost) startAgent(ctx context.Context, name string) error {
+	identity, err := h.issueIdentity(name)
+	if err != nil {
+		return err
+	}
+	calls := client.OpenDirect(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
+	agent, err := simulated.New(simulated.Config{Dir: identity.Dir(), Client: calls, Spec: &apiv1.NodeSpec{
+		Name: name, Declared: true, Features: []string{simulatedFeature},
+		Cpus: simulatedCPUs, Sockets: 1, CoresPerSocket: simulatedCPUs, ThreadsPerCore: 1, MemoryMb: 512 << 10,
+		TaskAddress: "127.0.0.1", AgentAddress: "127.0.0.1:1", AgentVersion: "virtual",
+	}})
+	if err != nil {
+		return err
+	}
+	h.group.Go(func() error {
+		defer calls.Close()
+		return fmt.Errorf("agent %s: %w", name, agent.Run(ctx))
+	})
+	select {
+	case <-agent.Leased():
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	issuer := &renewal.Remote{Identity: identity, Controllers: agent.Controllers, Client: calls}
+	renewer := &renewal.Renewer{Identity: identity, Issuer: issuer, Log: slog.New(slog.DiscardHandler)}
+	h.group.Go(func() error {
+		renewer.Poll(ctx)
+		return nil
+	})
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.leased = append(h.leased, agent)
+	return nil
+}
+
+// issueIdentity makes a tls directory. Identity.Save would spend six fsyncs on it.
+func (h *agentHost) issueIdentity(name string) (*pki.Live, error) {
+	identity, err := h.ca.Issue(name, pki.RoleNode)
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Join(h.Dir, name)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	for file, content := range map[string][]byte{"ca.pem": identity.CAPEM, "cert.pem": identity.CertPEM, "key.pem": identity.KeyPEM} {
+		if err := os.WriteFile(filepath.Join(dir, file), content, 0o600); err != nil {
+			return nil, err
+		}
+	}
+	return pki.Open(dir, name, pki.RoleNode)
+}
+
+func (h *agentHost) takeCensus(request censusRequest) census {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	total := newCensus()
+	for _, agent := range h.leased {
+		status := agent.Status()
+		one := census{Counters: status.Counters, Leased: 1, Running: status.RunningAttempts, LeastLease: status.LeastLease}
+		if status.HasStandby {
+			one.WithStandby = 1
+		}
+		if status.RenewedAt.After(request.RenewedSince) {
+			one.Renewed = 1
+		}
+		total.add(one)
+		if request.Reset {
+			agent.ResetCounters()
+		}
+	}
+	return total
+}

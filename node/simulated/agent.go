@@ -1,0 +1,280 @@
+package simulated
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/client"
+
+	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/lease"
+	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/wake"
+)
+
+// Config describes a simulated node.
+type Config struct {
+	Spec *apiv1.NodeSpec
+	// Dir stands for the agent's directory. Nothing is written to it.
+	Dir string
+	// Client has the node's certificate and the controllers' addresses.
+	Client *client.Client
+}
+
+// Counters say what has happened to a node since the last ResetCounters.
+type Counters struct {
+	Syncs, FailedSyncs, Rejoins int
+	// ExpiredLeases counts renewals that came after the end of the lease.
+	ExpiredLeases int
+	// SelfFenced counts renewals that came after the fencing deadline while self-fencing steps ran.
+	SelfFenced int
+	// EndedAttempts counts running attempts that the controllers ended or withdrew.
+	EndedAttempts int
+}
+
+// Status is a snapshot of a node.
+type Status struct {
+	Counters
+	// LeastLease is the least that was left of the lease since the last ResetCounters; negative if it was renewed late.
+	LeastLease time.Duration
+	// RenewedAt is when the Sync was sent that last extended the lease.
+	RenewedAt time.Time
+	// HasStandby is set once a second controller has answered.
+	HasStandby      bool
+	RunningAttempts int
+}
+
+// Agent is one simulated node. It is safe for concurrent use.
+type Agent struct {
+	spec     *apiv1.NodeSpec
+	instance *apiv1.Instance
+	booted   time.Time
+	members  *membership.Membership
+	contact  *contact.Client
+	news     wake.Signal
+	leased   chan struct{}
+
+	mu    sync.Mutex
+	lease *lease.Lease
+	// leaseEnd is on the clock of uptime; 0 before the first grant.
+	leaseEnd             time.Duration
+	admission            *nodev1.JoinResponse
+	mustRejoin           bool
+	seen, holds          *apiv1.Revision
+	peerBook, hostAccess uint64
+	work                 work
+	answered             map[string]bool
+	counters             Counters
+	leastLease           time.Duration
+}
+
+// New returns a node that has not joined yet.
+func New(cfg Config) (*Agent, error) {
+	log := slog.New(slog.DiscardHandler)
+	members, err := membership.Load(membership.Config{
+		Dir: cfg.Dir, Node: cfg.Spec.GetName(), Addresses: cfg.Client.Controllers(), Changed: cfg.Client.SetControllers, Log: log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	a := &Agent{
+		spec:     cfg.Spec,
+		instance: &apiv1.Instance{BootId: "simulated", Nonce: cfg.Spec.GetName()},
+		booted:   time.Now(),
+		members:  members,
+		news:     wake.NewSignal(),
+		leased:   make(chan struct{}),
+		answered: map[string]bool{},
+	}
+	a.lease = lease.New(a.uptime, noKeeper{})
+	a.contact = contact.New(contact.Config{Direct: route{cfg.Client}, Refusal: rpc.Detail, Members: members, Now: a.uptime, Log: log})
+	return a, nil
+}
+
+// Run joins and exchanges Syncs until ctx ends or the node is not admitted.
+func (a *Agent) Run(ctx context.Context) error {
+	if err := a.join(ctx); err != nil {
+		return err
+	}
+	return a.contact.RunSync(ctx, contact.Hooks{
+		News:          a.news,
+		NewSync:       a.newSync,
+		Failed:        a.countFailure,
+		RejoinIfAsked: a.rejoinIfAsked,
+		ExpectsNews:   func([]*nodev1.DesiredAttempt) bool { return len(a.news) > 0 },
+	})
+}
+
+// Leased returns a channel that is closed at the first grant.
+func (a *Agent) Leased() <-chan struct{} { return a.leased }
+
+// Controllers returns the controllers' addresses in the order in which the node would use them.
+func (a *Agent) Controllers() []string { return a.members.Controllers() }
+
+// Status returns a snapshot.
+func (a *Agent) Status() Status {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return Status{
+		Counters:        a.counters,
+		LeastLease:      min(a.leastLease, a.leaseEnd-a.uptime()),
+		RenewedAt:       a.booted.Add(a.lease.RenewedAt()),
+		HasStandby:      len(a.answered) > 1,
+		RunningAttempts: len(a.work.running),
+	}
+}
+
+// ResetCounters begins a new period of measurement.
+func (a *Agent) ResetCounters() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.counters = Counters{}
+	a.leastLease = a.leaseEnd - a.uptime()
+}
+
+func (a *Agent) uptime() time.Duration { return time.Since(a.booted) }
+
+func (a *Agent) join(ctx context.Context) error {
+	admission, err := a.contact.Join(ctx, contact.Applicant{
+		Spec:       a.spec,
+		Instance:   a.instance,
+		HighestJob: func() uint32 { return 0 },
+		Reboot:     func(uint32) string { return "a simulated node cannot reboot" },
+		Removed:    func() {},
+	})
+	if err != nil {
+		return err
+	}
+	res := admission.Response
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.admission, a.seen = res, res.GetRevision()
+	a.holds, a.mustRejoin = nil, false
+	a.members.Apply(membership.Response{Address: admission.Address, Position: res.GetPosition(), Members: res.GetMembers()})
+	return nil
+}
+
+func (a *Agent) rejoinIfAsked(ctx context.Context) (rejoined bool, err error) {
+	a.mu.Lock()
+	asked := a.mustRejoin
+	if asked {
+		a.counters.Rejoins++
+	}
+	a.mu.Unlock()
+	if !asked {
+		return false, nil
+	}
+	return true, a.join(ctx)
+}
+
+func (a *Agent) countFailure(string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.counters.FailedSyncs++
+}
+
+func (a *Agent) newSync(address string) contact.Sync {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.counters.Syncs++
+	length := time.Duration(a.admission.GetSettings().GetLeaseMs()) * time.Millisecond
+	window := time.Duration(a.admission.GetSettings().GetFenceWindowMs()) * time.Millisecond
+	request := &nodev1.SyncRequest{
+		Node:            a.admission.GetNumber(),
+		Instance:        a.instance,
+		Epoch:           a.admission.GetEpoch(),
+		Sequence:        a.lease.BeginSync(),
+		LastGrant:       a.lease.LastGrant(),
+		HoldMs:          uint32(lease.HoldTime(length, window, a.work.selfFences).Milliseconds()),
+		Seen:            a.seen,
+		Holds:           a.holds,
+		Position:        a.members.PositionFor(address),
+		Actual:          a.work.actual,
+		ConditionsKnown: true,
+		PeerBook:        a.peerBook,
+		HostAccess:      a.hostAccess,
+	}
+	return contact.Sync{Request: request, Apply: func(res *nodev1.SyncResponse) bool { return a.applySync(address, res) }}
+}
+
+func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.answered[address] = true
+	a.applyGrant(res.GetGrant())
+	if res.GetRejoin() {
+		a.mustRejoin = true
+		return false
+	}
+	if book := res.GetPeerBook(); book != nil && res.GetGrant().GetSequence() == a.lease.LastGrant() {
+		a.peerBook = book.GetVersion()
+	}
+	if access := res.GetHostAccess(); access != nil {
+		a.hostAccess = access.GetVersion()
+	}
+	if wasOvertaken := res.GetControllerTime() == nil; !wasOvertaken {
+		a.members.Apply(membership.Response{Address: address, Position: res.GetPosition(), Members: res.GetMembers()})
+	}
+	if membership.CompareRevisions(res.GetRevision(), a.seen) < 0 {
+		return true
+	}
+	a.seen = res.GetRevision()
+	if res.GetUnchanged() {
+		return true
+	}
+	a.holds = res.GetRevision()
+	next := followOrders(res.GetDesired(), a.spec.GetTaskAddress())
+	a.counters.EndedAttempts += a.work.countEnded(next)
+	a.work = next
+	if len(next.actual) > len(next.running) {
+		a.news.Notify() // the start waits for the report that the attempt is prepared
+	}
+	return false
+}
+
+// applyGrant renews the lease and notes how close it came to its end. a.mu is held.
+func (a *Agent) applyGrant(grant *nodev1.Grant) {
+	isFirst := !a.lease.WasGranted()
+	left := a.leaseEnd - a.uptime()
+	renewal, ok := a.lease.ApplyGrant(grant)
+	if !ok {
+		return
+	}
+	length := time.Duration(grant.GetLeaseMs()) * time.Millisecond
+	a.leaseEnd = a.lease.RenewedAt() + length
+	if isFirst {
+		a.leastLease = length
+		close(a.leased)
+		return
+	}
+	a.leastLease = min(a.leastLease, left)
+	if !renewal.WasValid {
+		a.counters.ExpiredLeases++
+	}
+	if renewal.DeadlineHadPassed && a.work.selfFences {
+		a.counters.SelfFenced++
+	}
+}
+
+// route is contact.Route.
+type route struct{ *client.Client }
+
+func (r route) Join(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
+	return r.Agents(address).Join(ctx, req)
+}
+
+func (r route) GetBlob(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error) {
+	return r.Cluster().GetBlob(ctx, req)
+}
+
+// noKeeper is lease.Shared for a node without a lease keeper.
+type noKeeper struct{}
+
+func (noKeeper) PublishLease(_, _ time.Duration)            {}
+func (noKeeper) SharedLease() (end, deadline time.Duration) { return 0, 0 }
+func (noKeeper) Inherited() bool                            { return false }
