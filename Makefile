@@ -99,6 +99,10 @@ campaign: build ## every test at full length: 50 leader kills, 2,000 simulated d
 bench: build ## measure the figures of docs/benchmarks.md
 	bin/muster bench all
 
+.PHONY: bench-slurm
+bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); ARGS='--rounds 1 sinfo sbatch' selects
+	bin/muster bench slurm $(ARGS)
+
 .PHONY: generate
 generate: ## regenerate the protobuf and Connect code
 	$(TOOL) buf generate

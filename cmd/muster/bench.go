@@ -92,6 +92,7 @@ func (a *app) benchCommand() *cobra.Command {
 	c.Flags().IntVar(&o.Ranks, "ranks", 64, "number of `tasks` (output)")
 	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of each task's output, where M means MiB (output)")
 	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
+	c.AddCommand(a.benchSlurmCommand())
 	return c
 }
 

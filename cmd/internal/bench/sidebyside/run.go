@@ -1,0 +1,122 @@
+package sidebyside
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+const (
+	// DefaultRounds is the smallest number whose median ignores one disturbed round.
+	DefaultRounds = 3
+	// maxRounds catches typing errors: a round takes minutes.
+	maxRounds = 100
+)
+
+// Options say what to compare and how.
+type Options struct {
+	// Rows are the names of the rows to measure; empty means all.
+	Rows []string
+	// Rounds is how often each cluster is started and measured.
+	Rounds int
+	// Quick does a small amount of each work, to check the setup.
+	Quick bool
+	// Bin is the directory of Muster's programs; empty means that of the running program.
+	Bin string
+	// SlurmPath lists the directories of Slurm's and munge's programs, like PATH.
+	SlurmPath string
+	// Progress receives one line per step.
+	Progress func(string)
+}
+
+// contender is one of the two workload managers.
+type contender interface {
+	name() string
+	// start starts a cluster in an empty directory. On an error it leaves nothing running.
+	start(ctx context.Context, dir string) (*cluster, error)
+}
+
+// samples holds the measured values of one contender by row name.
+type samples map[string][]float64
+
+// Run measures the selected rows on Slurm and on Muster in turn.
+func Run(ctx context.Context, options Options) (report *Report, err error) {
+	if options.Rounds < 1 || options.Rounds > maxRounds {
+		return nil, fmt.Errorf("--rounds is %d; it must be between 1 and %d", options.Rounds, maxRounds)
+	}
+	sizes := fullSizes
+	if options.Quick {
+		sizes = quickSizes
+	}
+	rows, err := selectRows(allRows(sizes), options.Rows)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp("", "muster-bench-")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	// munged requires that everyone can reach its socket.
+	if err := os.Chmod(dir, 0o755); err != nil {
+		return nil, err
+	}
+	slurm, err := prepareSlurm(ctx, options.SlurmPath, dir, needsAPIClient(rows))
+	if err != nil {
+		return nil, err
+	}
+
+	contenders := []contender{slurm, muster{bin: options.Bin}}
+	results := []samples{{}, {}}
+	for round := 1; round <= options.Rounds; round++ {
+		roundRows := rowsOfRound(rows, round == options.Rounds)
+		if len(roundRows) == 0 {
+			continue
+		}
+		for i, contender := range contenders {
+			progress := func(step string) {
+				options.Progress(fmt.Sprintf("round %d of %d, %s: %s", round, options.Rounds, contender.name(), step))
+			}
+			err := measureRound(ctx, contender, filepath.Join(dir, "cluster"), roundRows, results[i], progress)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", contender.name(), err)
+			}
+		}
+	}
+	return newReport(options, slurm.version, rows, results[0], results[1]), nil
+}
+
+// measureRound starts a fresh cluster in dir, measures the rows on it, and removes it.
+func measureRound(ctx context.Context, contender contender, dir string, rows []row, results samples, progress func(string)) (err error) {
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	progress("starting the cluster")
+	cluster, err := contender.start(ctx, dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, cluster.stop()) }()
+
+	for _, row := range rows {
+		if cluster.queued < row.queuedJobs {
+			progress(fmt.Sprintf("filling the queue to %d jobs", row.queuedJobs))
+			if err := cluster.fillQueue(ctx, row.queuedJobs); err != nil {
+				return fmt.Errorf("fill the queue: %w", err)
+			}
+		}
+		values, err := row.measure(ctx, cluster)
+		if err != nil {
+			return fmt.Errorf("%s: %w", row.work, err)
+		}
+		progress(fmt.Sprintf("%s: %.1f %s", row.work, median(values), row.unit))
+		if !row.lastRoundOnly {
+			values = []float64{median(values)}
+		}
+		results[row.name] = append(results[row.name], values...)
+	}
+	return nil
+}
