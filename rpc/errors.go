@@ -3,14 +3,12 @@ package rpc
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connectproto"
-	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Refuse makes the error for a refused call. The reason is upper snake case and stable; the subject names the thing
@@ -39,49 +37,17 @@ func FromDetail(detail *apiv1.ErrorDetail) error {
 }
 
 // Detail returns the detail that travels in err, or nil if there is none.
-func Detail(err error) *apiv1.ErrorDetail {
-	var e *connect.Error
-	if !errors.As(err, &e) {
-		return nil
-	}
-	for _, packed := range e.Details() {
-		if packed.Type != detailType {
-			continue
-		}
-		detail := new(apiv1.ErrorDetail)
-		if proto.Unmarshal(packed.Value, detail) == nil {
-			return detail
-		}
-	}
-	return nil
-}
-
-var detailType = string((*apiv1.ErrorDetail)(nil).ProtoReflect().Descriptor().FullName())
+func Detail(err error) *apiv1.ErrorDetail { return errdetail.Of(err) }
 
 // Sentence returns what a person should read of err: the detail's sentence if there is one, the message of a connect
 // error, or the error's text.
-func Sentence(err error) string {
-	if detail := Detail(err); detail != nil && detail.Sentence != "" {
-		return detail.Sentence
-	}
-	var e *connect.Error
-	if errors.As(err, &e) && e.Message() != "" {
-		return e.Message()
-	}
-	return err.Error()
-}
+func Sentence(err error) string { return errdetail.Sentence(err) }
 
 // AsOf says how old an answer is that was given without a quorum, after the error err which said so.
-func AsOf(info *apiv1.ReadInfo, err error) string {
-	age := time.Duration(info.GetAgeMs()) * time.Millisecond
-	if age > 365*24*time.Hour { // the controller has not heard of a leader since it was started
-		age = time.Since(info.GetStateTime().AsTime())
-	}
-	return fmt.Sprintf("as of %v ago: no quorum: %s", age.Round(time.Second), Sentence(err))
-}
+func AsOf(info *apiv1.ReadInfo, err error) string { return errdetail.AsOf(info, err) }
 
 // Reason returns the reason code of err, or "" if it carries none.
-func Reason(err error) string { return Detail(err).GetReason() }
+func Reason(err error) string { return errdetail.Reason(err) }
 
 // Local makes an error fit to be returned by a handler: errors that came from a peer are made the handler's own (they
 // would be hidden otherwise), context errors keep their code, and anything else keeps its text as an internal error,

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"log/slog"
-	"net/http"
 	"sync"
 
 	"github.com/muster-hpc/muster/node"
@@ -34,10 +33,9 @@ func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.
 	if err := d.linkSocket(dir); err != nil {
 		return err
 	}
-	users := &http.Server{
-		Handler:           serve.LoginHandler(agent, d.Name, tokenSigner(identity), log),
-		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ConnContext: serve.KeepCredentials, Protocols: plain(),
-	}
+	forwarder := serve.NewForwarder(agent, d.Name, tokenSigner(identity), identity.Roots, log)
+	defer forwarder.Close()
+	users := serve.NewLocalServer(forwarder.Wrap(serve.LoginHandler(agent, d.Name, tokenSigner(identity), log)))
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() { newRenewer(identity, agent.Cluster, calls, log).Run(ctx) })

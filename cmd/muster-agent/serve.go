@@ -167,10 +167,9 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 		Handler: relay, TLSConfig: identity.ServerTLS(), ReadHeaderTimeout: headerTimeout, ConnState: renewer.Track,
 		IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
-	users := &http.Server{
-		Handler:           serve.RenewingLocalHandler(h, name, tokenSigner(identity), log),
-		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ConnContext: serve.KeepCredentials, Protocols: plain(),
-	}
+	forwarder := serve.NewForwarder(h, name, tokenSigner(identity), identity.Roots, log)
+	defer forwarder.Close()
+	users := serve.NewLocalServer(forwarder.Wrap(serve.RenewingLocalHandler(h, name, tokenSigner(identity), log)))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
@@ -196,14 +195,6 @@ func listening(err error) error {
 		return nil
 	}
 	return fmt.Errorf("serve requests: %w", err)
-}
-
-// plain serves HTTP/1 and HTTP/2 without encryption: on the local socket, the kernel says who calls.
-func plain() *http.Protocols {
-	p := new(http.Protocols)
-	p.SetHTTP1(true)
-	p.SetUnencryptedHTTP2(true)
-	return p
 }
 
 // controllers calls controllers with the node's certificate.

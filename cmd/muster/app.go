@@ -39,7 +39,7 @@ var errNoAgent = errors.New("no cluster")
 
 // open finds the cluster through the local agent.
 func (a *app) open(ctx context.Context) (*client.Client, error) {
-	c, err := client.Open(ctx, client.Config{Socket: a.socket, Timeout: a.timeout, Patient: a.patient})
+	c, err := client.Open(ctx, client.Config{Socket: a.socket, Timeout: a.timeout, Patient: a.patient, ViaAgent: true})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNoAgent, err)
 	}

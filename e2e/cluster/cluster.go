@@ -87,7 +87,7 @@ func Bin(t testing.TB) string {
 		t.Fatal(err)
 	}
 	// go test runs a test again when something changed that it looked at.
-	for _, program := range []string{"muster", "muster-controller", "muster-agent", "muster-supervisor", "muster-slurm"} {
+	for _, program := range []string{"muster", "muster-controller", "muster-agent", "muster-supervisor", "muster-slurm", "muster-srun"} {
 		if _, err := os.Stat(filepath.Join(bin, program)); err != nil {
 			t.Fatalf("the programs are not built: run `make build` first (%v)", err)
 		}

@@ -19,9 +19,7 @@ type ClusterDirectory interface {
 // LoginHandler is LocalHandler for a host that runs no jobs: it only issues tokens.
 func LoginHandler(host ClusterDirectory, name string, signer Signer, log *slog.Logger) http.Handler {
 	server := connect.NewServer()
-	nodev1connect.RegisterVouchServiceHandler(server, &vouchService{
-		host: host, node: name, signer: signer, log: log,
-	})
+	nodev1connect.RegisterVouchServiceHandler(server, &vouchService{host, newTokenIssuer(name, signer, log)})
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxPiece))
 	return mux

@@ -44,7 +44,24 @@ type Location struct {
 
 // Locate follows an absolute path to a directory. It fails only if the mount table cannot be read.
 func Locate(dir string) (Location, error) {
-	var l Location
+	locations, err := LocateAll(dir)
+	return locations[0], err
+}
+
+// LocateAll is Locate for several directories. It reads the mount table once, after all lookups.
+func LocateAll(dirs ...string) ([]Location, error) {
+	locations := make([]Location, len(dirs))
+	for i, dir := range dirs {
+		locations[i].open(dir)
+	}
+	table, err := ReadTable()
+	for i := range locations {
+		locations[i].Table = table
+	}
+	return locations, err
+}
+
+func (l *Location) open(dir string) {
 	l.walk(dir)
 	if l.Err == nil {
 		// Unlike stat, open makes an NFS client ask its server.
@@ -54,9 +71,6 @@ func Locate(dir string) (Location, error) {
 		}
 		l.Err = err
 	}
-	var err error
-	l.Table, err = ReadTable()
-	return l, err
 }
 
 func (l *Location) walk(dir string) {

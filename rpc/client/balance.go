@@ -6,9 +6,12 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect/v2"
+
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
 // target is one controller.
@@ -29,6 +32,8 @@ type balancer struct {
 	log         *slog.Logger
 	cluster     string
 	patient     bool
+	// agent is set while calls go through the local agent.
+	agent atomic.Pointer[agentsocket.Client]
 
 	mu      sync.Mutex
 	targets []*target // preferred first

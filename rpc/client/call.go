@@ -15,6 +15,8 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds of retries; see docs/dev/constants.md.
@@ -123,9 +125,14 @@ func (u *unary) bounded() (context.Context, context.CancelFunc) {
 
 func (u *unary) run() ([]byte, error) {
 	ctx, cancel := u.bounded()
-	a := &attempts{u: u, ctx: ctx, answers: make(chan answer), running: map[*target]bool{},
+	defer cancel()
+	data, outcome, err := u.tryViaAgent(ctx)
+	if outcome == agentsocket.Answered {
+		return data, err
+	}
+	a := &attempts{u: u, ctx: ctx, unclear: outcome == agentsocket.Unknown, answers: make(chan answer), running: map[*target]bool{},
 		said: map[string]string{}, wrong: map[*target]bool{}, refused: map[*target]bool{}, backoff: firstBackoff}
-	data, err := a.loop()
+	data, err = a.loop()
 	cancel()
 	for range a.running { // the losers end at once, by cancellation
 		<-a.answers
@@ -311,9 +318,9 @@ func (a *attempts) giveUp(began time.Time) error {
 	switch {
 	case a.u.reads():
 	case a.unclear || len(a.running) > 0:
-		sentence += "; the request may or may not have taken effect: check before you repeat it"
+		sentence += errdetail.UnknownEffectSuffix
 	default:
-		sentence += "; the request had no effect"
+		sentence += errdetail.NoEffectSuffix
 	}
 	return rpc.Refuse(connect.CodeUnavailable, reason, strings.TrimPrefix(a.u.spec.Procedure, "/"), sentence)
 }

@@ -12,10 +12,10 @@ import (
 
 	"connectrpc.com/connect/v2"
 
-	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
 // Config says whom to ask and how long to wait. The zero value is what a command needs.
@@ -28,6 +28,9 @@ type Config struct {
 	// Patient lets reads go on as long as writes do when no controller can answer now (none runs, or there is no quorum): for programs
 	// that do something step by step. Without it such reads end within seconds, because somebody waits for the picture.
 	Patient bool
+	// ViaAgent sends everyday calls through the local agent's open connections, which spares a short-lived program the TLS handshake.
+	// After the first call that the agent does not get answered, the client calls the controllers itself.
+	ViaAgent bool
 	// Log gets a debug line for each retry. Nil: silent.
 	Log *slog.Logger
 }
@@ -88,7 +91,7 @@ type Client struct {
 
 // socket is the local agent's.
 func (c Config) socket() string {
-	return cmp.Or(c.Socket, os.Getenv(SocketVariable), hostlayout.FromEnvironment().AgentSocket())
+	return cmp.Or(c.Socket, agentsocket.DefaultPath())
 }
 
 // Open asks the local agent for tokens and for the controllers: one round trip on a Unix socket. While the agent is being
@@ -105,9 +108,11 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 		return nil, err
 	}
 	roots := &agentRoots{voucher: voucher}
-	if err := roots.set(answer.CaPem); err != nil {
-		return nil, rpc.Refuse(connect.CodeInternal, rpc.ReasonInternal, voucher.socket,
-			"invalid response from the agent: "+err.Error())
+	roots.set(answer.CaPem)
+	if !config.ViaAgent { // most clients that go through the agent never need the CAs
+		if _, err := roots.pool(); err != nil {
+			return nil, rpc.Refuse(connect.CodeInternal, rpc.ReasonInternal, voucher.socket, err.Error())
+		}
 	}
 	c := build(Direct{
 		Controllers: answer.Controllers,
@@ -122,6 +127,9 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 	c.credentials.voucher = voucher
 	c.credentials.roots = roots
 	c.credentials.take(answer)
+	if config.ViaAgent {
+		c.balance.agent.Store(&agentsocket.Client{Path: voucher.socket})
+	}
 	c.balance.lineage.restored.Store(answer.RestoredIncarnation)
 	return c, nil
 }
@@ -228,6 +236,9 @@ func (c *Client) Close() {
 	}
 	c.controllers.CloseIdleConnections()
 	c.nodes.CloseIdleConnections()
+	if agent := c.balance.agent.Load(); agent != nil {
+		agent.CloseIdle()
+	}
 }
 
 func timeoutOf(given time.Duration) (time.Duration, error) {

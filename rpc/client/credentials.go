@@ -81,10 +81,8 @@ func (v *voucher) vouch(ctx context.Context) (*nodev1.VouchResponse, error) {
 func (v *voucher) ask(ctx context.Context) (_ *nodev1.VouchResponse, later bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, vouchTimeout)
 	defer cancel()
-	transport := localTransport(v.socket)
-	defer transport.CloseIdleConnections()
-	service := nodev1connect.NewVouchServiceClient(connect.NewClient(newWire(transport, "http://agent")))
-	answer, err := service.Vouch(ctx, &nodev1.VouchRequest{})
+	answer := new(nodev1.VouchResponse)
+	err := callAgent(ctx, v.socket, nodev1connect.VouchServiceVouchProcedure, &nodev1.VouchRequest{}, answer)
 	if err != nil {
 		later = judge(err) == again && !errors.Is(err, fs.ErrPermission)
 		if rpc.Detail(err) != nil {
@@ -153,7 +151,8 @@ func (c *credentials) renew(ctx context.Context, old tokens, ask func(*voucher, 
 		return err
 	}
 	c.take(answer)
-	return c.roots.set(answer.CaPem)
+	c.roots.set(answer.CaPem)
+	return nil
 }
 
 func authorize(info *connect.CallInfo, token string) {

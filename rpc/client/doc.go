@@ -12,6 +12,8 @@
 //   - A request is never changed between tries: the request id stays.
 //   - When the deadline passes, the error names the controllers that were tried and what each of them said.
 //   - Opening a client makes one round trip, to the local agent; it connects to a controller with the first call.
+//   - With Config.ViaAgent the first try of an everyday call goes through the agent. That try is only a shortcut: whatever goes
+//     wrong with it, the same request then goes to the controllers directly.
 //
 // It is called by all commands, by agents (with their certificate instead of a token) and by tests. It links neither a
 // tracing nor a command-line library, because the Slurm-named commands must start in milliseconds.

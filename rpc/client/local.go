@@ -3,15 +3,15 @@ package client
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/http"
 	"time"
 
 	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/proto"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
 // Bounds of telling progress.
@@ -22,15 +22,19 @@ const (
 	heartbeatPause = 100 * time.Millisecond
 )
 
-// localTransport connects to an agent's socket.
-func localTransport(socket string) *http.Transport {
-	return &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
-		},
-		DisableCompression: true,
-		DisableKeepAlives:  true,
+// callAgent makes one call on an agent's socket, on a connection of its own.
+func callAgent(ctx context.Context, socket, procedure string, request, response proto.Message) error {
+	encoded, err := proto.Marshal(request)
+	if err != nil {
+		return connect.NewError(connect.CodeInvalidArgument, "encode the request: "+err.Error())
 	}
+	agent := agentsocket.Client{Path: socket}
+	defer agent.CloseIdle()
+	answer, err := agent.Call(ctx, procedure, encoded)
+	if err != nil {
+		return err
+	}
+	return proto.Unmarshal(answer.Message, response)
 }
 
 // Heartbeat tells the agent of this node that a job makes progress. It asks no controller, and gives up after 2 seconds or when ctx ends:
@@ -39,11 +43,9 @@ func Heartbeat(ctx context.Context, config Config, progress *nodev1.HeartbeatReq
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	socket := config.socket()
-	transport := localTransport(socket)
-	defer transport.CloseIdleConnections()
-	service := nodev1connect.NewProgressServiceClient(connect.NewClient(newWire(transport, "http://agent")))
 	for {
-		answer, err := service.Heartbeat(ctx, progress)
+		answer := new(nodev1.HeartbeatResponse)
+		err := callAgent(ctx, socket, nodev1connect.ProgressServiceHeartbeatProcedure, progress, answer)
 		if err == nil {
 			return answer, nil
 		}

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/muster-hpc/muster/rpc"
@@ -14,16 +16,29 @@ import (
 // again with each new token, and before it refuses a server whose CA it does not know.
 type agentRoots struct {
 	voucher *voucher
-	pool    atomic.Pointer[x509.CertPool]
+	parse   atomic.Pointer[func() (*x509.CertPool, error)]
 }
 
-func (r *agentRoots) set(caPEM []byte) error {
-	pool, err := rpc.Roots(caPEM)
+// set replaces the CAs. They are parsed when they are first needed.
+func (r *agentRoots) set(caPEM []byte) {
+	parse := sync.OnceValues(func() (*x509.CertPool, error) { return rpc.Roots(caPEM) })
+	r.parse.Store(&parse)
+}
+
+func (r *agentRoots) pool() (*x509.CertPool, error) {
+	pool, err := (*r.parse.Load())()
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("invalid response from the agent: %w", err)
 	}
-	r.pool.Store(pool)
-	return nil
+	return pool, nil
+}
+
+func (r *agentRoots) verify(chain []*x509.Certificate, role rpc.Role) error {
+	pool, err := r.pool()
+	if err != nil {
+		return fmt.Errorf("%w: %w", rpc.ErrWrongPeer, err)
+	}
+	return rpc.CheckPeer(chain, pool, role, "")
 }
 
 // checkingTLS is rpc.CheckingTLS for the CAs in force.
@@ -36,7 +51,7 @@ func (r *agentRoots) checkingTLS(role rpc.Role) *tls.Config {
 }
 
 func (r *agentRoots) checkPeer(chain []*x509.Certificate, role rpc.Role) error {
-	err := rpc.CheckPeer(chain, r.pool.Load(), role, "")
+	err := r.verify(chain, role)
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); !unknown {
 		return err
 	}
@@ -45,8 +60,6 @@ func (r *agentRoots) checkPeer(chain []*x509.Certificate, role rpc.Role) error {
 		// The agent may be restarting. Unlike ErrWrongPeer, this error lets the call try again.
 		return errors.New("the server's CA is unknown, and the local agent cannot be asked for the cluster's CAs: " + rpc.Sentence(askErr))
 	}
-	if r.set(answer.CaPem) != nil {
-		return err
-	}
-	return rpc.CheckPeer(chain, r.pool.Load(), role, "")
+	r.set(answer.CaPem)
+	return r.verify(chain, role)
 }

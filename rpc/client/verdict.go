@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // verdict is what the error of one try means for the call.
@@ -25,38 +26,11 @@ const (
 	wrongPeer
 )
 
-// transient are the reasons that mean "not now" or "not here".
-var transient = map[string]bool{
-	rpc.ReasonNotLeader:       true,
-	rpc.ReasonNoLeader:        true,
-	rpc.ReasonNoQuorum:        true,
-	rpc.ReasonBehind:          true,
-	rpc.ReasonSuperseded:      true,
-	rpc.ReasonQuarantined:     true,
-	rpc.ReasonOutcomeUnknown:  true,
-	rpc.ReasonShuttingDown:    true,
-	rpc.ReasonBusy:            true,
-	rpc.ReasonDiskFull:        true,
-	rpc.ReasonNotBootstrapped: true,
-}
-
-// undecided are the reasons after which it is certain that the answering controller has proposed nothing.
-var undecided = map[string]bool{
-	rpc.ReasonNotLeader:       true,
-	rpc.ReasonNoLeader:        true,
-	rpc.ReasonNoQuorum:        true,
-	rpc.ReasonQuarantined:     true,
-	rpc.ReasonNotBootstrapped: true,
-	rpc.ReasonTokenExpired:    true,
-	rpc.ReasonSuperseded:      true,
-	rpc.ReasonUnauthenticated: true,
-}
-
 // nothingDone reports whether it is certain that a try which ended with this error has had no effect: the controller said so, or no
 // connection came about.
 func nothingDone(err error) bool {
 	var dial *net.OpError
-	return undecided[rpc.Reason(err)] || errors.As(err, &dial) && dial.Op == "dial" || errors.Is(err, rpc.ErrWrongPeer)
+	return errdetail.HadNoEffect(rpc.Reason(err)) || errors.As(err, &dial) && dial.Op == "dial" || errors.Is(err, rpc.ErrWrongPeer)
 }
 
 // refused reports whether a try ended because nobody listens at the address. A host that is silent is no such evidence: it may be slow.
@@ -75,7 +49,7 @@ func judge(err error) verdict {
 		switch {
 		case detail.Reason == rpc.ReasonTokenExpired, detail.Reason == rpc.ReasonUnauthenticated:
 			return renew
-		case transient[detail.Reason]:
+		case errdetail.IsTransient(detail.Reason):
 			return again
 		}
 		// A deadline or cancellation that the other side reports while ours has not passed is its own affair.

@@ -58,6 +58,12 @@ type Cluster interface {
 	Node(address string) nodev1connect.NodeServiceClient
 }
 
+// WithNodes returns a command's cluster with its way to the agents. Only the clusters of muster-slurm lack that, and it runs no
+// command that calls this.
+func WithNodes(cluster interface {
+	Jobs() apiv1connect.JobServiceClient
+}) Cluster { return cluster.(Cluster) }
+
 // Options say what to attach to and where to.
 type Options struct {
 	// Program is the name in front of messages ("srun").

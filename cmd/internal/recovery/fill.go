@@ -10,9 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/tagcodec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -54,10 +53,10 @@ func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) erro
 	if err := r.check(mode, given); err != nil {
 		return err
 	}
-	if proto.Size(r.policy) > 0 || r.policy.Hang != nil {
+	if !tagcodec.IsEmpty(r.policy) {
 		spec.Recovery = r.policy
 	}
-	if proto.Size(r.checkpoint) > 0 {
+	if !tagcodec.IsEmpty(r.checkpoint) {
 		spec.Checkpoint = r.checkpoint
 	}
 	spec.Requeue = spec.GetRequeue() || mode == OnRequest && r.restarts()
@@ -226,7 +225,7 @@ func (r *reader) accept(text string) error {
 }
 
 // placeholder is what looks like one; braces around anything else, such as JSON, are text.
-var placeholder = regexp.MustCompile(`\{[A-Za-z_][A-Za-z0-9_]*\}`)
+const placeholder = `\{[A-Za-z_][A-Za-z0-9_]*\}`
 
 func (r *reader) resumeArgs(text string) error {
 	words, err := value.ShellWords(text)
@@ -237,7 +236,7 @@ func (r *reader) resumeArgs(text string) error {
 		return errors.New("write the arguments as on a command line, for example \"--resume {path}\"")
 	}
 	for _, word := range words {
-		for _, name := range placeholder.FindAllString(word, -1) {
+		for _, name := range regexp.MustCompile(placeholder).FindAllString(word, -1) {
 			if name != "{path}" && name != "{step}" {
 				return fmt.Errorf("unknown placeholder %s: use {path} for the checkpoint's path or {step} for its step", name)
 			}

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Updater is the part of the job service that Requeue needs.
@@ -38,7 +38,7 @@ func Requeue(ctx context.Context, jobs Updater, in Inside, hold bool, requestID 
 		}
 	}
 	last, err := ask(in.Attempt, in.Job)
-	if rpc.NeedsUpgrade(err) {
+	if errdetail.NeedsUpgrade(err) {
 		last, err = ask(0, in.Job)
 	}
 	if err == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 
 	"github.com/muster-hpc/muster/ops/mounts"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Bounds; see docs/dev/constants.md.
@@ -41,14 +41,14 @@ func Mounts(spec *apiv1.JobSpec) []string {
 }
 
 func mountsOf(dirs []string) []string {
+	isBelowWorkDir := func(dir string) bool { return !filepath.IsAbs(dir) }
+	locations, err := mounts.LocateAll(slices.DeleteFunc(dirs, isBelowWorkDir)...)
+	if err != nil {
+		return nil
+	}
 	var points []string
-	for _, dir := range dirs {
-		if !filepath.IsAbs(dir) {
-			continue // below the working directory
-		}
-		if location, err := mounts.Locate(dir); err == nil {
-			points = append(points, location.Mounts()...)
-		}
+	for _, location := range locations {
+		points = append(points, location.Mounts()...)
 	}
 	slices.Sort(points)
 	points = slices.Compact(points)
@@ -69,7 +69,7 @@ func Try(ctx context.Context, plan apiv1connect.PlanServiceClient, job *apiv1.Jo
 func Send(ctx context.Context, jobs apiv1connect.JobServiceClient, in *apiv1.SubmitJobsRequest) (*apiv1.SubmitJobsResponse, error) {
 	answer, err := jobs.SubmitJobs(ctx, in)
 	hasMounts := slices.ContainsFunc(in.GetJobs(), func(job *apiv1.JobSubmission) bool { return len(job.GetSpec().GetSubmitMounts()) > 0 })
-	if !hasMounts || rpc.Reason(err) != "UNKNOWN_FIELD" {
+	if !hasMounts || errdetail.Reason(err) != "UNKNOWN_FIELD" {
 		return answer, err
 	}
 	for _, job := range in.GetJobs() {

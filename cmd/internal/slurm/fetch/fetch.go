@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // MinJobAge is for how long a finished job is shown by listings that do not name it, as Slurm's MinJobAge; a row of
@@ -115,10 +115,10 @@ func Step(word string) (job, step uint32, ok bool, err error) {
 
 // Error is a failed listing in the words of Slurm's library ("slurm_load_jobs error: …"), with Muster's sentence.
 func Error(call string, err error) string {
-	if detail := rpc.Detail(err); detail != nil && contact[detail.GetReason()] {
+	if detail := errdetail.Of(err); detail != nil && contact[detail.GetReason()] {
 		return call + " error: Unable to contact slurm controller (connect failure)\n" + detail.GetSentence()
 	}
-	return call + " error: " + rpc.Sentence(err)
+	return call + " error: " + errdetail.Sentence(err)
 }
 
 // contact are the reasons of failures to reach a controller that could answer.
@@ -148,7 +148,7 @@ var stale = &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTEN
 // JobsOrStale is Jobs; without a quorum it returns what a controller has and says on stderr how old that is.
 func JobsOrStale(ctx context.Context, cluster session.Cluster, request *apiv1.ListJobsRequest, stderr io.Writer) (*Listing, error) {
 	listing, err := Jobs(ctx, cluster, request)
-	if rpc.Reason(err) != rpc.ReasonNoQuorum {
+	if errdetail.Reason(err) != errdetail.ReasonNoQuorum {
 		return listing, err
 	}
 	request.Read = stale
@@ -156,21 +156,21 @@ func JobsOrStale(ctx context.Context, cluster session.Cluster, request *apiv1.Li
 	if again != nil {
 		return nil, err
 	}
-	fmt.Fprintln(stderr, rpc.AsOf(old.Info, err))
+	fmt.Fprintln(stderr, errdetail.AsOf(old.Info, err))
 	return old, nil
 }
 
 // ListNodesOrStale is ListNodes; without a quorum it returns what a controller has and says on stderr how old that is.
 func ListNodesOrStale(ctx context.Context, cluster session.Cluster, names []string, stderr io.Writer) (*Nodes, error) {
 	list, _, err := listNodes(ctx, cluster, names, nil)
-	if rpc.Reason(err) != rpc.ReasonNoQuorum {
+	if errdetail.Reason(err) != errdetail.ReasonNoQuorum {
 		return list, err
 	}
 	old, info, again := listNodes(ctx, cluster, names, stale)
 	if again != nil {
 		return nil, err
 	}
-	fmt.Fprintln(stderr, rpc.AsOf(info, err))
+	fmt.Fprintln(stderr, errdetail.AsOf(info, err))
 	return old, nil
 }
 
@@ -189,6 +189,9 @@ func listNodes(ctx context.Context, cluster session.Cluster, names []string, rea
 		Silent: map[uint32]bool{}, Read: read}
 	for _, silent := range answer.GetSilent() {
 		out.Silent[silent.GetNode()] = true
+	}
+	if read == nil && answer.GetInfo().GetRevision() != nil { // the rest need only be as fresh, which spares the leader's check
+		read = &apiv1.ReadOptions{AtLeast: answer.GetInfo().GetRevision()}
 	}
 	out.Reserved = reserved(ctx, cluster, out.Now, read)
 	jobs := map[uint32]bool{}

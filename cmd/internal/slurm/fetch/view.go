@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Settings reads the cluster's settings.
@@ -58,7 +58,7 @@ func Complete(ctx context.Context, cluster session.Cluster, view *record.View, j
 			continue
 		}
 		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job.GetId(), Read: read})
-		if err != nil && rpc.Reason(err) != "JOB_UNKNOWN" { // it may have left the hot state meanwhile
+		if err != nil && errdetail.Reason(err) != "JOB_UNKNOWN" { // it may have left the hot state meanwhile
 			return err
 		}
 		if attempts := answer.GetAttempts(); len(attempts) > 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // GiveBack ends an allocation with the exit code or the signal of what ran in it, and says so if it cannot. It works after an interrupt, too.
@@ -17,7 +17,7 @@ func GiveBack(ctx context.Context, s *session.Session, cluster session.Cluster, 
 		RequestId: s.RequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{id}}, Complete: true, ExitCode: uint32(code), ExitSignal: uint32(signal),
 	}
 	answer, err := cluster.Jobs().CancelJobs(ctx, ask)
-	if rpc.NeedsUpgrade(err) {
+	if errdetail.NeedsUpgrade(err) {
 		answer, err = cluster.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: s.RequestID(), Filter: ask.GetFilter()})
 	}
 	if err != nil {

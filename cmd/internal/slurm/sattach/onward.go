@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/launch"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 )
@@ -12,7 +12,7 @@ import (
 // onward is the cluster for one who comes later: what it sends to a step's stdin follows what others have sent before, and its end is
 // not the end of the step's stdin.
 type onward struct {
-	session.Cluster
+	launch.Cluster
 
 	mu   sync.Mutex
 	from map[string]uint64 // by address: how much others had sent

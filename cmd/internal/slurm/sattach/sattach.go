@@ -187,7 +187,7 @@ func (a *attach) follow(ctx context.Context, cluster session.Cluster, answer *ap
 		defer silence()
 		options.Resized = resized
 	}
-	outcome, err := launch.Attach(ctx, &onward{Cluster: cluster, from: map[string]uint64{}}, options)
+	outcome, err := launch.Attach(ctx, &onward{Cluster: launch.WithNodes(cluster), from: map[string]uint64{}}, options)
 	options.Terminal.Restore()
 	var left detached
 	switch {

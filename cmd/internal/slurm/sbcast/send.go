@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -38,7 +39,7 @@ func (c *cast) send(ctx context.Context, cluster session.Cluster, shares []*apiv
 		group.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			t := &transfer{cast: c, node: cluster.Node(share.GetAgentAddress()), attempt: attempt, name: fmt.Sprintf("%s-%d", name, i)}
+			t := &transfer{cast: c, node: launch.WithNodes(cluster).Node(share.GetAgentAddress()), attempt: attempt, name: fmt.Sprintf("%s-%d", name, i)}
 			errs[i] = t.run(ctx)
 		})
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // updatePartition changes one partition. If the configuration changes meanwhile, it reads it again and repeats the edit.
@@ -41,7 +41,7 @@ func (c *call) updatePartition(ctx context.Context, name string, list []assignme
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
 		return errors.New("the controllers are too old for update PartitionName; use `muster cluster configure`")
 	}
-	if rpc.Reason(err) != "" {
+	if errdetail.Reason(err) != "" {
 		return errors.New(c.s.Sentence(err))
 	}
 	for _, warning := range answer.GetWarnings() {

@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // longest is how long a reservation lasts that has no end, as in Slurm.
@@ -313,7 +313,7 @@ func showReservations(ctx context.Context, c *call, word string) error {
 		request.Names = strings.Split(word, ",")
 	}
 	answer, err := cluster.Reservations().ListReservations(ctx, request)
-	if rpc.Reason(err) == "RESERVATION_UNKNOWN" {
+	if errdetail.Reason(err) == "RESERVATION_UNKNOWN" {
 		fmt.Fprintf(c.s.Stdout, "Reservation %s not found\n", word)
 		return errSilent
 	}

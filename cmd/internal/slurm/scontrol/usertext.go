@@ -3,6 +3,7 @@ package scontrol
 import (
 	"regexp"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,17 +21,24 @@ Reservation Restarts ResvPorts RunTime SchedNodeList Scheduler SecsPreSuspend Se
 StdIn StdOut StepId SubmitTime SuspendTime Switches TRES Tasks TimeLimit TimeMin TresPerJob TresPerNode TresPerTask UserId WCKey WorkDir`
 
 var (
-	anyFieldName = strings.Join(strings.Fields(fieldNames), "|")
-	fieldInText  = regexp.MustCompile(`(` + anyFieldName + `)=`)
+	fieldInText = fieldPattern("")
 	// fieldInPath needs a blank before the key: programs open these paths, and "/runs/Nodes=4/out" is an ordinary one.
-	fieldInPath = regexp.MustCompile(`(\pZ(?:` + anyFieldName + `))=`)
+	fieldInPath = fieldPattern(`\pZ`)
 )
 
+// fieldPattern compiles on first use, because every Slurm command would pay for it at start.
+func fieldPattern(before string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp {
+		anyFieldName := strings.Join(strings.Fields(fieldNames), "|")
+		return regexp.MustCompile(`(` + before + `(?:` + anyFieldName + `))=`)
+	})
+}
+
 // escapeFields writes the "=" after a field's name as \x3d, so that a user's text cannot pass for that field.
-func escapeFields(field *regexp.Regexp, texts ...*string) {
+func escapeFields(field func() *regexp.Regexp, texts ...*string) {
 	for _, text := range texts {
 		if strings.Contains(*text, "=") {
-			*text = field.ReplaceAllString(*text, `${1}\x3d`)
+			*text = field().ReplaceAllString(*text, `${1}\x3d`)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 func RetryConflicts(ctx context.Context, edit func() error) error {
 	for try := 1; ; try++ {
 		err := edit()
-		isConflict := rpc.Reason(err) == "CONFIGURATION_CHANGED" || rpc.Reason(err) == "ACCOUNTS_CHANGED"
+		isConflict := errdetail.Reason(err) == "CONFIGURATION_CHANGED" || errdetail.Reason(err) == "ACCOUNTS_CHANGED"
 		if !isConflict || try == maxConflictTries {
 			return err
 		}

@@ -20,14 +20,11 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/cmd/internal/submission"
 	"github.com/muster-hpc/muster/ops/nss"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
-	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
-	"github.com/muster-hpc/muster/rpc"
-	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Cluster is the part of rpc/client.Client that commands need.
@@ -46,12 +43,8 @@ type Cluster interface {
 	NodeAdmin() apiv1connect.NodeAdminServiceClient
 	// Plan answers questions about what the planner decided.
 	Plan() apiv1connect.PlanServiceClient
-	// Node reaches the agent at an address.
-	Node(address string) nodev1connect.NodeServiceClient
 	// ClusterName is the cluster's name.
 	ClusterName() string
-	// NodeName is the name of the node whose agent vouched.
-	NodeName() string
 	// Controllers are the API addresses that are known, the presumed leader first.
 	Controllers() []string
 }
@@ -89,34 +82,6 @@ type Session struct {
 	once    sync.Once
 	cluster Cluster
 	err     error
-}
-
-// patient are the programs that bring something to its end: scripts and people that called one of them are better served by its
-// waiting for a controller. Others show a picture, and say soon that there is none.
-var patient = map[string]bool{"srun": true, "sbatch": true, "salloc": true, "sattach": true, "sbcast": true, "scancel": true}
-
-// Real is the session of this process.
-func Real(program string, args []string) *Session {
-	dir, err := os.Getwd()
-	if err != nil {
-		dir = "/"
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		host = "localhost"
-	}
-	return &Session{
-		Program: program, Args: args, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(),
-		Dir: dir, Host: host, Umask: umask(), UID: uint32(os.Getuid()), GID: uint32(os.Getgid()),
-		Now: time.Now, RequestID: client.NewRequestID, Signals: signals, Mounts: submission.Mounts,
-		Dial: func(ctx context.Context) (Cluster, error) {
-			c, err := client.Open(ctx, client.Config{Patient: patient[program]})
-			if err != nil {
-				return nil, err
-			}
-			return c, nil
-		},
-	}
 }
 
 // Cluster opens the cluster once and returns it.
@@ -171,7 +136,7 @@ func (s *Session) Version() {
 }
 
 // Sentence is what a person should read of an error of the cluster.
-func (s *Session) Sentence(err error) string { return rpc.Sentence(err) }
+func (s *Session) Sentence(err error) string { return errdetail.Sentence(err) }
 
 // UserName returns the name of a user id, or its number.
 func (s *Session) UserName(uid uint32) string {

@@ -20,7 +20,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Layouts of Slurm.
@@ -337,7 +337,7 @@ func (q *query) strange(ctx context.Context, cluster session.Cluster) (string, e
 		return "", nil
 	}
 	answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
-	if detail := rpc.Detail(err); detail.GetReason() == "NODE_UNKNOWN" {
+	if detail := errdetail.Of(err); detail.GetReason() == "NODE_UNKNOWN" {
 		return strings.TrimPrefix(detail.GetSubject(), "node "), nil
 	}
 	if err != nil {
@@ -378,7 +378,7 @@ func (q *query) write(to io.Writer, rows []*row) int {
 // rows asks for jobs or steps and keeps those that are wanted, sorted. nil means that none of the jobs that were named
 // exists.
 func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cluster, full bool) ([]*row, *record.View, error) {
-	view := &record.View{Names: s, Now: s.Now(), Cluster: cluster.ClusterName(), Raw: q.options.Has("noconvert")}
+	view := &record.View{Names: s, Now: s.Now(), Raw: q.options.Has("noconvert")}
 	wide := q.layout.NeedsFull() || slices.ContainsFunc(q.keys, func(k format.SortKey) bool { return letters[k.Letter].Full })
 	request := &apiv1.ListJobsRequest{Filter: q.filter, Brief: !full && !wide, Steps: q.steps}
 	if !q.filter.GetActive() && q.named == 0 && !q.steps {
@@ -388,7 +388,7 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 	if err != nil {
 		return nil, nil, err
 	}
-	view.Now = listing.Now
+	view.Now, view.Cluster = listing.Now, cluster.ClusterName()
 	if full || q.uses(planned) {
 		view.Starts = fetch.Starts(ctx, cluster)
 	}

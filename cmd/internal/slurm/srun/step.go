@@ -190,7 +190,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 		defer silence()
 		options.Terminal, options.Resized, options.Started = r.terminal, resized, r.startTerminal
 	}
-	outcome, err := launch.Attach(ctx, cluster, options)
+	outcome, err := launch.Attach(ctx, launch.WithNodes(cluster), options)
 	r.terminal.Restore()
 	if closed := f.close(); closed != nil && err == nil {
 		err = fmt.Errorf("%w: %w", launch.ErrOutput, closed)

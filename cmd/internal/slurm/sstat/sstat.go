@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -210,7 +211,7 @@ func (q *query) ask(ctx context.Context, job, id uint32) ([]*row, error) {
 			defer func() { <-slots }()
 			call, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
-			answers[i], errs[i] = q.cluster.Node(address).GetUsage(call, &nodev1.GetUsageRequest{JobId: job, StepId: &id})
+			answers[i], errs[i] = launch.WithNodes(q.cluster).Node(address).GetUsage(call, &nodev1.GetUsageRequest{JobId: job, StepId: &id})
 		})
 	}
 	group.Wait()

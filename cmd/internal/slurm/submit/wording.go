@@ -6,7 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // Wording is Slurm's text for a reason code; empty if it has none, and Muster's sentence stands alone.
@@ -144,7 +144,7 @@ var wordings = map[string]string{
 
 // Explain prints a failed call: Slurm's words first where it has some, then Muster's sentence.
 func Explain(s *session.Session, what string, err error) {
-	if detail := rpc.Detail(err); detail != nil {
+	if detail := errdetail.Of(err); detail != nil {
 		ExplainDetail(s, what, detail, nil)
 		return
 	}

@@ -1,0 +1,10 @@
+// Package tagcodec encodes and decodes small protobuf messages by the struct tags of their generated types.
+//
+// The protobuf library builds descriptors and coders when a type is first used. For the API's messages that takes a quarter of the run
+// time of sbatch or sinfo. This codec prepares nothing, and is slower for each field instead.
+//
+// Invariant: results equal the library's. Whatever is large, unusual (maps, oneofs, floats, unknown fields) or invalid is left to the
+// library.
+//
+// It is called by the Slurm-named commands only.
+package tagcodec
