@@ -12,7 +12,7 @@ import (
 )
 
 // ReadIndex returns an index that includes everything that was acknowledged, by any leader, before the call. Wait for it with WaitIndex,
-// here or on another member. Only the leader answers; concurrent calls share a barrier. Errors: ErrNotLeader, ErrQuarantined, ErrClosed.
+// here or on another member. Only the leader answers; concurrent calls share a check. Errors: ErrNotLeader, ErrQuarantined, ErrClosed.
 func (m *Member[V]) ReadIndex(ctx context.Context) (uint64, error) {
 	if err := m.Serving(); err != nil {
 		return 0, err
@@ -86,8 +86,9 @@ func (q *readQueue) take() []chan readResult {
 	return out
 }
 
-// runBarriers commits one barrier at a time for all who wait for one.
+// runBarriers confirms leadership once at a time for all who wait for that.
 func (m *Member[V]) runBarriers() {
+	var check leaderCheck
 	for closed := false; !closed; {
 		select {
 		case <-m.reads.wake:
@@ -100,7 +101,7 @@ func (m *Member[V]) runBarriers() {
 		}
 		var r readResult
 		if r.err = m.Serving(); r.err == nil {
-			r.index, r.err = m.confirm()
+			r.index, r.err = m.confirm(&check)
 		}
 		for _, done := range waiting {
 			done <- r
@@ -108,13 +109,16 @@ func (m *Member[V]) runBarriers() {
 	}
 }
 
-// confirm makes sure that this member leads, and that all that was committed before is applied here.
-func (m *Member[V]) confirm() (uint64, error) {
+// confirm makes sure that this member leads, and that all that was committed before is applied here. Heartbeats are enough
+// while the log is at rest. Otherwise a barrier costs little, because it shares its fsync with the entries around it.
+func (m *Member[V]) confirm(check *leaderCheck) (uint64, error) {
 	var err error
-	if planted.Active(m.cfg.Faults.ReadThroughVerifyLeader) {
+	switch {
+	case planted.Active(m.cfg.Faults.ReadThroughVerifyLeader):
 		err = m.raft.VerifyLeader().Error()
-	} else {
-		err = m.raft.Barrier(enqueueTimeout).Error()
+	case m.isLogApplied(check) && m.isTermCurrent(check):
+	default:
+		err = m.commitBarrier(check)
 	}
 	if err != nil {
 		if errors.Is(err, raft.ErrLeadershipLost) {
@@ -129,4 +133,17 @@ func (m *Member[V]) confirm() (uint64, error) {
 		return 0, err
 	}
 	return m.Applied(), nil
+}
+
+func (m *Member[V]) commitBarrier(check *leaderCheck) error {
+	term := m.raft.CurrentTerm()
+	barrier := m.raft.Barrier(enqueueTimeout)
+	if err := barrier.Error(); err != nil {
+		return err
+	}
+	// Terms only rise, so a term that is the same before and after is the barrier's.
+	if entry, ok := barrier.(raft.IndexFuture); ok && m.raft.CurrentTerm() == term {
+		check.barrierTerm, check.barrierIndex = term, entry.Index()
+	}
+	return nil
 }
