@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -16,15 +17,17 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
+// A listing is small, and is answered without waiting for a turn, if it stays within both bounds: about a millisecond.
+const (
+	smallListingJobs       = 500
+	smallListingCandidates = 5000
+)
+
 // ListJobs returns one page of jobs by id.
 func (s jobService) ListJobs(ctx context.Context, request *apiv1.ListJobsRequest) (*apiv1.ListJobsResponse, error) {
 	from, err := decodeToken(request.Page.GetToken())
 	if err != nil {
 		return nil, err
-	}
-	size := int(request.Page.GetSize())
-	if size == 0 || size > rpc.MaxPageSize {
-		size = rpc.MaxPageSize
 	}
 	view, err := s.view(ctx, request.Read)
 	if err != nil {
@@ -34,31 +37,117 @@ func (s jobService) ListJobs(ctx context.Context, request *apiv1.ListJobsRequest
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListJobsResponse{Info: s.info(view)}
-	stepBytes := 0
+	query := jobQuery{ListJobsRequest: request, from: from}
+	if !query.isSmall(match) {
+		return s.listLarge(ctx, query)
+	}
+	return query.buildPage(match, s.info(view)), nil
+}
+
+// jobQuery is a request whose page token is decoded.
+type jobQuery struct {
+	*apiv1.ListJobsRequest
+	from uint32
+}
+
+func (q jobQuery) pageSize() int {
+	size := int(q.Page.GetSize())
+	if size == 0 || size > rpc.MaxPageSize {
+		return rpc.MaxPageSize
+	}
+	return size
+}
+
+// isSmall is false for every page but the first, so that small pages do not add up to an unbounded listing.
+func (q jobQuery) isSmall(match *matcher) bool {
+	if q.from > 0 {
+		return false
+	}
+	candidates, jobs := 0, 0
+	for job := range match.candidates(0) {
+		candidates++
+		if match.job(job) {
+			jobs++
+		}
+		if jobs > q.pageSize() {
+			return true
+		}
+		if jobs > smallListingJobs || candidates > smallListingCandidates {
+			return false
+		}
+	}
+	return true
+}
+
+// scanPage passes the jobs of the page to add, and returns the response without them.
+func (q jobQuery) scanPage(match *matcher, add func(*apiv1.Job)) *apiv1.ListJobsResponse {
+	view := match.view
+	response := &apiv1.ListJobsResponse{}
+	jobs, stepBytes, size := 0, 0, q.pageSize()
 	present := presentPriorities(view)
-	for job := range match.candidates(from) {
+	for job := range match.candidates(q.from) {
 		if !match.job(job) {
 			continue
 		}
-		if len(response.Jobs) == size || stepBytes > stepPageBytes {
+		if jobs == size || stepBytes > stepPageBytes {
 			response.NextToken = encodeToken(job.Id)
 			break
 		}
-		if request.AllSteps {
+		if q.AllSteps {
 			for step := range view.AttemptSteps(job.Id, job.Status.GetAttempt()) {
 				response.Steps = append(response.Steps, step)
 				stepBytes += proto.Size(step)
 			}
-		} else if request.Steps {
+		} else if q.Steps {
 			response.Steps = append(response.Steps, runningSteps(view, job)...)
 		}
-		if request.Brief {
-			job = brief(job)
-		}
-		response.Jobs = append(response.Jobs, present(job))
+		add(present(job))
+		jobs++
 	}
-	return response, nil
+	return response
+}
+
+// buildPage returns the page as a message.
+func (q jobQuery) buildPage(match *matcher, info *apiv1.ReadInfo) *apiv1.ListJobsResponse {
+	var jobs []*apiv1.Job
+	response := q.scanPage(match, func(job *apiv1.Job) {
+		if q.Brief {
+			job = new(briefJob).of(job)
+		}
+		jobs = append(jobs, job)
+	})
+	response.Jobs = jobs
+	response.Info = info
+	return response
+}
+
+// jobsField is the number of ListJobsResponse.jobs.
+var jobsField = (*apiv1.ListJobsResponse)(nil).ProtoReflect().Descriptor().Fields().ByName("jobs").Number()
+
+// encodePage returns the protobuf encoding of what buildPage returns. It encodes each job as it passes, which allocates
+// nothing per job and reads each record from memory once.
+func (q jobQuery) encodePage(match *matcher, info *apiv1.ReadInfo) (body []byte, err error) {
+	var brief briefJob
+	var encoded []byte
+	rest := q.scanPage(match, func(job *apiv1.Job) {
+		if err != nil {
+			return
+		}
+		if q.Brief {
+			job = brief.of(job)
+		}
+		encoded, err = proto.MarshalOptions{}.MarshalAppend(encoded[:0], job)
+		if cap(body)-len(body) < len(encoded)+binary.MaxVarintLen64 {
+			body = slices.Grow(body, len(body)+len(encoded)) // append grows a large slice by only a quarter
+		}
+		body = protowire.AppendTag(body, jobsField, protowire.BytesType)
+		body = protowire.AppendBytes(body, encoded)
+	})
+	if err != nil {
+		return nil, err
+	}
+	rest.Info = info
+	return proto.MarshalOptions{}.MarshalAppend(body, rest)
 }
 
 func runningSteps(view *fsm.View, job *apiv1.Job) []*apiv1.Step {
@@ -74,10 +163,17 @@ func runningSteps(view *fsm.View, job *apiv1.Job) []*apiv1.Step {
 	return steps
 }
 
-// brief leaves out what only a detailed listing shows. What remains is shared with the state.
-func brief(job *apiv1.Job) *apiv1.Job {
+// briefJob is the memory for a job without what only a detailed listing shows.
+type briefJob struct {
+	job  apiv1.Job
+	spec apiv1.JobSpec
+}
+
+// of returns the brief form of a job, which is valid until the next call. Its parts are shared with the job.
+func (b *briefJob) of(job *apiv1.Job) *apiv1.Job {
 	spec := job.Spec
-	return &apiv1.Job{Id: job.Id, Revision: job.Revision, Owner: job.Owner, Status: job.Status, Spec: &apiv1.JobSpec{
+	b.job = apiv1.Job{Id: job.Id, Revision: job.Revision, Owner: job.Owner, Status: job.Status, Spec: &b.spec}
+	b.spec = apiv1.JobSpec{
 		Name:              spec.GetName(),
 		Kind:              spec.GetKind(),
 		Account:           spec.GetAccount(),
@@ -97,7 +193,8 @@ func brief(job *apiv1.Job) *apiv1.Job {
 		Qos:               spec.GetQos(),
 		Wckey:             spec.GetWckey(),
 		Reservation:       spec.GetReservation(),
-	}}
+	}
+	return &b.job
 }
 
 func encodeToken(from uint32) string {
@@ -189,13 +286,7 @@ func (m *matcher) candidates(from uint32) iter.Seq[*apiv1.Job] {
 	case len(m.ids) > 0 || len(m.elements) > 0:
 		return m.records(from)
 	case m.onlyActive():
-		return func(yield func(*apiv1.Job) bool) {
-			for job := range m.view.ActiveJobs() {
-				if job.Id >= from && !yield(job) {
-					return
-				}
-			}
-		}
+		return m.view.ActiveJobsFrom(from)
 	}
 	return m.view.Jobs(from)
 }

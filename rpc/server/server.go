@@ -130,6 +130,7 @@ type Server struct {
 	hooks      *rpc.Slots // submission programs that run
 	uploads    *rpc.Slots // see admitPiece
 	goodputs   *goodputs
+	listings   *largeListings
 
 	caughtUp atomic.Bool // a read has been linearizable since the start
 	checking atomic.Bool // the leader is being asked about the position of a Sync
@@ -181,6 +182,7 @@ func New(config Config) *Server {
 	}
 	s.lifetime, s.end = context.WithCancel(context.Background())
 	s.serving, s.drain = context.WithCancel(context.Background())
+	s.listings = newLargeListings(config.Replica)
 	s.reads = &readBatcher{server: s}
 	s.liveness = &livenessBatcher{server: s}
 	s.guard = &rpc.Guard{
@@ -202,7 +204,7 @@ func New(config Config) *Server {
 func (s *Server) Handler() http.Handler { return s.handler }
 
 func (s *Server) routes() http.Handler {
-	services := connect.NewServer(s.guard.Interceptor(), s.checkLineage, s.nameLeader)
+	services := connect.NewServer(s.guard.Interceptor(), s.checkLineage, s.nameLeader, s.listings.noteOtherCalls)
 	apiv1connect.RegisterJobServiceHandler(services, jobService{s})
 	apiv1connect.RegisterClusterServiceHandler(services, clusterService{s})
 	apiv1connect.RegisterCheckpointServiceHandler(services, checkpointService{s})
@@ -229,7 +231,7 @@ func (s *Server) routes() http.Handler {
 		connecthttp.WithCompressMinBytes(compressMinBytes))
 	mux.HandleFunc("GET /healthz", s.healthz)
 	mux.HandleFunc("GET /readyz", s.readyz)
-	return s.endingStreams(limitEnrollments(mux))
+	return s.endingStreams(limitEnrollments(sendEncodedBodies(mux)))
 }
 
 // Run does what goes on besides calls: it wakes long polls, and announces this controller once it belongs to a cluster.
