@@ -32,6 +32,7 @@ func (a *Agent) forceEnd(s *step) {
 		a.mu.Unlock()
 		return
 	}
+	s.forced = true
 	a.armForce(s, forceAgain)
 	a.mu.Unlock()
 	_, noResult := run.ReadResult(s.dir)

@@ -37,6 +37,8 @@ type step struct {
 	handle *run.Handle
 	// force fires when the step should be over and is not.
 	force *time.Timer
+	// forced is set once the agent has decided to kill its supervisor.
+	forced bool
 	// stop ends its preparation; nil when none is under way.
 	stop context.CancelFunc
 	// port is the listener that keeps the rendezvous port until the start.
@@ -189,15 +191,29 @@ func (a *Agent) listen(ctx context.Context, s *step, handle *run.Handle, live *l
 				return false
 			}
 			a.fault("dismiss")
-			dismissCtx, cancel := context.WithTimeout(ctx, commandTimeout)
-			if err := handle.Dismiss(dismissCtx); err != nil && ctx.Err() == nil && !errors.Is(err, run.ErrClosed) {
-				a.log.Warn("cannot dismiss a supervisor; it will exit on its own", "step", label(s.key, s.id), "err", err)
-			}
-			cancel()
+			a.dismiss(ctx, s, handle)
 			return true
 		case <-s.kick:
 			a.command(ctx, s, handle)
 		}
+	}
+}
+
+// dismiss frees the supervisor of a step whose end is in the journal, and returns it to the pool.
+func (a *Agent) dismiss(ctx context.Context, s *step, handle *run.Handle) {
+	dismissCtx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	if err := handle.Dismiss(dismissCtx); err != nil {
+		if ctx.Err() == nil && !errors.Is(err, run.ErrClosed) {
+			a.log.Warn("cannot dismiss a supervisor; it will exit on its own", "step", label(s.key, s.id), "err", err)
+		}
+		return
+	}
+	a.mu.Lock()
+	mayBeKilled := s.forced
+	a.mu.Unlock()
+	if !mayBeKilled { // A SIGKILL that is on its way must not hit another step.
+		a.supervisors.Reclaim(dismissCtx, handle)
 	}
 }
 

@@ -4,7 +4,7 @@
 //	muster-supervisor DIR
 //
 // An agent also starts some ahead, which wait for their directory at a socket; they have the room for it as their argument,
-// and end when the agent does.
+// and end when the agent does. After its step such a supervisor waits for another.
 //
 // With the arguments "watch DIR" it is the watchdog of a busy node, which starts a lease keeper while the agent is away (package standby).
 //
@@ -41,15 +41,11 @@ func main() {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	config, dir := supervise.Config{Log: log, Times: supervise.DefaultTimes}, os.Args[1]
 	if supervise.IsIdle(dir) {
-		handed, err := supervise.Await(os.Args)
-		if err != nil {
-			log.Error("the supervisor that was started ahead gives up", "error", err)
+		if err := supervise.Serve(os.Args, config); err != nil {
+			log.Error("the supervisor gives up", "error", err)
 			os.Exit(1)
 		}
-		if handed == nil {
-			return
-		}
-		config.Handed, dir = handed, handed.Dir
+		return
 	}
 	if err := supervise.Run(dir, config); err != nil {
 		log.Error("the supervisor gives up", "dir", dir, "error", err)

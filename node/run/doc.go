@@ -14,7 +14,8 @@
 //
 // A Pool has supervisors that were started ahead: what their process needs is behind them, and they wait at a socket for the
 // directory of their step, with the descriptors that Launch would have handed down. Until then they end with their pool, also
-// when the agent is killed; from then on nothing distinguishes them, not even their command line.
+// when the agent is killed; from then on nothing distinguishes them, not even their command line. A dismissed supervisor that has
+// nothing left of its step returns to the pool (Pool.Reclaim), which saves the next step the start of a process.
 //
 // Invariants:
 //   - Tasks of a directory are executed at most once, however often supervisors are launched there.
@@ -24,7 +25,7 @@
 //
 // The agent's life with a step:
 //
-//	new step:       Launch → Events until PREPARED → Start → Events until ENDED → (journal) → Dismiss → remove the directory
+//	new step:       Launch → Events until PREPARED → Start → Events until ENDED → (journal) → Dismiss → Reclaim → remove the directory
 //	agent restart:  for each directory: Attach; if ErrGone: Conclude
 //	handle closes:  Attach again; if ErrGone: Conclude
 //

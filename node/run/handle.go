@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -38,6 +39,9 @@ type Handle struct {
 	// silent ends with the first state, or with the connection.
 	silent context.Context
 	spoke  context.CancelFunc
+
+	// pooled is the supervisor's link to its pool; nil if it has none, and after Pool.Reclaim or Close.
+	pooled atomic.Pointer[spare]
 
 	// write has room for the one who writes. Not a mutex, so that waiting for it ends with a context.
 	write chan struct{}
@@ -87,6 +91,9 @@ func (h *Handle) Err() error {
 
 // Close ends the connection and waits for what the handle started.
 func (h *Handle) Close() error {
+	if s := h.pooled.Swap(nil); s != nil {
+		s.release()
+	}
 	err := h.conn.Close()
 	<-h.readerDone
 	if err != nil && !errors.Is(err, net.ErrClosed) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -29,11 +30,13 @@ const (
 	refillAfter = 100 * time.Millisecond
 	// longestTurn is after how long a supervisor is taken to wait for something else than a processor.
 	longestTurn = 250 * time.Millisecond
+	// minTurns lets small machines overlap the waits of a few launches for the disk.
+	minTurns = 4
 )
 
 // Pool has supervisors that were started ahead: what a process needs to begin is behind them, and a step gets one at once.
 // An idle supervisor waits at a socket for the directory of its step. Until it has one it belongs to the pool and ends with it,
-// also when the agent is killed; from then on it is like any other.
+// also when the agent is killed; from then on it is like any other. Reclaim takes a supervisor back after its step.
 //
 // A pool whose program was replaced gives out no supervisor of the old one. It is safe for concurrent use.
 type Pool struct {
@@ -54,12 +57,14 @@ type spare struct {
 	cmd    *exec.Cmd
 	socket *os.File // this side's end
 	origin os.FileInfo
+	// expiry ends a reclaimed supervisor that the pool does not need; nil before its first step.
+	expiry *time.Timer
 }
 
 // NewPool returns a pool that holds up to size supervisors of the program, an absolute path. It is empty until Fill; with
 // size 0 every launch starts a process. Close ends what is idle.
 func NewPool(program string, size int, log *slog.Logger) *Pool {
-	return &Pool{program: program, size: size, log: log, turns: make(chan struct{}, max(1, runtime.NumCPU()/2))}
+	return &Pool{program: program, size: size, log: log, turns: make(chan struct{}, max(minTurns, runtime.NumCPU()/2))}
 }
 
 // KeepIn makes the pool move its supervisors into a systemd unit, before they start any task. Call it before Fill and Launch.
@@ -91,7 +96,7 @@ func (p *Pool) Fill() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for !p.closed && len(p.idle) < p.size {
-		s, err := p.start()
+		s, err := p.start(nil)
 		if err != nil {
 			p.log.Warn("could not pre-start a supervisor; the next step will start its own", "program", p.program, "err", err)
 			return
@@ -117,8 +122,8 @@ func (p *Pool) Close() {
 // release lets an idle supervisor end: nobody will send it a directory.
 func (s *spare) release() { _ = s.socket.Close() }
 
-// start starts one idle supervisor.
-func (p *Pool) start() (*spare, error) {
+// start starts one idle supervisor. log, if not nil, gets what the process writes before it has a step.
+func (p *Pool) start(log *os.File) (*spare, error) {
 	origin, err := os.Stat(p.program)
 	if err != nil {
 		return nil, fmt.Errorf("checking the supervisor binary: %w", err)
@@ -127,11 +132,15 @@ func (p *Pool) start() (*spare, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making the socket of an idle supervisor: %w", err)
 	}
+	_ = unix.SetNonblock(ends[0], true) // Reclaim waits in the poller. The call fails only for an invalid descriptor.
 	ours, theirs := os.NewFile(uintptr(ends[0]), "supervisor"), os.NewFile(uintptr(ends[1]), "agent")
 	defer theirs.Close()
 	cmd := command(p.program, IdlePrefix+strings.Repeat("-", idleArgument-len(IdlePrefix)))
 	cmd.Dir = "/"
 	cmd.ExtraFiles = []*os.File{theirs}
+	if log != nil {
+		cmd.Stdout, cmd.Stderr = log, log
+	}
 	if err := launch(cmd); err != nil {
 		return nil, errors.Join(err, ours.Close())
 	}
@@ -153,8 +162,12 @@ func (p *Pool) take() *spare {
 	}
 	now, err := os.Stat(p.program)
 	for len(p.idle) > 0 {
-		s := p.idle[0]
-		p.idle = p.idle[1:]
+		last := len(p.idle) - 1 // The most recently used one has warm caches, and the surplus can expire.
+		s := p.idle[last]
+		p.idle = slices.Delete(p.idle, last, last+1)
+		if s.expiry != nil {
+			s.expiry.Stop()
+		}
 		if err == nil && os.SameFile(now, s.origin) && now.ModTime().Equal(s.origin.ModTime()) && now.Size() == s.origin.Size() {
 			return s
 		}
@@ -166,35 +179,53 @@ func (p *Pool) take() *spare {
 // Launch is as the function Launch, with a supervisor that was started ahead if there is one. It takes a turn until that has prepared.
 func (p *Pool) Launch(ctx context.Context, dir string, plan *supervisorv1.StepPlan) (*Handle, error) {
 	done := p.Turn(ctx)
-	h, err := launchIn(ctx, dir, plan, func(fds *inheritance) error {
-		if s := p.take(); s != nil {
-			if s.give(dir, fds) {
-				return nil
-			}
-			p.log.Warn("an idle supervisor exited; starting another", "pid", s.cmd.Process.Pid)
-		}
-		pid, err := spawn(dir, p.program, fds)
-		if err == nil {
-			p.moveToUnit(pid)
-		}
+	var assigned *spare
+	h, err := launchIn(ctx, dir, plan, func(fds *inheritance) (err error) {
+		assigned, err = p.assign(dir, fds)
 		return err
 	})
 	if err != nil {
 		done()
 		return nil, err
 	}
+	h.pooled.Store(assigned)
 	context.AfterFunc(h.silent, done)
 	return h, nil
 }
 
-// give hands a step's directory over; false if the supervisor has ended. From then on it is not the pool's.
-func (s *spare) give(dir string, fds *inheritance) bool {
-	defer s.release()
-	if len(dir) > idleArgument {
-		return false
+// assign finds or starts a supervisor for a step's directory. It returns nil for a supervisor that cannot be reclaimed.
+func (p *Pool) assign(dir string, fds *inheritance) (*spare, error) {
+	if p.size == 0 || len(dir) > idleArgument {
+		pid, err := spawn(dir, p.program, fds)
+		if err == nil {
+			p.moveToUnit(pid)
+		}
+		return nil, err
 	}
+	if s := p.take(); s != nil {
+		if s.give(dir, fds) == nil {
+			return s, nil
+		}
+		p.log.Warn("an idle supervisor exited; starting another", "pid", s.cmd.Process.Pid)
+	}
+	s, err := p.start(fds.log)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.give(dir, fds); err != nil {
+		return nil, fmt.Errorf("the supervisor exited at its start; see its log in %s: %w", dir, err)
+	}
+	return s, nil
+}
+
+// give hands a step's directory over. After an error the supervisor has been released.
+func (s *spare) give(dir string, fds *inheritance) error {
 	rights := unix.UnixRights(int(fds.listener.Fd()), int(fds.lock.Fd()), int(fds.log.Fd()))
-	return unix.Sendmsg(int(s.socket.Fd()), []byte(dir), rights, nil, unix.MSG_NOSIGNAL) == nil
+	err := unix.Sendmsg(int(s.socket.Fd()), []byte(dir), rights, nil, unix.MSG_NOSIGNAL)
+	if err != nil {
+		s.release()
+	}
+	return err
 }
 
 // Handed is what an idle supervisor was given.
@@ -213,6 +244,8 @@ func AwaitHanded() (*Handed, error) {
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
+		case errors.Is(err, unix.ECONNRESET): // The agent closed the socket without reading OfferReuse's message.
+			return nil, nil
 		case err != nil:
 			return nil, fmt.Errorf("waiting for a step: %w", err)
 		case n == 0:

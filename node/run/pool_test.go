@@ -20,7 +20,7 @@ func TestSupervisorsTakeTurnsAndOneThatHangsHoldsNobodyUp(t *testing.T) {
 		if waited := time.Since(begin); waited > 0 {
 			t.Errorf("one after the other waited for %v", waited)
 		}
-		for range runtime.NumCPU() + 1 {
+		for range runtime.NumCPU() + 4 {
 			p.Turn(t.Context())
 		}
 		if waited := time.Since(begin); waited == 0 || waited > time.Second {

@@ -24,20 +24,31 @@ func IsIdle(argument string) bool { return strings.HasPrefix(argument, run.IdleP
 
 // Await is the time of a supervisor that was started ahead: it makes everything ready that does not depend on the step, and
 // waits until it is given one. nil without error means that the agent went away: there is nothing to do. It must be called
-// from the main goroutine, with the process's arguments as they came, and only once.
+// from the main goroutine, with the process's arguments as they came, and only once. Serve also runs further steps.
 func Await(args []string) (*run.Handed, error) {
+	if err := becomeIdle(); err != nil {
+		return nil, err
+	}
+	defer unix.Close(run.IdleFD)
+	return awaitStep(args[1])
+}
+
+// becomeIdle does what does not depend on a step.
+func becomeIdle() error {
 	runtime.LockOSThread()
 	if err := secure(); err != nil {
-		return nil, err
+		return err
 	}
-	if err := warm(); err != nil {
-		return nil, err
-	}
+	return warm()
+}
+
+// awaitStep waits for a step, and shows its directory in place of the argument. It returns nil if the pool has released the process.
+func awaitStep(argument string) (*run.Handed, error) {
 	handed, err := run.AwaitHanded()
 	if handed == nil || err != nil {
 		return nil, err
 	}
-	if err := errors.Join(unix.Close(run.IdleFD), rename(args[1], handed.Dir), takeLog(handed.Log)); err != nil {
+	if err := errors.Join(rename(argument, handed.Dir), takeLog(handed.Log)); err != nil {
 		return nil, err
 	}
 	return handed, nil

@@ -19,6 +19,8 @@
 //   - When the supervisor is killed, the kernel kills the tasks' first processes (parent-death signal); what is left
 //     carries the cookie and is found by run.KillLeftovers.
 //
+// A supervisor of a pool runs one step after another (Serve), but only while each step leaves the process as it found it.
+//
 // Caller: cmd/muster-supervisor. The package never ends a step because nobody speaks with it, never interprets
 // SIGTERM or SIGHUP as an order to end the step, and never runs as a library inside the agent: it changes the process
 // (working directory, umask, subreaper, signal dispositions).

@@ -27,6 +27,10 @@ const (
 	fullDisk = "supervisor-full-disk" // the first tries to write the result fail
 	agent    = "agent"                // launches a supervisor in its argument, then sleeps
 	pooling  = "agent-pooling"        // the same, with a pool of two
+
+	unreusable     = "supervisor-unreusable" // like releases before reuse
+	leaksFile      = "supervisor-leaks-file"
+	leaksGoroutine = "supervisor-leaks-goroutine"
 )
 
 var programs string // directory with links to the test program
@@ -35,7 +39,11 @@ func TestMain(m *testing.M) {
 	times := supervise.DefaultTimes
 	config := supervise.Config{Log: slog.New(slog.NewTextHandler(os.Stderr, nil)), Times: times}
 	switch filepath.Base(os.Args[0]) {
-	case normal:
+	case normal, unreusable:
+	case leaksFile:
+		config.Fault = func(string) { _, _ = unix.Open(os.DevNull, unix.O_CLOEXEC, 0) }
+	case leaksGoroutine:
+		config.Fault = func(string) { go time.Sleep(time.Hour) }
 	case hasty:
 		config.Times.Linger, config.Times.Orphan = 100*time.Millisecond, 200*time.Millisecond
 	case resigned:
@@ -54,19 +62,18 @@ func TestMain(m *testing.M) {
 	default:
 		os.Exit(runTests(m))
 	}
-	dir := os.Args[1]
-	if supervise.IsIdle(dir) {
-		handed, err := supervise.Await(os.Args)
-		if handed == nil {
-			if err != nil {
-				fmt.Fprintln(os.Stderr, err)
-				os.Exit(1)
-			}
-			os.Exit(0)
+	var err error
+	switch dir := os.Args[1]; {
+	case !supervise.IsIdle(dir):
+		err = supervise.Run(dir, config)
+	case filepath.Base(os.Args[0]) == unreusable:
+		if config.Handed, err = supervise.Await(os.Args); config.Handed != nil {
+			err = supervise.Run(config.Handed.Dir, config)
 		}
-		config.Handed, dir = handed, handed.Dir
+	default:
+		err = supervise.Serve(os.Args, config)
 	}
-	if err := supervise.Run(dir, config); err != nil {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -82,7 +89,7 @@ func runTests(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(programs)
-	for _, name := range []string{normal, hasty, resigned, fullDisk, agent, pooling} {
+	for _, name := range []string{normal, hasty, resigned, fullDisk, agent, pooling, unreusable, leaksFile, leaksGoroutine} {
 		if err := os.Symlink(self, filepath.Join(programs, name)); err != nil {
 			panic(err)
 		}

@@ -3,6 +3,7 @@ package supervise_test
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -204,4 +205,97 @@ func TestIdleSupervisorsEndWithAKilledAgentAndOthersDoNot(t *testing.T) {
 	s := &step{Handle: h, t: t, dir: dir, cookie: plan.GetCookie()}
 	t.Cleanup(s.clean)
 	s.phase(supervisorv1.Phase_PHASE_RUNNING)
+}
+
+// runAndReclaim runs a step to its end, and returns its supervisor's process id and whether the pool took it back.
+func runAndReclaim(t *testing.T, pool *run.Pool, plan *supervisorv1.StepPlan) (s *step, pid int, reclaimed bool) {
+	t.Helper()
+	s = launchFrom(t, pool, plan)
+	s.start()
+	pid = int(s.ended().GetPid())
+	if err := s.Dismiss(bound(t)); err != nil {
+		t.Fatal(err)
+	}
+	return s, pid, pool.Reclaim(bound(t), s.Handle)
+}
+
+func TestReclaimedSupervisorPassesNothingToTheNextStep(t *testing.T) {
+	const describe = `umask; pwd; id; ulimit -a; nice; cat /proc/self/oom_score_adj; grep -E '^(Sig[BIC]|Cpus_allowed:)' /proc/self/status
+		env | grep -v -e COOKIE -e TASK_PID; ls /proc/self/fd`
+	pool, complaints := newPool(t, filepath.Join(programs, normal), 1)
+	first, pid, _ := runAndReclaim(t, pool, shell(describe))
+
+	other := shell("sleep 1000 & echo secret", "cat")
+	other.Umask, other.WorkDir, other.Nice, other.AnswersAlive = 0o077, "/tmp", proto.Int32(5), true
+	other.ResourceLimits = []*supervisorv1.ResourceLimit{{Resource: unix.RLIMIT_NOFILE, Soft: 100}}
+	other.Tasks[0].Env = append(other.Tasks[0].Env, "SECRET=1")
+	other.Tasks[0].CpuMask = []uint64{1}
+	other.Tasks[1].Terminal, other.Tasks[1].Args = &supervisorv1.Terminal{}, []string{"true"}
+	if os.Geteuid() == 0 {
+		other.Uid, other.Gid, other.Groups = 65534, 65534, []uint32{65533}
+	}
+	second, secondPID, reclaimed := runAndReclaim(t, pool, other)
+	if secondPID != pid || !reclaimed {
+		t.Fatalf("supervisors %d and %d, reclaimed: %v\n%s", pid, secondPID, reclaimed, second.file(run.LogFile))
+	}
+	if isLocked, err := run.Alive(second.dir); isLocked || err != nil {
+		t.Errorf("the idle supervisor still has the step's lock: %v", err)
+	}
+	if got := argument(pid); !strings.HasPrefix(got, run.IdlePrefix) {
+		t.Errorf("the idle supervisor's command line has %q", got)
+	}
+	secondLog := second.file(run.LogFile)
+
+	third, thirdPID, _ := runAndReclaim(t, pool, shell(describe))
+	if thirdPID != pid {
+		t.Errorf("the third step had supervisor %d, not %d", thirdPID, pid)
+	}
+	if got, want := third.file("out.0"), first.file("out.0"); got != want {
+		t.Errorf("a task of a reused supervisor sees\n%s\nand one of a new supervisor\n%s", got, want)
+	}
+	if second.file(run.LogFile) != secondLog || complaints.Len() > 0 {
+		t.Errorf("log of the second step: %s\nlog of the pool: %s", second.file(run.LogFile), complaints)
+	}
+	pool.Close()
+	eventually(t, "the supervisor ends with its pool", func() bool { return !alive(pid) })
+}
+
+func TestSupervisorThatIsOldOrHasSomethingLeftTakesNoFurtherStep(t *testing.T) {
+	for _, program := range []string{unreusable, leaksFile, leaksGoroutine} {
+		t.Run(program, func(t *testing.T) {
+			pool, _ := newPool(t, filepath.Join(programs, program), 1)
+			_, pid, reclaimed := runAndReclaim(t, pool, shell("true"))
+			if reclaimed {
+				t.Fatal("the supervisor was reclaimed")
+			}
+			eventually(t, "the supervisor exits", func() bool { return !alive(pid) })
+		})
+	}
+}
+
+func TestSupervisorThatIsNotReclaimedExits(t *testing.T) {
+	pool, _ := newPool(t, filepath.Join(programs, normal), 1)
+	s := launchFrom(t, pool, shell("true"))
+	s.start()
+	pid := int(s.ended().GetPid())
+	if err := errors.Join(s.Dismiss(bound(t)), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the supervisor exits", func() bool { return !alive(pid) })
+}
+
+func TestPoolShrinksToItsSizeAfterABurst(t *testing.T) {
+	pool, _ := newPool(t, filepath.Join(programs, normal), 1)
+	var steps []*step
+	for range 3 {
+		steps = append(steps, launchFrom(t, pool, shell("true")))
+	}
+	for _, s := range steps {
+		s.start()
+		s.ended()
+		if err := s.Dismiss(bound(t)); err != nil || !pool.Reclaim(bound(t), s.Handle) {
+			t.Fatalf("a supervisor was not reclaimed: %v", err)
+		}
+	}
+	eventually(t, "the surplus exits", func() bool { return len(idle(t, os.Getpid())) == 1 })
 }

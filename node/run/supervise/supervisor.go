@@ -119,8 +119,10 @@ type heldAnswer struct {
 func (s *supervisor) loop() error {
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, unix.SIGCHLD)
+	defer signal.Stop(children)
 	ignored := make(chan os.Signal, 1)
 	signal.Notify(ignored, unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
+	defer signal.Stop(ignored)
 	preparation := make(chan func(), 1)
 	if s.phase == supervisorv1.Phase_PHASE_UNSPECIFIED {
 		go func() {
