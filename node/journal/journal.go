@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -48,15 +49,29 @@ type Journal struct {
 	path string
 	open func(path string, flags int) (File, error)
 
+	// fileMu is held during writes and fsyncs, and guards the fields down to mu. It is taken before mu.
+	fileMu sync.Mutex
+	f      File
+	size   int64
+	// broken is why nothing can be appended any more: a failed append could not be undone.
+	broken error
+
+	// mu is never held during I/O, because the agent reads the journal under its own lock. Changing next, waiting or bytes takes
+	// both locks; reading them takes either.
 	mu      sync.Mutex
-	f       File
-	size    int64
 	next    uint64
 	waiting []*logv1.TaskReport
 	// bytes is the encoded size of waiting, with frames.
 	bytes int64
-	// broken is why nothing can be appended any more: a failed append could not be undone.
-	broken error
+	// queued are the appends that wait for the file. They share the next fsync.
+	queued []*queuedAppend
+}
+
+// queuedAppend is one call of Append. Its result is guarded by Journal.fileMu.
+type queuedAppend struct {
+	report *logv1.TaskReport
+	isDone bool
+	err    error
 }
 
 // Damage says what was wrong with the end of a journal that was opened.
@@ -190,30 +205,60 @@ func (j *Journal) Append(report *logv1.TaskReport) (uint64, error) {
 	if report.Event == nil {
 		return 0, errors.New("append to the journal: the report has no event")
 	}
+	own := &queuedAppend{report: report}
 	j.mu.Lock()
-	defer j.mu.Unlock()
-	report.JournalId = j.next
-	n, err := j.write(report)
-	if err != nil {
-		report.JournalId = 0
-		return 0, fmt.Errorf("append to the journal: %w", err)
+	j.queued = append(j.queued, own)
+	j.mu.Unlock()
+
+	j.fileMu.Lock()
+	defer j.fileMu.Unlock()
+	if !own.isDone {
+		j.commitQueued()
 	}
-	j.next++
-	j.waiting = append(j.waiting, report)
-	j.bytes += n
+	if own.err != nil {
+		report.JournalId = 0
+		return 0, fmt.Errorf("append to the journal: %w", own.err)
+	}
 	return report.JournalId, nil
 }
 
-// write appends one record with fsync. If that fails the file is cut back to what it was.
-func (j *Journal) write(report *logv1.TaskReport) (int64, error) {
+// commitQueued writes all queued reports with one fsync. fileMu is held.
+func (j *Journal) commitQueued() {
+	j.mu.Lock()
+	queued := j.queued
+	j.queued = nil
+	j.mu.Unlock()
+
+	var records []byte
+	var reports []*logv1.TaskReport
+	for _, q := range queued {
+		q.isDone = true
+		q.report.JournalId = j.next + uint64(len(reports))
+		var record []byte
+		if record, q.err = encode(q.report); q.err == nil {
+			records = append(records, record...)
+			reports = append(reports, q.report)
+		}
+	}
+	if err := j.write(records); err != nil {
+		for _, q := range queued {
+			q.err = cmp.Or(q.err, err)
+		}
+		return
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.next += uint64(len(reports))
+	j.waiting = append(j.waiting, reports...)
+	j.bytes += int64(len(records))
+}
+
+// write appends records with fsync. If that fails the file is cut back to what it was.
+func (j *Journal) write(records []byte) error {
 	if j.broken != nil {
-		return 0, j.broken
+		return j.broken
 	}
-	record, err := encode(report)
-	if err != nil {
-		return 0, err
-	}
-	_, err = j.f.WriteAt(record, j.size)
+	_, err := j.f.WriteAt(records, j.size)
 	if err == nil {
 		err = j.f.Sync()
 	}
@@ -221,10 +266,10 @@ func (j *Journal) write(report *logv1.TaskReport) (int64, error) {
 		if undo := j.f.Truncate(j.size); undo != nil {
 			j.broken = fmt.Errorf("a failed write could not be undone: %w", errors.Join(err, undo))
 		}
-		return 0, noSpace(err)
+		return noSpace(err)
 	}
-	j.size += int64(len(record))
-	return int64(len(record)), nil
+	j.size += int64(len(records))
+	return nil
 }
 
 // Waiting returns the first reports that are not acknowledged, oldest first, at most n. They must not be modified.
@@ -252,9 +297,11 @@ func (j *Journal) IsWaiting(id uint64) bool {
 // reported once more, which changes nothing. An error means that the journal could not be made smaller; nothing is
 // lost, and the next acknowledgement tries again.
 func (j *Journal) Acknowledge(id uint64) ([]*logv1.TaskReport, error) {
+	j.fileMu.Lock()
+	defer j.fileMu.Unlock()
 	j.mu.Lock()
-	defer j.mu.Unlock()
 	dropped := j.drop(id)
+	j.mu.Unlock()
 	if len(dropped) == 0 {
 		return nil, nil
 	}
@@ -335,8 +382,8 @@ func (j *Journal) replace(content []byte) error {
 // now can be reported even if the disk fills up. ErrNoSpace if there is none. File systems that cannot reserve are
 // taken at their word.
 func (j *Journal) Reserve(bytes int64) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j.fileMu.Lock()
+	defer j.fileMu.Unlock()
 	if j.broken != nil {
 		return fmt.Errorf("reserve space for the journal: %w", j.broken)
 	}
@@ -349,8 +396,8 @@ func (j *Journal) Reserve(bytes int64) error {
 
 // Close closes the file.
 func (j *Journal) Close() error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j.fileMu.Lock()
+	defer j.fileMu.Unlock()
 	if err := j.f.Close(); err != nil {
 		return fmt.Errorf("close the journal: %w", err)
 	}

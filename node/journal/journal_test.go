@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -283,4 +284,67 @@ func FuzzAnyFileCanBeOpened(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// gatedFile makes each fsync wait for its result.
+type gatedFile struct {
+	*os.File
+	entered chan struct{}
+	results chan error
+}
+
+func (f gatedFile) Sync() error {
+	f.entered <- struct{}{}
+	return <-f.results
+}
+
+func TestAppendsThatWaitShareOneFsyncAndItsOutcome(t *testing.T) {
+	const followers = 5
+	for _, outcome := range []error{nil, unix.EIO} {
+		path := filepath.Join(t.TempDir(), "journal")
+		j := mustOpen(t, path)
+		gate := gatedFile{File: j.f.(*os.File), entered: make(chan struct{}), results: make(chan error)}
+		j.f = gate
+		errs := make(chan error, 1+followers)
+		appendOne := func(job uint32) {
+			_, err := j.Append(reaped(job))
+			errs <- err
+		}
+		go appendOne(1)
+		<-gate.entered
+		for job := range uint32(followers) {
+			go appendOne(2 + job)
+		}
+		for queued := 0; queued < followers; runtime.Gosched() {
+			j.mu.Lock()
+			queued = len(j.queued)
+			j.mu.Unlock()
+		}
+		if j.Count() != 0 { // which must not wait for the fsync either
+			t.Error("a report can be sent before it is on disk")
+		}
+		gate.results <- nil
+		if err := <-errs; err != nil {
+			t.Fatal(err)
+		}
+		<-gate.entered
+		gate.results <- outcome
+		for range followers {
+			select {
+			case err := <-errs:
+				if !errors.Is(err, outcome) {
+					t.Errorf("the fsync returned %v, and Append %v", outcome, err)
+				}
+			case <-gate.entered:
+				t.Fatal("a third fsync")
+			}
+		}
+		want := 1 + followers
+		if outcome != nil {
+			want = 1
+		}
+		if inFile := mustOpen(t, path).Count(); j.Count() != want || inFile != want {
+			t.Errorf("%d reports wait and the file has %d, want %d", j.Count(), inFile, want)
+		}
+	}
 }
