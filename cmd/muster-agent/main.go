@@ -25,11 +25,13 @@ import (
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/standby"
+	"github.com/muster-hpc/muster/ops/sysmon"
 	"github.com/muster-hpc/muster/ops/version"
 )
 
 func main() {
 	store.Main() // in the child process that looks at a job's checkpoints it does not return
+	sysmon.Relax()
 	ownProgram = standby.NewProgram("/proc/self/exe")
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()

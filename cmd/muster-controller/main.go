@@ -27,12 +27,14 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
 	"github.com/muster-hpc/muster/cmd/internal/gctune"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/sysmon"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
 )
 
 func main() {
 	replica.CheckFilesMain()
+	sysmon.Relax()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	var tuner sync.WaitGroup
 	tuner.Go(func() { gctune.Run(ctx) })

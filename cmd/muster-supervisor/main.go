@@ -20,6 +20,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run/standby"
 	"github.com/muster-hpc/muster/node/run/supervise"
+	"github.com/muster-hpc/muster/ops/sysmon"
 )
 
 // init keeps main on the process's first thread, the only one that certainly lives as long as the process.
@@ -38,6 +39,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: muster-supervisor DIR\nIt is started by muster-agent, which writes DIR/plan first.")
 		os.Exit(2)
 	}
+	sysmon.Relax()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	config, dir := supervise.Config{Log: log, Times: supervise.DefaultTimes}, os.Args[1]
 	if supervise.IsIdle(dir) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/ops/sysmon"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 )
@@ -291,7 +292,7 @@ func command(program, argument string, more ...string) *exec.Cmd {
 func launch(cmd *exec.Cmd) error {
 	pidfd := -1
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, PidFD: &pidfd}
-	if err := cmd.Start(); err != nil {
+	if err := sysmon.StartUnaffected(cmd.Start); err != nil {
 		return fmt.Errorf("starting the supervisor: %w", err)
 	}
 	// Ends with the supervisor, which may be long after the handle; it holds nothing but the process's number.
