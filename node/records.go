@@ -22,6 +22,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/node/notice"
+	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
@@ -145,7 +146,11 @@ func (store recordStore) writeAttempt(r *nodev1.AttemptRecord) error {
 
 // markReported notes in a step's directory that its end is in the journal. A lost note costs a second report.
 func (store recordStore) markReported(dir string) {
-	f, err := os.OpenFile(filepath.Join(dir, reportedFile), os.O_WRONLY|os.O_CREATE, 0o600)
+	path := filepath.Join(dir, reportedFile)
+	if os.Link(filepath.Join(dir, run.LockFile), path) == nil { // Only the name counts, and a link needs no inode.
+		return
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		err = f.Close()
 	}

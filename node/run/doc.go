@@ -6,7 +6,7 @@
 //
 //	plan      what shall run (StepPlan); written by the agent before the supervisor starts
 //	lock      held with flock by the supervisor for as long as it lives
-//	socket    the supervisor's Unix socket
+//	socket    the supervisor's Unix socket; its name stays until the directory is removed
 //	started   exists once tasks were, or may have been, executed; on disk before the first exec
 //	out.RANK  spooled standard output, err.RANK standard error; NAME.from tells where they begin, if space was given back
 //	result    the last StepState, on disk before anybody is told that the step ended

@@ -286,8 +286,8 @@ func TestUndismissedSupervisorLeavesByItself(t *testing.T) {
 	} else {
 		wantExit(t, state, 0, "4:0")
 	}
-	if _, err := os.Stat(filepath.Join(s.dir, run.SocketFile)); !os.IsNotExist(err) {
-		t.Errorf("the socket is left: %v", err)
+	if _, err := run.Attach(bound(t), s.dir); !errors.Is(err, run.ErrGone) {
+		t.Errorf("attaching at the socket that is left: %v", err)
 	}
 }
 

@@ -63,9 +63,6 @@ func Run(dir string, c Config) error {
 	}
 	err = s.loop()
 	s.server.close()
-	if removeErr := os.Remove(run.SocketFile); removeErr != nil && !errors.Is(removeErr, fs.ErrNotExist) {
-		c.Log.Warn("removing the socket", "error", removeErr)
-	}
 	return err
 }
 
