@@ -139,8 +139,8 @@ type Agent struct {
 	ledger      *ledger.Keeper
 	progress    *progress.Watch
 
-	// work wakes the loop that reconciles; news has a Sync sent at once.
-	work, news wake.Signal
+	// work wakes the loop that reconciles; reconciled is notified after each of its rounds; news asks for a Sync.
+	work, reconciled, news wake.Signal
 	// wg counts the goroutines that Run waits for.
 	wg sync.WaitGroup
 
@@ -188,6 +188,8 @@ type attempt struct {
 	started *nodev1.DesiredAttempt
 	// reaping: a goroutine makes sure that nothing is left.
 	reaping bool
+	// reapingSince is on the boot-time clock.
+	reapingSince time.Duration
 	// ended: an order to end it was seen, or a later placement.
 	ended bool
 	// report is the number of the journal's line about the reaping; 0 if none was written by this process.

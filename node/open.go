@@ -62,6 +62,7 @@ func newAgent(cfg Config) *Agent {
 		supervisors: cfg.Supervisors,
 		work:        wake.NewSignal(),
 		news:        wake.NewSignal(),
+		reconciled:  wake.NewSignal(),
 		attempts:    make(map[attemptKey]*attempt),
 		changed:     make(chan struct{}),
 	}

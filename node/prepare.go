@@ -75,6 +75,7 @@ func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	}
 	s := newStep(keyOf(action.Job, action.Fence), record, a.records.stepDir(order))
 	s.stages.mark(stageOrdered)
+	s.orderedAt = a.boot()
 	at.steps[s.id] = s
 	timeout := defaultPrepareTimeout
 	if ms := a.control.settings.GetPrepareTimeoutMs(); ms > 0 {

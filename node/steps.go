@@ -25,6 +25,8 @@ type step struct {
 
 	record *nodev1.StepRecord
 	phase  Phase
+	// orderedAt is when the agent acted on the order to prepare it, or on the order to start it, on the boot-time clock.
+	orderedAt time.Duration
 	// final is how it ended; nil before.
 	final *supervisorv1.StepState
 	// failed is why it was given up while its supervisor prepared; it goes before what the supervisor says.

@@ -23,6 +23,8 @@ type control struct {
 	// seen is the highest revision of any response. holds is the revision of desired; nil until the first orders after a join.
 	seen, holds *apiv1.Revision
 	desired     []*nodev1.DesiredAttempt
+	// hasNewOrders is set from a change of desired until the work loop has acted on it.
+	hasNewOrders bool
 	// rejoin is set when the node must join again. joins counts the admissions.
 	rejoin bool
 	joins  int
@@ -51,7 +53,8 @@ type sentSync struct {
 // runSync exchanges Syncs until ctx ends or the node is not admitted again.
 func (a *Agent) runSync(ctx context.Context) error {
 	return a.client.RunSync(ctx, contact.Hooks{
-		News: a.news, NewSync: a.newSync, RejoinIfAsked: a.rejoinIfAsked, ExpectsNews: a.expectsPreparedStep,
+		News: a.news, NewSync: a.newSync, RejoinIfAsked: a.rejoinIfAsked,
+		NewsExpectedFor: a.newsExpectedFor, Progress: a.reconciled,
 		Failed: func(address string) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -94,30 +97,6 @@ func (a *Agent) newSync(address string) contact.Sync {
 func (a *Agent) holdTime() time.Duration {
 	window := time.Duration(a.control.settings.GetFenceWindowMs()) * time.Millisecond
 	return lease.HoldTime(a.control.leaseLength(), window, a.hasSelfFencingSteps())
-}
-
-// expectsPreparedStep reports whether the orders have steps to prepare and none of them is ready. Once one is, the next Sync must
-// not wait, because it fetches the order to start that step.
-func (a *Agent) expectsPreparedStep(desired []*nodev1.DesiredAttempt) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	preparing := false
-	for _, order := range desired {
-		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
-		for _, want := range order.GetSteps() {
-			if want.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED {
-				continue
-			}
-			preparing = true
-			if at == nil {
-				continue
-			}
-			if s := at.steps[want.GetStep().GetId()]; s != nil && s.phase != PhasePreparing {
-				return false
-			}
-		}
-	}
-	return preparing
 }
 
 // applySync applies the response to any Sync, in any order, and reports whether it had nothing new. An acknowledgement counts only
@@ -193,6 +172,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	}
 	if !res.GetUnchanged() {
 		c.desired, c.holds = res.GetDesired(), revision
+		c.hasNewOrders = true
 	}
 	a.work.Notify() // also when unchanged: a report may be due again
 	return !res.GetUnchanged()

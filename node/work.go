@@ -18,6 +18,7 @@ func (a *Agent) workLoop(ctx context.Context) {
 			return
 		case <-a.work:
 			a.reconcile(ctx)
+			a.reconciled.Notify()
 		}
 	}
 }
@@ -26,6 +27,7 @@ func (a *Agent) workLoop(ctx context.Context) {
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.control.hasNewOrders = false
 	for range maxPasses {
 		if ctx.Err() != nil || a.handover.Superseded() {
 			return
@@ -57,6 +59,7 @@ func (a *Agent) local() Local {
 		}
 	}
 	l := Local{Node: a.control.number, Leased: a.lease.IsValid(), Told: a.control.holds != nil, Now: time.Now()}
+	now := a.boot()
 	l.Keeper = a.isKeeper()
 	l.Lapsed = !l.Leased && a.lease.WasGranted()
 	for key, at := range a.attempts {
@@ -70,14 +73,14 @@ func (a *Agent) local() Local {
 		}
 		la := LocalAttempt{
 			Job: key.job, Fence: at.record.GetFence(), Started: at.record.GetStartBootNs() != 0,
-			Reaping: at.reaping, Reaped: at.record.GetReaped(), Repeat: a.mayRepeat(at.report, at.settled), BeforeRollback: beforeRollback,
+			Reaping: at.reaping, Reaped: at.record.GetReaped(), Repeat: a.mayRepeat(at.report, now-at.settled), BeforeRollback: beforeRollback,
 		}
 		for id, s := range at.steps {
 			if s.phase.over() && s.reported && !named[id] {
 				continue // a long script has thousands of them
 			}
 			la.Steps = append(la.Steps, LocalStep{
-				ID: id, Phase: s.phase, Ending: s.end != nil, Reported: s.reported, Repeat: a.mayRepeat(s.report, s.settled),
+				ID: id, Phase: s.phase, Ending: s.end != nil, Reported: s.reported, Repeat: a.mayRepeat(s.report, now-s.settled),
 				SignalsDelivered: s.signalled, LimitS: s.limitS, Suspend: s.halt.wanted, Suspended: s.halt.done,
 			})
 		}
@@ -88,8 +91,8 @@ func (a *Agent) local() Local {
 
 // mayRepeat reports whether a report may be sent once more: it does not wait in the journal, and long enough has passed
 // that an answer which still asks for it was given after its acknowledgement.
-func (a *Agent) mayRepeat(report uint64, settled time.Duration) bool {
-	return !a.journal.IsWaiting(report) && a.boot()-settled >= repeatAfter
+func (a *Agent) mayRepeat(report uint64, sinceSettled time.Duration) bool {
+	return sinceSettled >= repeatAfter && !a.journal.IsWaiting(report)
 }
 
 // carryOut begins one action. a.mu is held.
@@ -107,7 +110,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		a.beginPrepare(ctx, at, action)
 	case ActionStart:
 		s := at.steps[action.Step]
-		s.phase = PhaseStarting
+		s.phase, s.orderedAt = PhaseStarting, a.boot()
 		s.start = startOf(action)
 		a.noteSuspendedBefore(s, action.Order)
 		s.kick.Notify()
@@ -135,6 +138,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 		s.kick.Notify()
 	case ActionReap:
 		at.reaping, at.ended = true, true
+		at.reapingSince = a.boot()
 		a.progress.Forget(attemptFile(at.record))
 		stop := at.stopVetting
 		a.wg.Go(func() {

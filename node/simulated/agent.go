@@ -106,7 +106,6 @@ func (a *Agent) Run(ctx context.Context) error {
 		NewSync:       a.newSync,
 		Failed:        a.countFailure,
 		RejoinIfAsked: a.rejoinIfAsked,
-		ExpectsNews:   func([]*nodev1.DesiredAttempt) bool { return len(a.news) > 0 },
 	})
 }
 

@@ -73,7 +73,6 @@ func countingHooks(responses *atomic.Int64) Hooks {
 		NewSync:       func(string) Sync { return Sync{Request: &nodev1.SyncRequest{HoldMs: 3000}, Apply: apply} },
 		Failed:        func(string) {},
 		RejoinIfAsked: func(context.Context) (bool, error) { return false, nil },
-		ExpectsNews:   func([]*nodev1.DesiredAttempt) bool { return false },
 	}
 }
 

@@ -21,10 +21,6 @@ const (
 	maxSlack = 4 * time.Second
 	// LateResponseWindow is how long the response to an overdue Sync is still applied.
 	LateResponseWindow = 3 * time.Second
-	// batchDelay is the least time between Syncs caused by local changes, so that changes travel together.
-	batchDelay = 3 * time.Millisecond
-	// maxNewsWait is how long the Sync after an order to prepare waits for the result, which would overtake it anyway.
-	maxNewsWait = 30 * time.Millisecond
 	// syncRetryMin and syncRetryMax bound the back-off once every controller has failed.
 	syncRetryMin = 50 * time.Millisecond
 	syncRetryMax = time.Second
@@ -45,7 +41,7 @@ type Sync struct {
 
 // Hooks connect RunSync to the node's state.
 type Hooks struct {
-	// News has a Sync sent at once.
+	// News asks for a Sync.
 	News wake.Signal
 	// NewSync builds a request for the controller at an address.
 	NewSync func(address string) Sync
@@ -53,14 +49,17 @@ type Hooks struct {
 	Failed func(address string)
 	// RejoinIfAsked joins again if a response has asked for that. An error ends RunSync.
 	RejoinIfAsked func(context.Context) (rejoined bool, err error)
-	// ExpectsNews reports whether the orders of a response will produce news in a moment.
-	ExpectsNews func([]*nodev1.DesiredAttempt) bool
+	// NewsExpectedFor returns how much longer a Sync should wait for the results of work on the node. It may be nil.
+	NewsExpectedFor func() time.Duration
+	// Progress is notified when the answer of NewsExpectedFor may have changed. It may be nil.
+	Progress wake.Signal
 }
 
 // call is a Sync in flight.
 type call struct {
 	// A probe tests a controller or a route. It is not held, and no Sync follows from it.
 	probe, relayed bool
+	hasReports     bool
 
 	address      string
 	sentAt, hold time.Duration
@@ -85,6 +84,7 @@ type syncLoop struct {
 	inFlight []*call
 	// newest is the call whose result causes the next Sync.
 	newest *call
+	batch  batch
 	// postponed is set if a Sync was not sent because too many were in flight.
 	postponed bool
 	// failures counts the consecutive failures of the newest call.
@@ -102,14 +102,18 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 	defer cancel()
 	l.sendNext(ctx)
 	for {
+		due := l.sendIfDue(ctx)
+		var progress wake.Signal
+		if due != nil {
+			progress = hooks.Progress
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-due:
+		case <-progress:
 		case <-hooks.News:
-			if !l.awaitBatch(ctx) {
-				return ctx.Err()
-			}
-			l.sendNext(ctx)
+			l.want(l.newest.sentAt + batchDelay - l.cfg.Now())
 		case r := <-l.results:
 			if err := l.handleResult(ctx, r); err != nil {
 				return err
@@ -122,17 +126,15 @@ func (c *Client) newSyncLoop(hooks Hooks) *syncLoop {
 	return &syncLoop{Client: c, hooks: hooks, results: make(chan result, maxInFlight+1), slack: minSlack, lastProbe: c.cfg.Now()}
 }
 
-// awaitBatch waits until the newest Sync is batchDelay old. It returns false if ctx ended first.
-func (l *syncLoop) awaitBatch(ctx context.Context) bool {
-	if l.newest == nil {
-		return true
-	}
-	delay := batchDelay - (l.cfg.Now() - l.newest.sentAt)
-	return delay <= 0 || wake.Sleep(ctx, delay)
-}
-
 // sendNext sends a Sync to the selected controller, by the route that is known to work.
-func (l *syncLoop) sendNext(ctx context.Context) { l.send(ctx, &call{relayed: l.IsRelayed()}) }
+func (l *syncLoop) sendNext(ctx context.Context) {
+	l.batch = batch{}
+	select {
+	case <-l.hooks.News: // this Sync carries it
+	default:
+	}
+	l.send(ctx, &call{relayed: l.IsRelayed()})
+}
 
 func (l *syncLoop) send(ctx context.Context, c *call) {
 	if len(l.inFlight) >= maxInFlight {
@@ -154,6 +156,7 @@ func (l *syncLoop) send(ctx context.Context, c *call) {
 		l.newest = c
 	}
 	c.sentAt, c.hold, c.apply = l.cfg.Now(), time.Duration(next.Request.GetHoldMs())*time.Millisecond, next.Apply
+	c.hasReports = len(next.Request.GetReports()) > 0
 	l.inFlight = append(l.inFlight, c)
 	l.startCall(ctx, c, next.Request)
 }
@@ -205,25 +208,23 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 	case rejoined:
 		l.sendNext(ctx)
 	case needsSuccessor:
-		return l.continueAfter(ctx, r, idle)
+		l.continueAfter(ctx, r.call, idle)
 	}
 	return nil
 }
 
-// continueAfter sends the Sync that follows a successful one, and a probe if one is due.
-func (l *syncLoop) continueAfter(ctx context.Context, r result, idle bool) error {
-	c := r.call
+// continueAfter asks for the Sync that follows a successful one, and sends a probe if one is due.
+func (l *syncLoop) continueAfter(ctx context.Context, c *call, idle bool) {
 	l.failures, l.slack = 0, max(l.slack/2, minSlack)
-	wasNotHeld := c.hold > idleDelay && l.cfg.Now()-c.sentAt < idleDelay/2
-	if idle && wasNotHeld && !wake.Sleep(ctx, idleDelay) {
-		return ctx.Err()
+	hasNews := l.batch.isWanted
+	if c.hasReports {
+		l.batch = batch{} // The wait for the commit is over. The one for the results of the new orders begins.
 	}
-	if l.hooks.ExpectsNews(r.res.GetDesired()) {
-		select {
-		case <-l.hooks.News:
-		case <-time.After(min(maxNewsWait, c.hold/4)):
-		case <-ctx.Done():
-		}
+	wasNotHeld := c.hold > idleDelay && l.cfg.Now()-c.sentAt < idleDelay/2
+	if idle && wasNotHeld && !hasNews {
+		l.want(idleDelay)
+	} else {
+		l.want(0)
 	}
 	probeInterval := standbyProbeInterval
 	if c.relayed {
@@ -233,8 +234,6 @@ func (l *syncLoop) continueAfter(ctx context.Context, r result, idle bool) error
 		l.lastProbe = l.cfg.Now()
 		l.send(ctx, &call{probe: true})
 	}
-	l.sendNext(ctx)
-	return nil
 }
 
 // failOver turns to the next controller: at once, unless all of them have failed in turn.
