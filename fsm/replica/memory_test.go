@@ -241,6 +241,9 @@ func staleRead(t *testing.T, faults Faults) (linearizable bool, err error) {
 		w := newWorld(t, func(c *Config) { c.Faults = faults })
 		defer w.close()
 		old := leaderOf(t, w.up()...)
+		if _, e := old.ReadIndex(t.Context()); e != nil { // after the term's first barrier, heartbeats confirm reads
+			t.Fatal(e)
+		}
 		propose(t, "first", old)
 		agree(t, w.up()...) // the successor must be electable
 		var next *member
