@@ -23,7 +23,7 @@ func refuseTop(job *apiv1.Job) *apiv1.ErrorDetail {
 // spares priorities that an operator set, it refuses a queue that has one. It looks at every pending job.
 func TopNice(v *View, job *apiv1.Job) (int32, *apiv1.ErrorDetail) {
 	nice := job.Spec.Nice
-	for other := range v.PendingJobs() {
+	for other := range v.ScanPendingJobs() {
 		if !sameQueue(job, other) || topSkips(v, other) {
 			continue
 		}

@@ -209,7 +209,7 @@ func (m *Machine) Digest() uint64 { return m.s.Digest() }
 // Restore replaces the state by that of a snapshot. It verifies everything before: checksums, completeness, contents of blobs,
 // digest. On error the state is as it was.
 func (m *Machine) Restore(r io.Reader) error {
-	restored, err := state.Restore(r, clean)
+	restored, err := m.s.RestoreSuccessor(r, clean)
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}

@@ -173,7 +173,7 @@ func sameQueue(a, b *apiv1.Job) bool {
 func (m *Machine) order(first []*apiv1.Job, chosen map[uint32]bool) {
 	var passed []*apiv1.Job
 	left, lowest := len(first), ^uint32(0)
-	for job := range m.s.PendingJobs() {
+	for job := range m.s.ScanPendingJobs() {
 		// Each job that is put behind another one needs at most one less: what is further below stays as it is.
 		if left == 0 && uint64(job.Status.Priority)+uint64(len(first)+len(passed)) < uint64(lowest) {
 			break
@@ -181,7 +181,7 @@ func (m *Machine) order(first []*apiv1.Job, chosen map[uint32]bool) {
 		if chosen[job.Id] {
 			left--
 		} else if sameQueue(first[0], job) && !topSkips(&m.s.View, job) {
-			passed = append(passed, job)
+			passed = append(passed, m.s.Job(job.Id))
 		} else {
 			continue
 		}

@@ -30,7 +30,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	return sw.Close()
 }
 
-// records yields everything that a snapshot has, the header first.
+// records yields everything that a snapshot has, the header first. Jobs are borrowed; see ScanJobs.
 func (v *View) records(yield func(*logv1.Record) bool) {
 	ok := yield(&logv1.Record{Item: &logv1.Record_Header{Header: &logv1.SnapshotHeader{
 		Format: snapshot.Format, Level: v.level, Revision: v.revision, Digest: v.digest,
@@ -44,7 +44,7 @@ func (v *View) records(yield func(*logv1.Record) bool) {
 	for _, b := range v.blobs.All() {
 		ok = ok && yield(&logv1.Record{Item: &logv1.Record_Blob{Blob: b}})
 	}
-	for j := range v.Jobs(0) {
+	for j := range v.ScanJobs(0) {
 		ok = ok && yield(&logv1.Record{Item: &logv1.Record_Job{Job: j}})
 		if !ok {
 			return
@@ -109,6 +109,12 @@ func requestOf(r *logv1.RequestRecord) (*Request, error) {
 // contents of blobs, the trailer, and that the digest of what was read is the header's. clean must report messages with
 // unknown fields. Nothing is returned unless everything is right.
 func Restore(r io.Reader, clean func(proto.Message) error) (*State, error) {
+	return New().RestoreSuccessor(r, clean)
+}
+
+// RestoreSuccessor is Restore for a snapshot that is to replace s, which stays as it is. Both states are in memory
+// until then, so the new state shares the job records that are equal in s.
+func (s *State) RestoreSuccessor(r io.Reader, clean func(proto.Message) error) (*State, error) {
 	reader := snapshot.NewReader(r)
 	first, err := reader.Read()
 	if err != nil {
@@ -124,7 +130,8 @@ func Restore(r io.Reader, clean func(proto.Message) error) (*State, error) {
 	if header.Format != snapshot.Format {
 		return nil, fmt.Errorf("the snapshot has format %d; this program reads %d", header.Format, snapshot.Format)
 	}
-	l := loader{State: New(), principals: make(map[string]*apiv1.Principal)}
+	l := loader{State: New(), previous: &s.View, principals: make(map[string]*apiv1.Principal)}
+	l.packer.from = s.packer.from
 	for {
 		record, err := reader.Read()
 		if errors.Is(err, io.EOF) {
@@ -154,6 +161,9 @@ type loader struct {
 	owner      *apiv1.JobOwner
 	array      *apiv1.Job // the last record of an array
 	principals map[string]*apiv1.Principal
+	// previous is the state that is being replaced, and compared the memory for one of its jobs.
+	previous *View
+	compared jobBuffer
 }
 
 func (l *loader) load(record *logv1.Record) error {
@@ -252,6 +262,10 @@ func (l *loader) job(j *apiv1.Job) error {
 	}
 	if err := l.related(j); err != nil {
 		return err
+	}
+	if stored, found := l.previous.jobs.Get(j.Id); found && proto.Equal(stored.read(&l.compared), j) {
+		l.putJob(j, stored)
+		return nil
 	}
 	j.Revision = l.share(j.Revision)
 	j.Status.SubmitTime, j.Status.EligibleTime = l.shareTime(j.Status.SubmitTime), l.shareTime(j.Status.EligibleTime)

@@ -21,7 +21,13 @@ func CopyJob(from *apiv1.Job) *apiv1.Job {
 
 // CopyJobStatus returns a shallow copy of a job's status.
 func CopyJobStatus(from *apiv1.JobStatus) *apiv1.JobStatus {
-	return &apiv1.JobStatus{
+	to := &apiv1.JobStatus{}
+	copyJobStatusInto(to, from)
+	return to
+}
+
+func copyJobStatusInto(to, from *apiv1.JobStatus) {
+	*to = apiv1.JobStatus{
 		State:             from.State,
 		Reason:            from.Reason,
 		Sentence:          from.Sentence,
@@ -71,7 +77,13 @@ func CopyJobStatus(from *apiv1.JobStatus) *apiv1.JobStatus {
 
 // CopyJobSpec returns a shallow copy of a specification.
 func CopyJobSpec(from *apiv1.JobSpec) *apiv1.JobSpec {
-	return &apiv1.JobSpec{
+	to := &apiv1.JobSpec{}
+	copyJobSpecInto(to, from)
+	return to
+}
+
+func copyJobSpecInto(to, from *apiv1.JobSpec) {
+	*to = apiv1.JobSpec{
 		Name:                    from.Name,
 		Kind:                    from.Kind,
 		Account:                 from.Account,

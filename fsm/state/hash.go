@@ -41,6 +41,8 @@ type hasher struct {
 	buf      []byte
 	// stripped holds an encoding without its text.
 	stripped []byte
+	// unpacked holds the packed job that is being hashed.
+	unpacked jobBuffer
 }
 
 // omitsText reports whether the digest leaves message text out at a feature level.
@@ -60,7 +62,7 @@ func (h *hasher) message(tag byte, m proto.Message) uint64 {
 	return xxhash.Sum64(buf)
 }
 
-func (h *hasher) job(j *apiv1.Job) uint64         { return h.message(tagJob, j) }
+func (h *hasher) job(j storedJob) uint64          { return h.message(tagJob, j.read(&h.unpacked)) }
 func (h *hasher) attempt(a *apiv1.Attempt) uint64 { return h.message(tagAttempt, a) }
 func (h *hasher) step(s *apiv1.Step) uint64       { return h.message(tagStep, s) }
 func (h *hasher) node(n *apiv1.Node) uint64       { return h.message(tagNode, n) }

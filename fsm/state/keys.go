@@ -158,10 +158,10 @@ type Change struct {
 // changeKey identifies a change in the order of revisions.
 type changeKey struct {
 	rev     Rev
-	kind    ChangeKind
-	removed bool
 	a       uint64 // job<<32|attempt, or node
 	b       uint32 // step order
+	kind    ChangeKind
+	removed bool
 }
 
 func lessChange(x, y changeKey) bool {

@@ -32,12 +32,14 @@ func StepEnded(state apiv1.StepState) bool {
 func pendingKey(j *apiv1.Job) uint64 { return uint64(^j.Status.Priority)<<32 | uint64(j.Id) }
 
 // PutJob stores a job. Its revision must be set.
-func (s *State) PutJob(j *apiv1.Job) {
+func (s *State) PutJob(j *apiv1.Job) { s.putJob(j, s.packer.store(j, s.jobs.Len())) }
+
+func (s *State) putJob(j *apiv1.Job, stored storedJob) {
 	old := s.Job(j.Id)
 	if old != nil {
 		s.unindexJob(old)
 	}
-	s.jobs.Put(j.Id, j)
+	s.jobs.Put(j.Id, stored)
 	s.byState[j.Status.State]++
 	if j.Status.State == apiv1.JobState_JOB_STATE_PENDING {
 		s.pending.Put(pendingKey(j))

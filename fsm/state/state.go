@@ -18,7 +18,8 @@ const MaxTombstones = 65536
 // State is the mutable state. Its View part reads the newest contents; other goroutines read views made by Publish.
 type State struct {
 	View
-	hash *hasher
+	hash   *hasher
+	packer *packer
 	// tally keeps what jobs have together.
 	tally *tally.Tally
 }
@@ -26,7 +27,8 @@ type State struct {
 // New returns the empty state before Bootstrap.
 func New() *State {
 	h := &hasher{}
-	s := &State{hash: h, tally: tally.New()}
+	s := &State{hash: h, packer: &packer{from: packFromJobs}, tally: tally.New()}
+	s.lineage = Lineage{new(byte)}
 	s.sums = &s.tally.Sums
 	s.nextJob, s.nextNode = 1, 1
 	s.settings = Defaults(nil)

@@ -62,7 +62,7 @@ func (v *View) count(t *tally.Tally) {
 	for e := range v.Entries(EntryUsage) {
 		t.Charged(nil, e.GetUsage())
 	}
-	for j := range v.ActiveJobs() {
+	for j := range v.ScanActiveJobs(0) {
 		t.Job(nil, j)
 		t.Hold(j, v.Attempt(j.Id, j.Status.Attempt))
 	}

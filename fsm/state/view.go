@@ -35,7 +35,7 @@ type View struct {
 	rollback      *logv1.Rollback
 
 	// tables; what is in them is the state, with the singleton part
-	jobs       *table.Table[uint32, *apiv1.Job]
+	jobs       *table.Table[uint32, storedJob]
 	attempts   *table.Table[uint64, *apiv1.Attempt]
 	steps      *table.Table[stepKey, *apiv1.Step]
 	nodes      *table.Table[uint32, *apiv1.Node]
@@ -79,7 +79,15 @@ type View struct {
 	partitions  []*partition
 	network     *fabric.Map
 	digest      uint64
+	lineage     Lineage
 }
+
+// Lineage is equal for views that were published by the same state, and differs after a snapshot was restored. The
+// revisions that invalidate caches, such as EntriesChanged, can be compared only within one lineage.
+type Lineage struct{ identity *byte }
+
+// Lineage returns the view's lineage.
+func (v *View) Lineage() Lineage { return v.lineage }
 
 // Revision returns the revision of the last command applied; nil before the first.
 func (v *View) Revision() *apiv1.Revision { return v.revision }
@@ -129,14 +137,22 @@ func (v *View) NextNodeNumber() uint32 { return v.nextNode }
 // Digest returns the digest of the state: the sum over all records, equal on every replica at the same revision.
 func (v *View) Digest() uint64 { return v.digest }
 
-// Job returns a job, or nil.
+// Job returns a job, or nil. Two calls may return different pointers for the same record: compare revisions.
 func (v *View) Job(id uint32) *apiv1.Job {
-	j, _ := v.jobs.Get(id)
-	return j
+	stored, _ := v.jobs.Get(id)
+	return stored.read(nil)
 }
 
 // Jobs yields the jobs with ids from the given one, ascending.
-func (v *View) Jobs(from uint32) iter.Seq[*apiv1.Job] { return values(v.jobs.From(from)) }
+func (v *View) Jobs(from uint32) iter.Seq[*apiv1.Job] {
+	return func(yield func(*apiv1.Job) bool) {
+		for _, stored := range v.jobs.From(from) {
+			if !yield(stored.read(nil)) {
+				return
+			}
+		}
+	}
+}
 
 // JobCount returns the number of jobs in the hot state.
 func (v *View) JobCount() int { return v.jobs.Len() }
