@@ -1,6 +1,9 @@
 package sched
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // Most jobs that wait go on waiting for the same reason, and there may be hundreds of thousands of them: only those whose reason may
 // differ from the one that is shown are looked at.
@@ -49,13 +52,14 @@ func (v *View) loosenClasses() {
 func (d *Decisions) Changes(limit int) (map[JobID]Reason, bool) {
 	v := d.view
 	v.loosenClasses()
-	changed := map[JobID]Reason{}
+	lowest := lowestChanges{limit: limit, reasons: map[JobID]Reason{}, highest: ^JobID(0)}
 	kept := v.loose[:0]
 	for _, j := range v.loose {
 		switch {
-		case v.jobs[j.ID] != j: // It waits no more.
+		case j.class == nil: // It waits no more.
 			j.loose = false
 			continue
+		case j.ID > lowest.highest: // Its turn comes in a later call.
 		case d.placed[j.ID], j.wake == 0 && !j.class.verdict.known: // It has no reason, or keeps what is shown, for the time being.
 		default:
 			r := d.reason(j)
@@ -63,22 +67,40 @@ func (d *Decisions) Changes(limit int) (map[JobID]Reason, bool) {
 				j.loose = false
 				continue
 			}
-			changed[j.ID] = r
+			lowest.add(j.ID, r)
 		}
 		kept = append(kept, j)
 	}
 	clear(v.loose[len(kept):])
 	v.loose = kept
-	if len(changed) <= limit {
-		return changed, false
+	lowest.trim()
+	return lowest.reasons, lowest.more
+}
+
+// lowestChanges collects the changed reasons of the jobs with the lowest ids, in memory for twice the limit.
+type lowestChanges struct {
+	limit   int
+	reasons map[JobID]Reason
+	// more is set once a reason was dropped. No job above highest can be among the lowest then.
+	more    bool
+	highest JobID
+}
+
+func (l *lowestChanges) add(id JobID, r Reason) {
+	l.reasons[id] = r
+	if len(l.reasons)/2 > l.limit {
+		l.trim()
 	}
-	ids := make([]JobID, 0, len(changed))
-	for id := range changed {
-		ids = append(ids, id)
+}
+
+// trim drops the reasons beyond the limit.
+func (l *lowestChanges) trim() {
+	if len(l.reasons) <= l.limit {
+		return
 	}
-	slices.Sort(ids)
-	for _, id := range ids[limit:] {
-		delete(changed, id)
+	dropped := slices.Sorted(maps.Keys(l.reasons))[l.limit:]
+	for _, id := range dropped {
+		delete(l.reasons, id)
 	}
-	return changed, true
+	l.more, l.highest = true, dropped[0]-1
 }

@@ -36,7 +36,7 @@ func crowd(v *View, r *rand.Rand, now Time) {
 		v.SetNode(n)
 	case 5:
 		if old := v.jobs[id]; old != nil {
-			j := old.Job
+			j := old.export()
 			j.Shown = Reason{Code: BadConstraints, Sentence: "somebody else says"}
 			v.SetJob(j)
 		}
@@ -84,7 +84,7 @@ func TestChangesAreThoseThatALookAtEveryJobFinds(t *testing.T) {
 					if r.IntN(8) == 0 {
 						continue // That one was not written.
 					}
-					j := v.jobs[id].Job
+					j := v.jobs[id].export()
 					j.Shown = got[id]
 					v.SetJob(j)
 				}
@@ -115,7 +115,7 @@ func TestChangesGoOnWhereTheLimitEndedThem(t *testing.T) {
 				t.Errorf("round %d tells job %d", round, id)
 			}
 			told[id] = true
-			j := v.jobs[id].Job
+			j := v.jobs[id].export()
 			j.Shown = reason
 			v.SetJob(j)
 		}

@@ -8,7 +8,7 @@ import (
 // Jobs of one class share one shape, so a field that misses the class key gives a job another job's request.
 func TestEveryRequestFieldReachesTheClassKey(t *testing.T) {
 	checkKeysDiffer(t, reflect.TypeFor[Request](), nil, func(v reflect.Value) string {
-		return classKey(&Job{Request: v.Interface().(Request)})
+		return string(appendClassKey(nil, &Job{Request: v.Interface().(Request)}))
 	})
 }
 
@@ -20,7 +20,7 @@ func TestEveryJobFieldReachesTheClassKeyOrIsPerJob(t *testing.T) {
 	}
 	checkKeysDiffer(t, reflect.TypeFor[Job](), perJob, func(v reflect.Value) string {
 		j := v.Interface().(Job)
-		return classKey(&j)
+		return string(appendClassKey(nil, &j))
 	})
 }
 
@@ -30,7 +30,7 @@ func checkKeysDiffer(t *testing.T, typ reflect.Type, skip map[string]bool, key f
 	for _, v := range fieldVariants(t, typ, skip, 2) {
 		k := key(v.value)
 		if other, same := seen[k]; same {
-			t.Errorf("%s%s has the same class key as %s: add the field to classKey in queue.go", typ.Name(), v.path, other)
+			t.Errorf("%s%s has the same class key as %s: add the field to appendClassKey in queue.go", typ.Name(), v.path, other)
 		}
 		seen[k] = typ.Name() + v.path
 	}

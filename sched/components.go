@@ -17,9 +17,7 @@ func (inv *inventory) componentsOf(j *job, part *partition) classShape {
 	s.whole, s.memoryAll = true, true
 	s.fixed = amount{tasks: maxInAll, cpus: maxInAll, gpus: maxInAll, memory: 1 << 62}
 	for i := range j.Request.Components {
-		one := *j
-		one.Request = j.Request.Components[i]
-		c := inv.shapeFor(&one, part)
+		c := inv.shapeFor(j.withRequest(j.Request.Components[i]), part)
 		if c.never.Code == BadConstraints { // Permanent: outranks what other components wait for.
 			s.never = c.never
 			return s

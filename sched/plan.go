@@ -79,6 +79,7 @@ type scratch struct {
 	free     state
 	search   searchScratch
 	timeline timelineScratch
+	classKey []byte
 }
 
 func (s *scratch) beginPass(x *index) {

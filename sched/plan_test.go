@@ -14,7 +14,7 @@ func order(w *world) []Job {
 	for _, j := range w.jobs {
 		jobs = append(jobs, j)
 	}
-	slices.SortFunc(jobs, func(a, b Job) int { return before(&job{Job: a}, &job{Job: b}) })
+	slices.SortFunc(jobs, func(a, b Job) int { return before(newJob(&a), newJob(&b)) })
 	return jobs
 }
 

@@ -8,10 +8,10 @@ func TestWhichBackfillReservationsAJobMustRespect(t *testing.T) {
 	}
 	ahead, own, behind, behindWithoutTime, firmBehind := at(1, 100), at(5, 100), at(9, 100), at(9, Never), at(9, 100)
 	firmBehind.firm = true
-	plain := &query{job: &job{Job: Job{Preempts: []string{"low"}}}, place: own.place}
+	plain := &query{job: newJob(&Job{Preempts: []string{"low"}}), place: own.place}
 	firm := *plain
 	firm.firm = true
-	withoutTheRight := &query{job: &job{}, place: own.place, preempting: true}
+	withoutTheRight := &query{job: newJob(&Job{}), place: own.place, preempting: true}
 
 	for _, c := range []struct {
 		name string

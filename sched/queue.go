@@ -7,23 +7,6 @@ import (
 	"strconv"
 )
 
-// job is a pending job and where it waits.
-type job struct {
-	Job
-	class *class
-	// wake is when the job becomes eligible: 0 if it is, Never if that takes a change of the job or if it is restarting.
-	wake Time
-	// alarm is when a restarting job is to be looked at again although nothing changes. why is its reason.
-	alarm Time
-	why   Reason
-	// preemptingAttempt is the last attempt of a restarting job for which victims were seen to have notice.
-	preemptingAttempt uint32
-	// deferred is a back-off that the caller set; see View.Defer.
-	deferred Time
-	// loose is set while the job is in View.loose.
-	loose bool
-}
-
 // class is the jobs that ask for the same thing: if one does not fit, none behind it does. A pass spends most of its
 // time waiting for memory, so the fields that it reads of every class come first, with copies of what it needs of jobs.
 type class struct {
@@ -63,10 +46,11 @@ type class struct {
 	quotas   []quotaDraw
 	quotasOf int
 
-	key, kind  string
-	draws      []Draw
-	windows    []string
-	partitions []string
+	requirements *requirements
+	key, kind    string
+	draws        []Draw
+	windows      []string
+	partitions   []string
 	// victimSearchRound is one more than the backfill round of the last fruitless search for victims; 0 if there was
 	// none. victimSearchAt is when to search again within that round. lenderSearchRound is the same for suspension.
 	victimSearchRound int
@@ -119,7 +103,7 @@ func verdictForAll(why Reason) verdict { return verdict{known: true, first: why,
 func (v *verdict) tells(o Reason) bool { return v.rest == o || v.quota && sameStem(v.rest, o) }
 
 // rank orders the jobs of a tier: the highest is first.
-func (j *Job) rank() uint64 {
+func (j *job) rank() uint64 {
 	if j.Ahead {
 		return 1<<32 | uint64(j.Priority)
 	}
@@ -154,10 +138,10 @@ func (c *class) remove(j *job) {
 	c.queue = slices.Delete(c.queue, i, i+1)
 }
 
-// classKey encodes everything that a placement of the job depends on besides its place in the order.
+// appendClassKey encodes everything that a placement of the job depends on besides its place in the order.
 // classkey_test.go fails if a field of Job or Request is missing here.
-func classKey(j *Job) string {
-	b := strconv.AppendUint(make([]byte, 0, 128), uint64(j.TimeLimitS), 36)
+func appendClassKey(b []byte, j *Job) []byte {
+	b = strconv.AppendUint(b, uint64(j.TimeLimitS), 36)
 	b = append(b, '|')
 	for _, s := range j.Partitions {
 		b = strconv.AppendQuote(b, s)
@@ -175,39 +159,34 @@ func classKey(j *Job) string {
 			b = strconv.AppendQuote(b, s)
 		}
 	}
-	return string(b)
+	return b
 }
 
 // SetJob adds a waiting job or replaces what was known of it.
 func (v *View) SetJob(n Job) {
+	key := appendClassKey(v.scratch.classKey[:0], &n)
+	v.scratch.classKey = key
 	j := v.jobs[n.ID]
-	if j == nil {
+	switch {
+	case j == nil:
 		j = &job{}
 		v.jobs[n.ID] = j
-	} else {
-		shown := n.Shown
-		n.Shown = j.Shown
-		if sameJob(&j.Job, &n) {
-			if j.Shown != shown {
-				j.Shown = shown
-				v.loose.add(j)
-			}
-			return
+	case j.class.key == string(key) && j.waitsLike(&n):
+		if j.Shown != n.Shown {
+			j.Shown = n.Shown
+			v.loose.add(j)
 		}
-		n.Shown = shown
+		return
+	default:
 		v.unqueue(j)
 	}
-	j.Job = n
 	v.dirty = true
-	key := classKey(&n)
-	c := v.classes[key]
+	c := v.classes[string(key)]
 	if c == nil {
-		c = &class{key: key, limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions), shapeOf: -1, draws: n.Draws, hasDraws: len(n.Draws) > 0, quotasOf: -1,
-			windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind}
-		v.classes[key], c.shapes = c, c.first[:0]
-		v.order.add(c)
+		c = v.addClass(string(key), &n)
 	}
 	c.members++
+	j.assign(&n, c.requirements)
 	j.class = c
 	v.enqueue(j)
 	if until := n.Request.SwitchesUntil; n.Request.Switches > 0 && until != Never {
@@ -215,11 +194,16 @@ func (v *View) SetJob(n Job) {
 	}
 }
 
-func sameJob(a, b *Job) bool {
-	return a.Attempt == b.Attempt && a.Priority == b.Priority && a.Held == b.Held && a.Cleaning == b.Cleaning && a.Ahead == b.Ahead &&
-		a.Elements == b.Elements && a.PreemptS == b.PreemptS &&
-		a.BeginAt == b.BeginAt && a.RetryAt == b.RetryAt && a.Shown == b.Shown && a.TimeLimitS == b.TimeLimitS && sameKeep(a.Keep, b.Keep) &&
-		classKey(a) == classKey(b)
+// addClass makes the class of a job, without members.
+func (v *View) addClass(key string, n *Job) *class {
+	c := &class{
+		key: key, requirements: requirementsOf(n), limitS: n.TimeLimitS, partitions: n.Partitions, tier: v.tierOf(n.Partitions),
+		draws: n.Draws, hasDraws: len(n.Draws) > 0, windows: n.Windows, windowed: n.Windowed, preempts: n.PreemptS > 0, kind: n.Kind,
+		shapeOf: -1, quotasOf: -1,
+	}
+	v.classes[key], c.shapes = c, c.first[:0]
+	v.order.add(c)
+	return c
 }
 
 // RemoveJob forgets a job: it was placed, or it ended.

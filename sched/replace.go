@@ -106,7 +106,7 @@ func newReplacer(inv *inventory, j *Job, partition string, search nodeSearch, al
 // shapeOfPlacedJob is shapeFor for a job that already has nodes: it does not matter whether the whole job could be
 // placed now. It returns nil if the request has become invalid.
 func (inv *inventory) shapeOfPlacedJob(j *Job, part *partition) *classShape {
-	if full := inv.shapeFor(&job{Job: *j}, part); len(j.Request.Components) > 0 || full.uneven != nil {
+	if full := inv.shapeFor(newJob(j), part); len(j.Request.Components) > 0 || full.uneven != nil {
 		if len(full.parts) < len(j.Request.Components) {
 			return nil
 		}

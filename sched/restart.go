@@ -90,7 +90,7 @@ func (r *restarter) queryFor(j *job) *query {
 	q := queryFor(j)
 	q.restarting, q.firm = true, j.isPreempting()
 	if len(j.Keep.Groups) > 0 {
-		w := r.inventory.reservationOn(&j.Job, j.Keep.Groups[0].Nodes[0])
+		w := r.inventory.reservationOn(new(j.export()), j.Keep.Groups[0].Nodes[0])
 		if w != nil && (j.Windowed || w.admits(r.now, q.endAt(r.now))) {
 			q.within = w
 		}
@@ -149,7 +149,7 @@ func (r *restarter) newReplacer(q *query) *replacer {
 		r.starter.allocate(q, n, g)
 		r.decisions.Promised = append(r.decisions.Promised, n.ID)
 	}
-	return newReplacer(r.inventory, &q.job.Job, q.job.Keep.Partition, search, allocate)
+	return newReplacer(r.inventory, new(q.job.export()), q.job.Keep.Partition, search, allocate)
 }
 
 // release has a job's nodes released.

@@ -39,7 +39,7 @@ func (inv *inventory) shapeFor(j *job, part *partition) classShape {
 	} else if r.TasksPerNode > 0 {
 		most = min(most, dealt(r.Tasks, r.TasksPerNode, 0))
 	}
-	each, told := *j, false
+	each, told := j.withRequest(j.Request), false
 	e := &each.Request
 	e.Tasks, e.GPUsTotal = 0, 0
 	for n := max(1, min(r.NodesMin, r.Tasks), uint32(len(r.Include))); n <= most; n++ {
@@ -48,7 +48,7 @@ func (inv *inventory) shapeFor(j *job, part *partition) classShape {
 			continue
 		}
 		e.NodesMin, e.NodesMax, e.TasksPerNode, e.GPUsPerNode = n, n, tasks, gpus
-		s := inv.evenShape(&each, part)
+		s := inv.evenShape(each, part)
 		if s.never.Code == BadConstraints && !told {
 			// The first that some node could be part of says best what is missing.
 			told, even.never.Sentence = s.largest > 0, fmt.Sprintf("with its %s and %s on %s it %s",

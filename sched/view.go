@@ -349,7 +349,7 @@ func (v *View) Dump() string {
 		fmt.Fprintf(&b, "partition %+v\n", v.partitions[name].Partition)
 	}
 	for _, id := range slices.Sorted(maps.Keys(v.jobs)) {
-		j := v.jobs[id].Job
+		j := v.jobs[id].export()
 		if keep := j.Keep; keep != nil {
 			j.Keep = nil
 			fmt.Fprintf(&b, "keep %+v ", *keep)

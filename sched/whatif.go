@@ -146,7 +146,7 @@ func (v *View) Try(now Time, limits Limits, j Job) Forecast {
 	known, waits := v.jobs[j.ID]
 	var before Job
 	if waits {
-		before = known.Job
+		before = known.export()
 	}
 	v.SetJob(j)
 	f, _ := v.Forecast(now, limits, j.ID)
@@ -180,7 +180,7 @@ func (v *View) Remedies(now Time, limits Limits, id JobID, than Time, partitions
 	if j == nil {
 		return nil
 	}
-	t := trial{v: v, now: now, limits: limits, job: j.Job, than: than, more: more}
+	t := trial{v: v, now: now, limits: limits, job: j.export(), than: than, more: more}
 	t.time()
 	t.nodes()
 	t.each(t.loose())
@@ -395,7 +395,7 @@ func (v *View) Impossible(j Job, quotas map[string][]Quota) (why Reason) {
 			if v.partitions[name] == nil {
 				continue
 			}
-			s := v.shapeFor(&job{Job: j}, v.narrowed(v.partitions[name], in))
+			s := v.shapeFor(newJob(&j), v.narrowed(v.partitions[name], in))
 			if s.never.Code == None {
 				s.never = checkPerJobLimits(quotas[name], leastUse(&s, 0))
 			} else if s.never.Code != BadConstraints {
