@@ -124,6 +124,7 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 	part("serve the API", func() error { return c.http.ServeTLS(listener, "", "") })
 	part("serve requests", func() error { return c.server.Run(background) })
 	group.Go(func() { c.renewer.Run(background) })
+	group.Go(func() { c.control.Standby(background) })
 	part("lead", func() error { return c.member.Lead(background, c.control.Lead) })
 	part("write scheduled backups", func() error { return c.writeScheduledBackups(background) })
 	part("update the cluster marker file", func() error { return c.keepMarker(background) })

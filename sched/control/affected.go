@@ -25,7 +25,7 @@ const (
 func AffectedJobs(before, after *fsm.View) []*apiv1.AffectedJobs {
 	old, updated := newJobJudge(before), newJobJudge(after)
 	var groups affectedGroups
-	for job := range before.ActiveJobs() {
+	for job := range before.ScanActiveJobs(0) {
 		if job.Status.State == apiv1.JobState_JOB_STATE_PENDING {
 			effect, cause := comparePending(old, updated, job)
 			groups.add(effect, cause, job.Id)

@@ -105,16 +105,19 @@ type Config struct {
 
 // Control leads when told to. Its methods may be called at any time from any goroutine.
 type Control struct {
-	cfg    Config
-	limits sched.Limits // of a pass; only tests change them
-	mu     sync.Mutex
-	reign  *reign
-	status apiv1.SchedulerStatus // of the last reign; guarded by mu
-	fit    fitChecker
+	cfg     Config
+	limits  sched.Limits // of a pass; only tests change them
+	mu      sync.Mutex
+	reign   *reign
+	status  apiv1.SchedulerStatus // of the last reign; guarded by mu
+	fit     fitChecker
+	standby standby
 }
 
 // New returns a Control that does not lead yet. It starts nothing.
-func New(cfg Config) *Control { return &Control{cfg: cfg, limits: sched.DefaultLimits()} }
+func New(cfg Config) *Control {
+	return &Control{cfg: cfg, limits: sched.DefaultLimits(), standby: standby{fromJobs: standbyFromJobs}}
+}
 
 // reign is one term of leadership and all that is remembered in it.
 type reign struct {

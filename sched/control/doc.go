@@ -4,7 +4,7 @@
 //
 // All its memory belongs to one term (a reign) and is gone with it: last-heard times, readiness, timers, back-offs. What a new leader
 // needs, the next round of Syncs tells it. Every decision goes through the log with the term it was made in; the state machine
-// checks it again and may refuse it.
+// checks it again and may refuse it. Between terms, Standby keeps a long queue translated for the planner, but decides nothing.
 //
 // Invariants:
 //   - A batch of liveness is acknowledged only when an entry that was proposed after the batch came in has committed: a paused or deposed

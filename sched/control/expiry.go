@@ -48,7 +48,7 @@ func expired(v *fsm.View, at time.Time, from uint32) (*logv1.Prune, uint32) {
 	p := &logv1.Prune{}
 	oldest := at.Add(-time.Duration(v.Settings().GetFinishedJobRetentionS()) * time.Second)
 	scanned, next := 0, uint32(0)
-	for j := range v.Jobs(from) {
+	for j := range v.ScanJobs(from) {
 		if scanned++; scanned > expireScan || len(p.JobIds) == pruneMost {
 			next = j.Id
 			break

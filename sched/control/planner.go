@@ -56,6 +56,8 @@ type planning struct {
 // plan is the duty that places jobs and says why others wait.
 func (r *reign) plan(ctx context.Context) error {
 	p := &planning{r: r, refused: map[sched.JobID]int{}, explained: r.began.Add(-explainEvery)}
+	p.mirror = r.c.standby.suspend(r.cfg.Replica.View())
+	defer r.c.standby.resume()
 	for ctx.Err() == nil {
 		changed := r.cfg.Replica.Changed()
 		nodes := len(p.mirror.members)

@@ -30,8 +30,6 @@ const (
 type quotas struct {
 	// known has them by name, with the number of jobs that draw on each.
 	known map[string]*drawnOn
-	// of has what each waiting job draws on.
-	of map[sched.JobID][]sched.Draw
 }
 
 type drawnOn struct {
@@ -80,11 +78,10 @@ func quotasOf(v *fsm.View, j *apiv1.Job, partitions []string) iter.Seq2[quota.Qu
 
 // draw finds out what a waiting job draws on.
 func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
-	var draws []sched.Draw
 	for q, draw := range quotasOf(v, j, job.Partitions) {
-		draws = append(draws, draw)
+		job.Draws = append(job.Draws, draw)
 		if m.quotas.known == nil {
-			m.quotas = quotas{map[string]*drawnOn{}, map[sched.JobID][]sched.Draw{}}
+			m.quotas.known = map[string]*drawnOn{}
 		}
 		known := m.quotas.known[q.Name]
 		if known == nil {
@@ -94,9 +91,6 @@ func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 		known.Quota, known.jobs = q, known.jobs+1
 	}
 	m.undraw(job.ID) // after counting, so that what is drawn on again stays
-	if job.Draws = append(job.Draws, draws...); len(draws) > 0 {
-		m.quotas.of[job.ID] = draws
-	}
 }
 
 // drawn writes into the claim of a job's attempt what it counts for.
@@ -113,17 +107,20 @@ func drawn(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt, c *sched.Claim) {
 	}
 }
 
-// undraw takes in that a job does not wait any more.
+// undraw takes back the draws that a job has in the planner's view. It comes before the job is replaced or removed there.
 func (m *mirror) undraw(id sched.JobID) {
-	for _, d := range m.quotas.of[id] {
-		if known := m.quotas.known[d.Quota]; known.jobs > 1 {
+	for _, d := range m.view.Draws(id) {
+		known := m.quotas.known[d.Quota]
+		if known == nil { // The quota of an array is not counted here.
+			continue
+		}
+		if known.jobs > 1 {
 			known.jobs--
 			continue
 		}
 		delete(m.quotas.known, d.Quota)
 		m.view.RemoveQuota(d.Quota)
 	}
-	delete(m.quotas.of, id)
 }
 
 // fill tells the planner how much of each quota is in use.
@@ -184,7 +181,7 @@ func (m *mirror) weigh(v *fsm.View) time.Duration {
 			return weighEvery
 		}
 		turns--
-		m.job(v, j.Id)
+		m.jobRecord(v, j.Id, j)
 		w.after = j
 	}
 	w.after = nil

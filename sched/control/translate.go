@@ -64,12 +64,10 @@ func (m *mirror) follow(v *fsm.View) (rebuilt bool) {
 			continue
 		}
 		switch c.Kind {
-		case state.ChangeJob:
-			m.job(v, c.Job)
-			m.claim(v, c.Job)
-		case state.ChangeAttempt:
-			m.job(v, c.Job) // It may keep nodes.
-			m.claim(v, c.Job)
+		case state.ChangeJob, state.ChangeAttempt: // An attempt may keep nodes for its job.
+			j := v.Job(c.Job)
+			m.jobRecord(v, c.Job, j)
+			m.claimRecord(v, c.Job, j)
 		case state.ChangeNode:
 			regroup = m.node(v, c.Node) || regroup
 		case state.ChangeLedger:
@@ -137,13 +135,14 @@ func (m *mirror) readOn(v *fsm.View) {
 		return
 	}
 	left := sliceOfJobs
-	for j := range v.ActiveJobsFrom(m.unread) {
+	for j := range v.ScanActiveJobs(m.unread) {
 		if m.unread = j.Id; left == 0 {
 			return
 		}
 		left--
-		if m.job(v, j.Id); j.Status.Attempt > 0 {
-			m.claim(v, j.Id)
+		m.jobRecord(v, j.Id, j)
+		if j.Status.Attempt > 0 {
+			m.claimRecord(v, j.Id, j)
 		}
 	}
 	if m.unread, m.partial = 0, false; m.again {
@@ -236,8 +235,10 @@ func partitionOf(v *fsm.View, p *apiv1.Partition) sched.Partition {
 }
 
 // job takes in a job if it waits, or begins again.
-func (m *mirror) job(v *fsm.View, id uint32) {
-	j := v.Job(id)
+func (m *mirror) job(v *fsm.View, id uint32) { m.jobRecord(v, id, v.Job(id)) }
+
+// jobRecord is job for a caller that has the record, which may be borrowed from a scan; nil if the job was removed.
+func (m *mirror) jobRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 	if j != nil {
 		m.array(v, j)
 	}
@@ -325,13 +326,15 @@ func request(r *apiv1.ResourceRequest) sched.Request {
 }
 
 // claim takes in what the job's current attempt owns.
-func (m *mirror) claim(v *fsm.View, id uint32) {
+func (m *mirror) claim(v *fsm.View, id uint32) { m.claimRecord(v, id, v.Job(id)) }
+
+// claimRecord is claim for a caller that has the job's record; nil if the job was removed.
+func (m *mirror) claimRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 	lenders := m.lenders[id]
 	delete(m.lenders, id)
 	for lender := range lenders {
 		m.claim(v, lender)
 	}
-	j := v.Job(id)
 	var a *apiv1.Attempt
 	if j != nil && j.Status.Attempt > 0 {
 		a = v.Attempt(id, j.Status.Attempt)
