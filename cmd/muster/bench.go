@@ -25,7 +25,10 @@ const benchHelp = `Run benchmarks. Each starts its own local cluster, by default
 
 These take minutes and run only when named:
 
-  queue        950,000 pending jobs: submission rate compared with a short queue, one scheduling pass, memory
+  queue        --jobs pending jobs of 32 users: submission rate compared with a short queue, one scheduling pass, time
+               to the first placement after the leader is killed, and the controllers' peak memory
+  queue-distinct
+               the same with jobs that each have their own script, directory and resource request
   backup       --jobs held jobs: time of a backup under load, submission rate during it compared with before and
                after, and time of a restore until the restored controller answers
   steady       full load for --minutes; counts leader elections
@@ -83,7 +86,7 @@ func (a *app) benchCommand() *cobra.Command {
 	c.Flags().IntVar(&o.Clients, "clients", 256, "concurrent `clients` (submit, steady, backup)")
 	c.Flags().IntVar(&o.Seconds, "seconds", 5, "`seconds` per run (submit) or baseline (backup)")
 	c.Flags().IntVar(&o.Pending, "pending", 100_000, "number of pending `jobs` (list)")
-	c.Flags().IntVar(&o.Jobs, "jobs", 1_000_000, "number of job `records` (backup)")
+	c.Flags().IntVar(&o.Jobs, "jobs", 1_000_000, "number of job `records` (backup, queue)")
 	c.Flags().IntVar(&o.Minutes, "minutes", 10, "duration in `minutes` (steady)")
 	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared `nodes` (wide)")
 	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "number of `nodes` for the batch script (wide)")

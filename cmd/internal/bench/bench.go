@@ -28,7 +28,7 @@ type Options struct {
 	Seconds int
 	// Pending is how many jobs "list" puts in the queue; default 100,000.
 	Pending int
-	// Jobs is how many job records "backup" backs up and restores; default 1,000,000.
+	// Jobs is how many job records "backup" backs up and restores, and "queue" submits; default 1,000,000.
 	Jobs int
 	// Minutes is how long "steady" loads the cluster; default 10.
 	Minutes int
@@ -72,6 +72,7 @@ var benchmarks = []struct {
 	{"checkpoints", benchmark{measure: checkpoints, alone: true}},
 	{"plan", benchmark{measure: plan, alone: true, named: true}},
 	{"queue", benchmark{measure: queue, named: true}},
+	{"queue-distinct", benchmark{measure: queueOfDistinctJobs, named: true}},
 	{"backup", benchmark{measure: backupAndRestore, named: true}},
 	{"steady", benchmark{measure: steady, named: true}},
 	{"wide", benchmark{measure: wide, size: wideCluster, named: true}},
