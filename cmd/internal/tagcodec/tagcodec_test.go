@@ -1,6 +1,7 @@
 package tagcodec
 
 import (
+	"errors"
 	"math/rand/v2"
 	"reflect"
 	"strings"
@@ -69,10 +70,30 @@ func randomValue(rng *rand.Rand, field protoreflect.FieldDescriptor, newMessage 
 
 func checkDecoding(t *testing.T, kind protoreflect.MessageType, data []byte) {
 	t.Helper()
-	got, want := kind.New().Interface(), kind.New().Interface()
-	err, wantErr := Unmarshal(data, got), proto.Unmarshal(data, want)
-	if (err == nil) != (wantErr == nil) || (err == nil && !proto.Equal(got, want)) {
-		t.Fatalf("%x as %s: %v (%v), the library has %v (%v)", data, kind.Descriptor().Name(), got, err, want, wantErr)
+	want := kind.New().Interface()
+	wantErr := proto.Unmarshal(data, want)
+	for _, unmarshal := range []func([]byte, proto.Message) error{Unmarshal, UnmarshalShared} {
+		got := kind.New().Interface()
+		if err := unmarshal(data, got); (err == nil) != (wantErr == nil) || (err == nil && !proto.Equal(got, want)) {
+			t.Fatalf("%x as %s: %v (%v), the library has %v (%v)", data, kind.Descriptor().Name(), got, err, want, wantErr)
+		}
+	}
+}
+
+func TestEqualNeighboursAreSharedOnlyOnRequest(t *testing.T) {
+	job := func(name string) *apiv1.Job {
+		return &apiv1.Job{Spec: &apiv1.JobSpec{Name: name, Resources: &apiv1.ResourceRequest{Ntasks: 2}}}
+	}
+	data, _ := proto.Marshal(&apiv1.ListJobsResponse{Jobs: []*apiv1.Job{job("a"), job("a"), job("b")}})
+	var shared, separate apiv1.ListJobsResponse
+	if err := errors.Join(UnmarshalShared(data, &shared), Unmarshal(data, &separate)); err != nil {
+		t.Fatal(err)
+	}
+	if jobs := shared.Jobs; jobs[0].Spec != jobs[1].Spec || jobs[1].Spec.Resources != jobs[2].Spec.Resources || jobs[2].Spec.Name != "b" {
+		t.Errorf("equal parts are not shared: %v", jobs)
+	}
+	if separate.Jobs[0].Spec == separate.Jobs[1].Spec {
+		t.Error("Unmarshal shares a part")
 	}
 }
 

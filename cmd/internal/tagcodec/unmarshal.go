@@ -1,56 +1,93 @@
 package tagcodec
 
 import (
+	"bytes"
 	"reflect"
-	"slices"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
 
-// maxDecodedBytes is the size from which the library is faster, its preparation included. It also bounds the depth of recursion.
-const maxDecodedBytes = 16 << 10
+// maxDepth is the nesting from which the library decodes; it has its own bound.
+const maxDepth = 16
 
 // Unmarshal is proto.Unmarshal for a message that is empty.
 func Unmarshal(data []byte, message proto.Message) error {
-	if len(data) <= maxDecodedBytes && (decoder{}).decodeMessage(data, reflect.ValueOf(message).Elem()) {
-		return nil
-	}
-	return proto.Unmarshal(data, message) // resets the message first
+	return (&decoder{}).decode(data, reflect.ValueOf(message))
+}
+
+// UnmarshalShared is Unmarshal for a message that will only be read. Where a field has the same sub-message as at its previous
+// occurrence, both point to one copy. Neighbouring jobs of a listing mostly have the same owner and request.
+func UnmarshalShared(data []byte, message proto.Message) error {
+	return (&decoder{shares: true}).decode(data, reflect.ValueOf(message))
 }
 
 // decoder remembers the fields of the types that it has met. Its methods return false for what the library must decode.
-type decoder map[reflect.Type][]fieldTag
-
-// fieldsOf returns a tag for each struct field; the number is 0 where the codec does not handle the field.
-func (d decoder) fieldsOf(t reflect.Type) []fieldTag {
-	tags, known := d[t]
-	if !known {
-		tags = make([]fieldTag, t.NumField())
-		for i := range tags {
-			tags[i], _ = parseTag(t.Field(i))
-		}
-		d[t] = tags
-	}
-	return tags
+type decoder struct {
+	shares bool
+	depth  int
+	types  map[reflect.Type]fieldTable
 }
 
-func (d decoder) decodeMessage(data []byte, message reflect.Value) bool {
-	tags := d.fieldsOf(message.Type())
+// fieldTable has the fields that this codec handles, by number.
+type fieldTable map[protowire.Number]*field
+
+type field struct {
+	fieldTag
+	index int
+	// previous is the sub-message of the field's last occurrence, and previousData its encoding.
+	previous     reflect.Value
+	previousData []byte
+}
+
+func (d *decoder) fieldsOf(t reflect.Type) fieldTable {
+	if fields, known := d.types[t]; known {
+		return fields
+	}
+	fields := make(fieldTable, t.NumField())
+	for i := range t.NumField() {
+		if tag, ok := parseTag(t.Field(i)); ok {
+			fields[tag.number] = &field{fieldTag: tag, index: i}
+		}
+	}
+	if d.types == nil {
+		d.types = map[reflect.Type]fieldTable{}
+	}
+	d.types[t] = fields
+	return fields
+}
+
+// decode fills the empty message that pointer points to.
+func (d *decoder) decode(data []byte, pointer reflect.Value) error {
+	d.depth++
+	isDecoded := d.depth <= maxDepth && d.decodeFields(data, pointer.Elem())
+	d.depth--
+	if isDecoded {
+		return nil
+	}
+	return proto.Unmarshal(data, pointer.Interface().(proto.Message)) // resets the message first
+}
+
+func (d *decoder) decodeFields(data []byte, message reflect.Value) bool {
+	fields := d.fieldsOf(message.Type())
 	for len(data) > 0 {
 		number, wireType, tagSize := protowire.ConsumeTag(data)
-		i := slices.IndexFunc(tags, func(tag fieldTag) bool { return tag.number == number })
-		if tagSize < 0 || i < 0 {
+		f := fields[number]
+		if tagSize < 0 || f == nil {
 			return false
 		}
 		data = data[tagSize:]
 		size := -1
 		switch {
-		case wireType == protowire.VarintType && tags[i].isVarint:
-			size = decodeVarint(data, message.Field(i))
+		case wireType == protowire.VarintType && f.isVarint:
+			size = decodeVarint(data, message.Field(f.index))
 		case wireType == protowire.BytesType:
-			size = d.decodeDelimited(data, tags[i], message.Field(i))
+			var content []byte
+			content, size = protowire.ConsumeBytes(data)
+			if size >= 0 && !d.decodeDelimited(content, f, message.Field(f.index)) {
+				return false
+			}
 		}
 		if size < 0 {
 			return false
@@ -61,9 +98,9 @@ func (d decoder) decodeMessage(data []byte, message reflect.Value) bool {
 }
 
 // decodeVarint returns how many bytes it has read, or a negative number.
-func decodeVarint(data []byte, field reflect.Value) int {
+func decodeVarint(data []byte, target reflect.Value) int {
 	number, size := protowire.ConsumeVarint(data)
-	switch value := nextValue(field); {
+	switch value := nextValue(target); {
 	case value.CanInt():
 		value.SetInt(int64(number))
 	case value.CanUint():
@@ -74,22 +111,16 @@ func decodeVarint(data []byte, field reflect.Value) int {
 	return size
 }
 
-// decodeDelimited returns how many bytes it has read, or a negative number.
-func (d decoder) decodeDelimited(data []byte, tag fieldTag, field reflect.Value) int {
-	content, size := protowire.ConsumeBytes(data)
-	if size < 0 || !d.decodeContent(content, tag, field) {
-		return -1
+func (d *decoder) decodeDelimited(content []byte, f *field, target reflect.Value) bool {
+	switch {
+	case f.isVarint:
+		return target.Kind() == reflect.Slice && decodePacked(content, target)
+	case isMessage(target.Type()):
+		return d.decodeSubMessage(content, f, target)
 	}
-	return size
-}
-
-func (d decoder) decodeContent(content []byte, tag fieldTag, field reflect.Value) bool {
-	if tag.isVarint {
-		return field.Kind() == reflect.Slice && decodePacked(content, field)
-	}
-	switch value := nextValue(field); value.Kind() {
+	switch value := nextValue(target); value.Kind() {
 	case reflect.Struct:
-		return d.decodeMessage(content, value)
+		return d.decode(content, value.Addr()) == nil
 	case reflect.String:
 		value.SetString(string(content))
 		return utf8.Valid(content)
@@ -97,6 +128,22 @@ func (d decoder) decodeContent(content []byte, tag fieldTag, field reflect.Value
 		value.SetBytes(append([]byte{}, content...))
 		return true
 	}
+}
+
+func (d *decoder) decodeSubMessage(content []byte, f *field, target reflect.Value) bool {
+	if !target.IsNil() {
+		return false // two occurrences must be merged
+	}
+	isRepeat := d.shares && f.previous.IsValid() && bytes.Equal(content, f.previousData)
+	if !isRepeat {
+		message := reflect.New(target.Type().Elem())
+		if d.decode(content, message) != nil {
+			return false
+		}
+		f.previous, f.previousData = message, content
+	}
+	target.Set(f.previous)
+	return true
 }
 
 func decodePacked(content []byte, list reflect.Value) bool {
@@ -110,18 +157,18 @@ func decodePacked(content []byte, list reflect.Value) bool {
 	return true
 }
 
-// nextValue returns where the field's next value goes: a new element of a list, or what the field points to, or the field.
-func nextValue(field reflect.Value) reflect.Value {
-	if field.Kind() == reflect.Slice && !isBytes(field.Type()) {
-		field.Grow(1)
-		field.SetLen(field.Len() + 1)
-		field = field.Index(field.Len() - 1)
+// nextValue returns where a field's next value goes: a new element of a list, or what the field points to, or the field.
+func nextValue(target reflect.Value) reflect.Value {
+	if target.Kind() == reflect.Slice && !isBytes(target.Type()) {
+		target.Grow(1)
+		target.SetLen(target.Len() + 1)
+		target = target.Index(target.Len() - 1)
 	}
-	if field.Kind() != reflect.Pointer {
-		return field
+	if target.Kind() != reflect.Pointer {
+		return target
 	}
-	if field.IsNil() {
-		field.Set(reflect.New(field.Type().Elem()))
+	if target.IsNil() {
+		target.Set(reflect.New(target.Type().Elem()))
 	}
-	return field.Elem()
+	return target.Elem()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directcall"
 	"github.com/muster-hpc/muster/cmd/internal/tagcodec"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
@@ -72,7 +73,11 @@ func (c *call) Receive(response any) error {
 	if err != nil {
 		return c.warnOfUnknownOutcome(err)
 	}
-	if err := tagcodec.Unmarshal(message, response.(proto.Message)); err != nil {
+	unmarshal := tagcodec.Unmarshal
+	if c.request.Procedure == apiv1connect.JobServiceListJobsProcedure { // see session.Cluster
+		unmarshal = tagcodec.UnmarshalShared
+	}
+	if err := unmarshal(message, response.(proto.Message)); err != nil {
 		return fmt.Errorf("decode the response: %w", err)
 	}
 	return nil

@@ -29,7 +29,7 @@ import (
 
 // Cluster is the part of rpc/client.Client that commands need.
 type Cluster interface {
-	// Jobs is the job service.
+	// Jobs is the job service. The records of a listing may share their parts: clone a record before changing it.
 	Jobs() apiv1connect.JobServiceClient
 	// Cluster is the cluster service.
 	Cluster() apiv1connect.ClusterServiceClient

@@ -32,8 +32,8 @@ const (
 	stepsLong   = "%.15i %.8j %.9P %.8u %.9M %.9l %N"
 )
 
-// flushBytes is how much output is gathered before it is written.
-const flushBytes = 256 << 10
+// flushBytes is how much output is gathered before it is written: a little less than a pipe holds.
+const flushBytes = 60 << 10
 
 // query is what a command line asks for.
 type query struct {
@@ -356,7 +356,7 @@ func (q *query) write(to io.Writer, rows []*row) int {
 	if len(q.unknown) > 0 && len(q.layout.Columns) == 0 {
 		return 0
 	}
-	var out []byte
+	out := make([]byte, 0, 2*flushBytes)
 	if !q.options.Has("noheader") {
 		out = q.layout.AppendHeader(out)
 	}
