@@ -29,6 +29,7 @@ build: ## build every program into bin/
 	CGO_ENABLED=$(CC_FOUND) $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/muster-gpu
 	$(BUILD) -o bin/examples/ ./examples/train
 	@for c in $(SLURM); do ln -sfn ../muster-slurm bin/slurm/$$c; done
+	@ln -sfn ../muster-srun bin/slurm/srun
 
 PREFIX      ?= /usr/local
 DESTDIR     ?=

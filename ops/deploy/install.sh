@@ -43,6 +43,7 @@ install_programs() {
   for name in $("$muster" links --list); do
     ln -sfn ../../../bin/muster-slurm "$top/lib/muster/slurm/$name"
   done
+  ln -sfn ../../../bin/muster-srun "$top/lib/muster/slurm/srun"
   if grep -aq 'CGO_ENABLED=0' "$bin/muster-gpu"; then
     echo "warning: muster-gpu was built without a C compiler and cannot see GPUs; on GPU nodes install gcc and run make build" >&2
   fi
@@ -82,7 +83,7 @@ link_slurm_commands() {
 uninstall() {
   local path
   for path in "$top"/bin/*; do
-    if [[ -L $path && $(readlink "$path") =~ (^|/)muster-slurm$ ]]; then rm "$path"; fi
+    if [[ -L $path && $(readlink "$path") =~ (^|/)muster-(slurm|srun)$ ]]; then rm "$path"; fi
   done
   for path in "${programs[@]}"; do
     rm -f "$top/bin/$path" "$top/share/man/man1/$path.1.gz"

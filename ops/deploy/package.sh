@@ -120,6 +120,7 @@ build_slurm_package() {
     ln -s muster.1.gz "$tree/usr/share/man/man1/$name.1.gz"
     cp ops/deploy/files/slurm-completion.bash "$tree/usr/share/bash-completion/completions/$name"
   done
+  ln -sfn muster-srun "$tree/usr/bin/srun"
   if [[ $1 == deb ]]; then add_debian_files "$tree" muster-slurm; fi
   run_nfpm muster-slurm.yaml "$1" "$tree"
 }

@@ -9,8 +9,11 @@ import (
 	"strings"
 )
 
-// Program is the file that the links point to.
+// Program is the file that the links point to, except srun's.
 const Program = "muster-slurm"
+
+// srunProgram is where srun's link points. Program would hand srun over to it, which costs a second program start for each step.
+const srunProgram = "muster-srun"
 
 // Names are the commands of Program.
 var Names = []string{
@@ -38,9 +41,10 @@ func Find(binDir string) string {
 // Create makes the links in dir point to the Program in binDir. Unless replace is set, it changes nothing and returns ErrOccupied
 // if a name is taken by another file.
 func Create(dir, binDir string, replace bool) error {
-	program := filepath.Join(binDir, Program)
-	if _, err := os.Stat(program); err != nil {
-		return fmt.Errorf("install %s beside muster first: %w", Program, err)
+	for _, program := range []string{Program, srunProgram} {
+		if _, err := os.Stat(filepath.Join(binDir, program)); err != nil {
+			return fmt.Errorf("install %s beside muster first: %w", program, err)
+		}
 	}
 	if occupied := findOccupied(dir); len(occupied) > 0 && !replace {
 		return fmt.Errorf("%w in %s: %s", ErrOccupied, dir, strings.Join(occupied, ", "))
@@ -48,11 +52,14 @@ func Create(dir, binDir string, replace bool) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	target := program
-	if isSameFile(dir, binDir) {
-		target = Program // stays valid when the directory moves, as from DESTDIR
-	}
 	for _, name := range Names {
+		target := Program
+		if name == "srun" {
+			target = srunProgram
+		}
+		if !isSameFile(dir, binDir) { // otherwise the link stays valid when the directory moves, as from DESTDIR
+			target = filepath.Join(binDir, target)
+		}
 		if err := replaceLink(filepath.Join(dir, name), target); err != nil {
 			return err
 		}
@@ -88,7 +95,7 @@ func findOccupied(dir string) []string {
 // isOurs reports whether path is a link to a Program, even one that no longer exists.
 func isOurs(path string) bool {
 	target, err := os.Readlink(path)
-	return err == nil && filepath.Base(target) == Program
+	return err == nil && (filepath.Base(target) == Program || filepath.Base(target) == srunProgram)
 }
 
 func isSameFile(a, b string) bool {

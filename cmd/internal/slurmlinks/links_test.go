@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 )
 
 func must(t *testing.T, err error) {
@@ -22,20 +23,25 @@ func newBinDir(t *testing.T) string {
 	dir := filepath.Join(t.TempDir(), "bin")
 	must(t, os.Mkdir(dir, 0o755))
 	must(t, os.WriteFile(filepath.Join(dir, Program), nil, 0o755))
+	must(t, os.WriteFile(filepath.Join(dir, srunProgram), nil, 0o755))
 	return dir
 }
 
 func wantLinks(t *testing.T, dir, binDir string) {
 	t.Helper()
 	for _, name := range Names {
-		if !isSameFile(filepath.Join(dir, name), filepath.Join(binDir, Program)) {
+		program := Program
+		if name == "srun" {
+			program = srunProgram
+		}
+		if !isSameFile(filepath.Join(dir, name), filepath.Join(binDir, program)) {
 			t.Errorf("%s in %s does not lead to %s", name, dir, binDir)
 		}
 	}
 }
 
 func TestNamesAreTheCommandsOfTheProgram(t *testing.T) {
-	if !slices.Equal(Names, slurm.Names()) {
+	if !slices.Equal(Names, slurm.Names()) || !slices.Equal(Names, session.Names) {
 		t.Errorf("links %v, commands %v", Names, slurm.Names())
 	}
 }
