@@ -217,7 +217,9 @@ func TestAgentAndControllerAreApart(t *testing.T) {
 func TestSmallProgramsStaySmall(t *testing.T) {
 	heavy := map[string][]string{
 		"cmd/muster-supervisor": {"net/http", "connectrpc.com/connect/v2", "github.com/spf13/cobra", "go.opentelemetry.io/otel"},
-		"cmd/muster-slurm":      {"github.com/spf13/cobra", "go.opentelemetry.io/otel"},
+		"cmd/muster-srun":       {"github.com/spf13/cobra", "go.opentelemetry.io/otel"},
+		"cmd/muster-slurm": {"net/http", "crypto/tls", "crypto/rand", "google.golang.org/protobuf/encoding/protojson",
+			"github.com/muster-hpc/muster/proto/muster/node", "github.com/spf13/cobra", "go.opentelemetry.io/otel"},
 	}
 	all := packages(t)
 	for path, libraries := range heavy {
