@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -79,7 +80,7 @@ func (q jobQuery) isSmall(match *matcher) bool {
 	return true
 }
 
-// scanPage passes the jobs of the page to add, and returns the response without them.
+// scanPage lends the jobs of the page to add, and returns the response without them.
 func (q jobQuery) scanPage(match *matcher, add func(*apiv1.Job)) *apiv1.ListJobsResponse {
 	view := match.view
 	response := &apiv1.ListJobsResponse{}
@@ -113,7 +114,11 @@ func (q jobQuery) buildPage(match *matcher, info *apiv1.ReadInfo) *apiv1.ListJob
 	response := q.scanPage(match, func(job *apiv1.Job) {
 		if q.Brief {
 			job = new(briefJob).of(job)
+		} else {
+			job = state.CopyJob(job)
+			job.Spec = state.CopyJobSpec(job.Spec)
 		}
+		job.Status = state.CopyJobStatus(job.Status)
 		jobs = append(jobs, job)
 	})
 	response.Jobs = jobs
@@ -280,15 +285,15 @@ func set[T comparable](list []T) map[T]bool {
 }
 
 // candidates yields jobs by id, from an id on, among which all matches are: the named ones, the active ones if no other
-// state can match, or all.
+// state can match, or all. A job is valid only until the next one is yielded; see fsm.View.ScanJobs.
 func (m *matcher) candidates(from uint32) iter.Seq[*apiv1.Job] {
 	switch {
 	case len(m.ids) > 0 || len(m.elements) > 0:
 		return m.records(from)
 	case m.onlyActive():
-		return m.view.ActiveJobsFrom(from)
+		return m.view.ScanActiveJobs(from)
 	}
-	return m.view.Jobs(from)
+	return m.view.ScanJobs(from)
 }
 
 func (m *matcher) onlyActive() bool {
@@ -298,8 +303,8 @@ func (m *matcher) onlyActive() bool {
 	if m.states == nil {
 		return false
 	}
-	for state := range m.states {
-		if fsm.Ended(state) {
+	for wanted := range m.states {
+		if fsm.Ended(wanted) {
 			return false
 		}
 	}

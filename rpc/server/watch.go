@@ -90,7 +90,7 @@ func (w *watch) present(view *fsm.View) error {
 		if !match.job(job) {
 			continue
 		}
-		message.Jobs = append(message.Jobs, job)
+		message.Jobs = append(message.Jobs, view.Job(job.Id))
 		message.Steps = append(message.Steps, runningSteps(view, job)...)
 		if len(message.Jobs)+len(message.Steps) >= watchBatch {
 			if err := w.send(message); err != nil {

@@ -260,6 +260,7 @@ func (q *queueRun) measureTakeover(ctx context.Context) error {
 	q.add("election_to_first_placement", "ms", 2000, false, []float64{milliseconds(placed.Sub(elected))})
 	q.tell("kill_to_first_placement", "ms", milliseconds(placed.Sub(killed)))
 
+	q.say("first placement %v after the election; restarting %s", placed.Sub(elected).Round(time.Millisecond), old.Leader)
 	restarted := time.Now()
 	if err := q.restartController(ctx, old.Leader); err != nil {
 		return err
