@@ -3,6 +3,7 @@ package replica
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func TestReadsOfALogAtRestWriteNothing(t *testing.T) {
@@ -56,6 +57,42 @@ func TestALeaderWithoutFollowersAnswersNoRead(t *testing.T) {
 		}
 		if index, err := leader.ReadIndex(t.Context()); err == nil {
 			t.Errorf("the leader has answered with index %d", index)
+		}
+	})
+}
+
+func TestHeartbeatsOfAnOldTermConfirmNoRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		defer w.close()
+		old := leaderOf(t, w.up()...)
+		if _, err := old.ReadIndex(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		propose(t, "first", old)
+		agree(t, w.up()...)
+		var successor *member
+		for _, m := range w.up() {
+			if m != old {
+				successor = m
+				w.net.Cut(old.ID(), m.ID())
+				w.net.Cut(m.ID(), old.ID())
+			}
+		}
+		if err := w.net.CallElection(successor.ID()); err != nil {
+			t.Fatal(err)
+		}
+		for !successor.Leader().IsSelf {
+			time.Sleep(time.Millisecond)
+		}
+		propose(t, "second", successor)
+		synctest.Wait()
+		if !old.Leader().IsSelf {
+			t.Fatal("the old leader has stepped down too early for this test")
+		}
+		w.net.Heal() // the read's heartbeats are the first messages that arrive
+		if index, err := old.ReadIndex(t.Context()); err == nil {
+			t.Errorf("the deposed leader has answered with index %d", index)
 		}
 	})
 }
