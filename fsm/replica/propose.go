@@ -43,7 +43,7 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if size := entrySize(len(data)); size > maxEntryBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, and an entry can have at most %d; upload large contents in chunks", ErrTooLarge, size, maxEntryBytes)
 	}
-	p := &proposal{data: data, launches: launches(cmd), done: make(chan outcome, 1)}
+	p := &proposal{data: data, launches: launches(cmd), canWait: canWait(cmd), done: make(chan outcome, 1)}
 	if err := m.queue.put(p); err != nil {
 		return nil, err
 	}
@@ -70,6 +70,16 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 func launches(cmd *logv1.Command) bool {
 	switch cmd.Op.(type) {
 	case *logv1.Command_Place, *logv1.Command_StartAttempt, *logv1.Command_CreateStep, *logv1.Command_StartStep:
+		return true
+	}
+	return false
+}
+
+// canWait tells whether a command may wait for the entry in flight instead of taking the second lane. An entry costs every member two
+// fsyncs. The reports of a job's nodes arrive within moments of each other, and the lane stays free for a user's request.
+func canWait(cmd *logv1.Command) bool {
+	switch cmd.Op.(type) {
+	case *logv1.Command_ReportTasks, *logv1.Command_Tick, *logv1.Command_ExplainJobs:
 		return true
 	}
 	return false
@@ -129,6 +139,7 @@ type outcome struct {
 type proposal struct {
 	data     []byte
 	launches bool
+	canWait  bool
 	done     chan outcome // capacity 1; written once
 	state    atomic.Int32
 }
@@ -141,6 +152,8 @@ type queue struct {
 	mu    sync.Mutex
 	items []*proposal
 	bytes int
+	// inFlight counts the entries between beginEntry and endEntry.
+	inFlight int
 }
 
 func newQueue(commands, bytes int) *queue {
@@ -168,10 +181,36 @@ func (q *queue) signal() {
 	}
 }
 
+// beginEntry is take, unless another entry is in flight and all commands can wait for it. endEntry must follow if it returns any.
+func (q *queue) beginEntry() []*proposal {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	fillsAnEntry := len(q.items) >= maxEntryCommands || q.bytes >= maxEntryBytes
+	isUrgent := func(p *proposal) bool { return !p.canWait }
+	if q.inFlight > 0 && !fillsAnEntry && !slices.ContainsFunc(q.items, isUrgent) {
+		return nil // The other lane looks at the queue when its entry is done.
+	}
+	batch := q.takeLocked()
+	if len(batch) > 0 {
+		q.inFlight++
+	}
+	return batch
+}
+
+func (q *queue) endEntry() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.inFlight--
+}
+
 // take returns the commands for the next entry; none if none wait.
 func (q *queue) take() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	return q.takeLocked()
+}
+
+func (q *queue) takeLocked() []*proposal {
 	var out []*proposal
 	size, n := 0, 0
 	for _, p := range q.items {
@@ -196,13 +235,15 @@ func (q *queue) take() []*proposal {
 // while further commands gather for the next one.
 func (m *Member[V]) writeEntries() {
 	for {
-		if batch := m.queue.take(); len(batch) > 0 {
+		if batch := m.queue.beginEntry(); len(batch) > 0 {
 			m.writeEntry(batch)
+			m.queue.endEntry()
 			runtime.Gosched() // those who were answered may have more: it goes into the same entry
 			continue
 		}
 		select {
 		case <-m.queue.wake:
+			runtime.Gosched() // commands that are proposed side by side go into one entry
 		case <-m.stop:
 			for batch := m.queue.take(); len(batch) > 0; batch = m.queue.take() {
 				answer(batch, nil, ErrClosed)
