@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/muster-hpc/muster/ops/atomicfile"
@@ -46,12 +47,20 @@ func ErrFile(rank uint32) string { return "err." + strconv.FormatUint(uint64(ran
 // BootID returns the kernel's boot id. It is what StepPlan.boot_id must contain for the plan's deadline to hold, also
 // on nodes whose boot id is declared: a supervisor only knows the kernel's.
 func BootID() (string, error) {
+	if id := knownBootID.Load(); id != nil {
+		return *id, nil
+	}
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return "", fmt.Errorf("reading the boot id: %w", err)
 	}
-	return strings.TrimSpace(string(b)), nil
+	id := strings.TrimSpace(string(b))
+	knownBootID.Store(&id)
+	return id, nil
 }
+
+// knownBootID saves reading again what cannot change while the process lives.
+var knownBootID atomic.Pointer[string]
 
 // BootNow returns CLOCK_BOOTTIME in nanoseconds: the clock of all deadlines. It runs while the machine sleeps.
 func BootNow() int64 {
@@ -112,7 +121,8 @@ const (
 	exitBytes = 128
 )
 
-// WriteResult puts a final state on disk: when it returns nil the state survives a crash of the machine.
+// WriteResult puts a final state on disk: when it returns nil the state survives the end of any process. After a crash of the
+// machine the result is complete or absent. Its name need not be durable: the agent's journal is, before the end is reported.
 func WriteResult(dir string, state *supervisorv1.StepState) error {
 	return writeMessage(filepath.Join(dir, ResultFile), state)
 }
@@ -124,7 +134,7 @@ func writePlan(dir string, plan *supervisorv1.StepPlan) error {
 	if err != nil {
 		return fmt.Errorf("encoding %s: %w", path, err)
 	}
-	return atomicfile.Write(path, b, 0o600)
+	return os.WriteFile(path, b, 0o600) // Nobody reads it before the supervisor starts, and nothing runs without the whole of it.
 }
 
 func readMessage(path string, m proto.Message) error {
@@ -143,7 +153,7 @@ func writeMessage(path string, m proto.Message) error {
 	if err != nil {
 		return fmt.Errorf("encoding %s: %w", path, err)
 	}
-	return writeDurable(path, b)
+	return writeComplete(path, b)
 }
 
 // temporary is the name under which a file is written before it takes its place.
@@ -152,10 +162,10 @@ func temporary(path string) string {
 	return filepath.Join(dir, "."+name+".new")
 }
 
-// writeDurable replaces a file: contents to a temporary file, fsync, rename, fsync of the directory. The file is
+// writeComplete replaces a file: contents to a temporary file, fsync, rename. The file is
 // readable by its owner only whatever the umask. Space that the temporary file has already is used: it is cut to size at
 // the end. atomicfile.WriteDurable cannot do this: it makes a new file, which fails on a full disk.
-func writeDurable(path string, b []byte) (err error) {
+func writeComplete(path string, b []byte) (err error) {
 	f, err := os.OpenFile(temporary(path), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
@@ -163,9 +173,6 @@ func writeDurable(path string, b []byte) (err error) {
 	err = errors.Join(f.Chmod(0o600), writeAll(f, b), f.Truncate(int64(len(b))), f.Sync())
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(temporary(path), path)
-	}
-	if err == nil {
-		err = SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/node/run"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -173,10 +174,12 @@ type conn struct {
 	gone   chan struct{}
 	once   sync.Once
 
-	mu        sync.Mutex
-	answers   []*supervisorv1.Event
-	watching  bool
-	news      *supervisorv1.StepState // not told yet; a newer one replaces it
+	mu       sync.Mutex
+	answers  []*supervisorv1.Event
+	watching bool
+	news     *supervisorv1.StepState // not told yet; a newer one replaces it
+	// latest is the newest state that was queued, as news or with an answer.
+	latest    *supervisorv1.StepState
 	finishing bool
 }
 
@@ -254,15 +257,18 @@ func (c *conn) update(f func()) {
 
 // answer queues the answer to a request. There is room: requests hold tokens.
 func (c *conn) answer(e *supervisorv1.Event) {
-	c.update(func() { c.answers = append(c.answers, e) })
+	c.update(func() {
+		c.answers = append(c.answers, e)
+		c.news, c.latest = nil, e.GetState() // The answer has a newer state than any news that waits.
+	})
 }
 
 func (c *conn) watch() { c.update(func() { c.watching = true }) }
 
 func (c *conn) tell(state *supervisorv1.StepState) {
 	c.update(func() {
-		if c.watching {
-			c.news = state
+		if c.watching && !proto.Equal(state, c.latest) {
+			c.news, c.latest = state, state
 		}
 	})
 }

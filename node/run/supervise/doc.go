@@ -2,7 +2,7 @@
 // once, passes signals and input, measures the time limit, holds the lease deadline, reaps everything, and puts the
 // outcome on disk. Its files and protocol are described in package node/run and in muster.supervisor.v1.
 //
-// One goroutine, bound to the process's main thread, owns all state (supervisor.loop). Everything that may block on
+// One goroutine owns all state (supervisor.loop), and forks through the process's main thread. Everything that may block on
 // somebody else runs beside it and reports through a channel: preparing (file systems of the user), connections, writing
 // to stdin pipes, spooling, notices in the user's output. Only the two fsyncs of "started" and "result" happen in the loop: at those
 // times no process of the step exists.

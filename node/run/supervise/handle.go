@@ -121,7 +121,7 @@ func (s *supervisor) start(order *supervisorv1.Start) (refusal string) {
 	return ""
 }
 
-// execute starts all tasks, from this thread.
+// execute starts all tasks.
 func (s *supervisor) execute(order *supervisorv1.Start) {
 	unprotect(s.log)
 	s.mpi.begin()

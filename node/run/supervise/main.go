@@ -61,7 +61,8 @@ func Run(dir string, c Config) error {
 	if s.server, err = serve(socket, c.Log); err != nil {
 		return err
 	}
-	err = s.loop()
+	s.main = make(mainThread)
+	err = s.main.serve(s.loop)
 	s.server.close()
 	return err
 }

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// collectAbove is the garbage that a supervisor may carry into its next step. The collector is off during steps.
-	collectAbove = 1 << 20
-	// maxReusedHeap makes a supervisor exit whose heap has grown, for example with the address book of a large MPI step.
-	maxReusedHeap = 8 << 20
+	// stepsPerCollection keeps the garbage near 1 MiB. The collector is off during steps.
+	stepsPerCollection = 12
+	// maxPrivateBytes makes a supervisor exit that has grown, for example with the address book of a large MPI step.
+	maxPrivateBytes = 10 << 20
 	// exitYields is how often goroutines that were told to end get the processor before they count as left over.
 	exitYields = 8
 )
@@ -33,7 +33,7 @@ func Serve(args []string, c Config) error {
 	if err != nil {
 		return err
 	}
-	for {
+	for steps := 1; ; steps++ {
 		c.Handed, err = awaitStep(args[1])
 		if c.Handed == nil {
 			return err
@@ -50,6 +50,9 @@ func Serve(args []string, c Config) error {
 		}
 		if !run.OfferReuse() {
 			return nil
+		}
+		if steps%stepsPerCollection == 0 {
+			runtime.GC()
 		}
 	}
 }
@@ -100,13 +103,8 @@ func (idle *idleState) checkNothingLeft() error {
 	if open := countDescriptors(); open < 0 || open != idle.descriptors {
 		return fmt.Errorf("%d descriptors are open instead of %d", open, idle.descriptors)
 	}
-	var memory runtime.MemStats
-	runtime.ReadMemStats(&memory)
-	if memory.HeapSys > maxReusedHeap {
-		return fmt.Errorf("the heap has grown to %d bytes", memory.HeapSys)
-	}
-	if memory.HeapAlloc > collectAbove {
-		runtime.GC()
+	if size := privateBytes(); size > maxPrivateBytes {
+		return fmt.Errorf("the process has grown to %d bytes", size)
 	}
 	return nil
 }
@@ -138,4 +136,14 @@ func countDescriptors() int {
 		return -1
 	}
 	return len(entries)
+}
+
+// privateBytes returns the resident memory of the process that no file backs; 0 if it is unknown.
+func privateBytes() int {
+	data, _ := os.ReadFile("/proc/self/statm")
+	var total, resident, shared int
+	if _, err := fmt.Sscan(string(data), &total, &resident, &shared); err != nil {
+		return 0
+	}
+	return (resident - shared) * os.Getpagesize()
 }

@@ -58,7 +58,7 @@ func adjust(plan *supervisorv1.StepPlan, pid int) error {
 	return nil
 }
 
-// stage starts a stage, from the loop's thread, whose death kills it. The error is one of the node.
+// stage starts a stage, from the main thread, whose death kills it. The error is one of the node.
 func (t *task) stage(plan *supervisorv1.StepPlan, p *prepared, i int, e execution) (*staged, int, error) {
 	order := &stage.Plan{
 		Parent: os.Getpid(), Namespace: p.namespace != nil, CPUs: e.cpus,

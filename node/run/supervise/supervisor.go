@@ -50,6 +50,7 @@ type supervisor struct {
 	times  Times
 	write  func(dir string, state *supervisorv1.StepState) error
 	plan   *supervisorv1.StepPlan
+	main   mainThread
 	server *server
 	alarm  *alarm
 	tree   tree

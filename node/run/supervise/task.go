@@ -66,7 +66,7 @@ type execution struct {
 	told bool
 }
 
-// launch starts a task's first process from the loop's thread, whose death kills it. An error is the user's, as a shell would see it,
+// launch starts a task's first process from the main thread, whose death kills it. An error is the user's, as a shell would see it,
 // and becomes the task's exit. With a stage it is not certain yet whether the task is executed.
 func (s *supervisor) launch(i int) *staged {
 	t, ready := s.tasks[i], s.ready.tasks[i]
@@ -92,7 +92,12 @@ func (s *supervisor) launch(i int) *staged {
 }
 
 // fork executes on the CPUs of a task, as the user: through a stage, if one is needed.
-func (s *supervisor) fork(t *task, i int, e execution) (*staged, int, error) {
+func (s *supervisor) fork(t *task, i int, e execution) (stage *staged, pid int, err error) {
+	s.main.call(func() { stage, pid, err = s.forkFromThisThread(t, i, e) })
+	return stage, pid, err
+}
+
+func (s *supervisor) forkFromThisThread(t *task, i int, e execution) (*staged, int, error) {
 	if s.cpus == nil {
 		s.cpus = newBinding()
 	}

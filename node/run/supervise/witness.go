@@ -71,10 +71,12 @@ func (s *supervisor) askWitness(now bootTime) error {
 		return fmt.Errorf("starting the witness: %w", err)
 	}
 	defer write.Close()
-	pid, err := syscall.ForkExec(plan.GetCommand()[0], plan.GetCommand(), &syscall.ProcAttr{
+	attr := &syscall.ProcAttr{
 		Dir: "/", Env: []string{"PATH=/usr/local/bin:/usr/bin:/bin"}, Files: []uintptr{null.Fd(), write.Fd(), 2},
 		Sys: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL},
-	})
+	}
+	var pid int
+	s.main.call(func() { pid, err = syscall.ForkExec(plan.GetCommand()[0], plan.GetCommand(), attr) })
 	if err != nil {
 		return errors.Join(fmt.Errorf("starting the witness %s: %w", plan.GetCommand()[0], err), read.Close())
 	}
