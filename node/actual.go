@@ -14,10 +14,7 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 	for _, order := range a.control.desired {
 		orders[keyOf(order.GetJob().GetId(), order.GetFence())] = order
 	}
-	for key, at := range a.attempts {
-		if at.record.GetReaped() && at.record.GetAcknowledged() {
-			continue
-		}
+	for key, at := range a.openAttempts() {
 		actual := &nodev1.ActualAttempt{
 			JobId: key.job, Fence: at.record.GetFence(), State: at.state(orders[key]), Address: a.cfg.Spec.GetTaskAddress(),
 		}

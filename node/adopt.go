@@ -35,7 +35,7 @@ func (a *Agent) load() error {
 			}
 			continue
 		}
-		a.attempts[keyOf(record.GetJobId(), record.GetFence())] = &attempt{record: record, steps: make(map[uint32]*step)}
+		a.addAttempt(keyOf(record.GetJobId(), record.GetFence()), &attempt{record: record, steps: make(map[uint32]*step)})
 	}
 	dirs, err := os.ReadDir(stepsDir(a.cfg.Dir))
 	if err != nil {
@@ -90,7 +90,7 @@ func (a *Agent) loadStep(dir string) error {
 		at = &attempt{steps: make(map[uint32]*step), record: &nodev1.AttemptRecord{
 			JobId: key.job, Fence: order.GetFence(), BootId: record.GetBootId(), Owner: order.GetJob().GetOwner(),
 		}}
-		a.attempts[key] = at
+		a.addAttempt(key, at)
 	}
 	s := newStep(key, record, dir)
 	s.adopted = true

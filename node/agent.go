@@ -144,8 +144,10 @@ type Agent struct {
 	// wg counts the goroutines that Run waits for.
 	wg sync.WaitGroup
 
-	mu       sync.Mutex
+	mu sync.Mutex
+	// attempts is changed by addAttempt and removeAttempt, which keep index.
 	attempts map[attemptKey]*attempt
+	index    attemptIndex
 	control  control
 	rollback rollback
 	restore  restoreState
@@ -157,6 +159,8 @@ type Agent struct {
 	highest uint32
 	// changed is closed and replaced whenever something that readers may wait for has changed.
 	changed chan struct{}
+	// touchedAt is when work on the node began or progressed last, on the boot-time clock.
+	touchedAt time.Duration
 	// stopped is set when Run has ended. Timers then do nothing.
 	stopped bool
 }
@@ -340,6 +344,7 @@ func (a *Agent) stopTimers() {
 // touch tells readers and the loop that reconciles that something on the node has changed. The controllers learn of it
 // with the next Sync: readiness and reports are all that they wait for (announce). a.mu must be held.
 func (a *Agent) touch() {
+	a.touchedAt = a.boot()
 	a.show()
 	a.busyNow()
 	a.work.Notify()

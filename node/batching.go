@@ -2,12 +2,12 @@ package node
 
 import "time"
 
-// How long after an action its result is worth waiting for with a Sync; see package contact.
+// A Sync waits for work on the node while that work keeps producing results; see package contact.
 const (
-	// actionWindow is for preparing, starting and cleaning up. What takes longer waits for a prolog, an epilog or a file system.
-	actionWindow = 100 * time.Millisecond
-	// shortTaskWindow is for the end of tasks that were just executed.
-	shortTaskWindow = 20 * time.Millisecond
+	// quietGap is the silence after which the work is taken to wait for something slow: a prolog, a file system, the user's program.
+	quietGap = 25 * time.Millisecond
+	// actionWindow is how long after an order its work is waited for at all.
+	actionWindow = 500 * time.Millisecond
 )
 
 // newsExpectedFor returns how much longer work on the node is likely to produce something that the controllers wait for.
@@ -15,36 +15,28 @@ func (a *Agent) newsExpectedFor() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.control.hasNewOrders {
-		return actionWindow // the work loop is about to look at them
+		return quietGap // the work loop is about to look at them
 	}
-	var until time.Duration
-	for _, order := range a.control.desired {
-		if at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]; at != nil {
-			until = max(until, at.newsExpectedUntil())
+	now := a.boot()
+	for _, at := range a.openAttempts() {
+		if at.hasWorkOrderedAfter(now - actionWindow) {
+			return max(0, a.touchedAt+quietGap-now)
 		}
 	}
-	return max(0, until-a.boot())
+	return 0
 }
 
-// newsExpectedUntil is on the boot-time clock; 0 if the attempt has no work under way. Agent.mu is held.
-func (at *attempt) newsExpectedUntil() time.Duration {
+// hasWorkOrderedAfter reports whether the attempt is being cleaned up, or a step is being prepared or run, by an order that the agent
+// carried out after a time on the boot-time clock. Agent.mu is held.
+func (at *attempt) hasWorkOrderedAfter(since time.Duration) bool {
 	if at.reaping {
-		return at.reapingSince + actionWindow
+		return at.reapingSince > since
 	}
-	var until time.Duration
 	for _, s := range at.steps {
-		until = max(until, s.newsExpectedUntil())
+		waitsForControllers := s.reported || s.phase == PhasePrepared || s.failure != nil
+		if !waitsForControllers && s.orderedAt > since {
+			return true
+		}
 	}
-	return until
-}
-
-func (s *step) newsExpectedUntil() time.Duration {
-	switch {
-	case s.reported, s.phase == PhasePrepared, s.failure != nil:
-		return 0
-	case s.phase == PhaseRunning:
-		return s.orderedAt + shortTaskWindow
-	default:
-		return s.orderedAt + actionWindow
-	}
+	return false
 }

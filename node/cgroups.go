@@ -80,8 +80,8 @@ func (a *Agent) quarantine(at *attempt, survivors []cgroup.Process) bool {
 func (a *Agent) hasOtherPlacement(at *attempt) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for key, other := range a.attempts {
-		sameAttempt := key.job == at.record.GetJobId() && key.attempt == at.record.GetFence().GetAttempt()
+	for key, other := range a.index.byJob[at.record.GetJobId()] {
+		sameAttempt := key.attempt == at.record.GetFence().GetAttempt()
 		if sameAttempt && other != at && !other.record.GetReaped() {
 			return true
 		}

@@ -64,6 +64,7 @@ func newAgent(cfg Config) *Agent {
 		news:        wake.NewSignal(),
 		reconciled:  wake.NewSignal(),
 		attempts:    make(map[attemptKey]*attempt),
+		index:       newAttemptIndex(),
 		changed:     make(chan struct{}),
 	}
 	if a.boot == nil {

@@ -13,7 +13,7 @@ import (
 // busyNow tells the checks for idle nodes whether there is work. a.mu is held.
 func (a *Agent) busyNow() {
 	busy := false
-	for _, at := range a.attempts {
+	for _, at := range a.openAttempts() {
 		busy = busy || !at.record.GetReaped() && !a.ofEarlierBoot(at) && !a.settledAttempt(at)
 	}
 	a.health.site.Busy(busy)

@@ -78,6 +78,7 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt) {
 	at.report, at.reaping, at.ended = id, false, true
 	at.record.Reaped, at.record.ReapedTime = true, timestamppb.Now()
 	at.record.Acknowledged = !a.journal.IsWaiting(id) // the controllers may have been faster
+	a.reopenAttempt(at)
 	a.forgetRecovery(at)
 	a.records.saveAttempt(at)
 	a.announce()

@@ -132,7 +132,7 @@ func (a *Agent) forget(item finishedItem) {
 		return
 	}
 	a.highest = max(a.highest, item.key.job)
-	delete(a.attempts, item.key)
+	a.removeAttempt(item.key)
 }
 
 // disownSharedDirs keeps a sweep from removing step directories that a later incarnation or placement has taken over: their names

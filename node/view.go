@@ -60,8 +60,8 @@ var ErrStepOver = errors.New("the step has ended")
 // find returns the step under the highest fence; attempt 0 means the latest that has it. a.mu is held.
 func (a *Agent) find(job, attempt, step uint32) *located {
 	var best *located
-	for key, at := range a.attempts {
-		if key.job != job || attempt != 0 && key.attempt != attempt {
+	for key, at := range a.index.byJob[job] {
+		if attempt != 0 && key.attempt != attempt {
 			continue
 		}
 		s := at.steps[step]

@@ -62,7 +62,7 @@ func (a *Agent) local() Local {
 	now := a.boot()
 	l.Keeper = a.isKeeper()
 	l.Lapsed = !l.Leased && a.lease.WasGranted()
-	for key, at := range a.attempts {
+	for key, at := range a.openAttemptsAndThoseOf(spoken) {
 		beforeRollback := a.isBeforeRollback(key)
 		switch {
 		case beforeRollback && at.record.GetReaped() && !ordered[key]:
@@ -111,6 +111,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 	case ActionStart:
 		s := at.steps[action.Step]
 		s.phase, s.orderedAt = PhaseStarting, a.boot()
+		a.touchedAt = s.orderedAt
 		s.start = startOf(action)
 		a.noteSuspendedBefore(s, action.Order)
 		s.kick.Notify()
@@ -139,6 +140,7 @@ func (a *Agent) carryOut(ctx context.Context, action Action) {
 	case ActionReap:
 		at.reaping, at.ended = true, true
 		at.reapingSince = a.boot()
+		a.touchedAt = at.reapingSince
 		a.progress.Forget(attemptFile(at.record))
 		stop := at.stopVetting
 		a.wg.Go(func() {
@@ -167,7 +169,7 @@ func (a *Agent) admit(key attemptKey, order *nodev1.DesiredAttempt) {
 		},
 		steps: make(map[uint32]*step), admitted: order,
 	}
-	a.attempts[key] = at
+	a.addAttempt(key, at)
 	a.handover.WorkArrived()
 	a.records.saveAttempt(at)
 	a.touch()

@@ -12,7 +12,7 @@ const (
 	// batchDelay is the least time between two Syncs, if the second is caused by a local change.
 	batchDelay = 3 * time.Millisecond
 	// maxBatchWait bounds the wait, and with it the delay of an order or a report on a node that launches without a pause.
-	maxBatchWait = 80 * time.Millisecond
+	maxBatchWait = 250 * time.Millisecond
 	// maxReportWait bounds the wait for the answer to a Sync with reports, which comes once they are committed. A Sync that
 	// overtook it would put the reports into the log again, just when the controllers are slow.
 	maxReportWait = 400 * time.Millisecond
