@@ -79,7 +79,7 @@ func launches(cmd *logv1.Command) bool {
 // fsyncs. The reports of a job's nodes arrive within moments of each other, and the lane stays free for a user's request.
 func canWait(cmd *logv1.Command) bool {
 	switch cmd.Op.(type) {
-	case *logv1.Command_ReportTasks, *logv1.Command_Tick, *logv1.Command_ExplainJobs:
+	case *logv1.Command_ReportTasks, *logv1.Command_ExplainJobs:
 		return true
 	}
 	return false
