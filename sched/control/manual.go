@@ -99,6 +99,15 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	return nil
 }
 
+// Preload takes in a state without planning, as Control.Standby does on a follower. It comes before the first Plan.
+func (m *Manual) Preload(v *fsm.View) {
+	mirror := &m.plans.mirror
+	mirror.follow(v)
+	for mirror.unread != 0 {
+		mirror.readOn(v)
+	}
+}
+
 // Reading reports whether there are waiting jobs that the next Plan has yet to take in.
 func (m *Manual) Reading() bool { return m.plans.mirror.unread != 0 }
 

@@ -75,6 +75,13 @@ func plan(ctx context.Context, r *run) error {
 	longest, all = p.reading(p.elect)
 	r.tell("1000000_new_leader_longest", "CPU ms", longest)
 	r.tell("1000000_new_leader_in_all", "CPU ms", all)
+	// The rows above are those of a controller that has just started. One that followed has the queue loaded.
+	_, all = p.reading(func() {
+		p.elect()
+		p.leader.Preload(p.machine.Publish())
+		p.end()
+	})
+	r.add("1000000_standby_first_pass", "CPU ms", 2000, false, []float64{all})
 	return p.err
 }
 
