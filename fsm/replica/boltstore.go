@@ -56,6 +56,8 @@ type boltStore struct {
 	writes  writeClock
 	logMu   sync.Mutex // one writer of the log's ends at a time
 	termMu  sync.Mutex // one writer of the stable store at a time
+	txMu    sync.Mutex // held during every write transaction; guards prefill
+	prefill prefiller
 
 	mu sync.RWMutex // guards what follows
 	logEnds
@@ -90,7 +92,7 @@ func createBolt(path, id string) error {
 
 // openBolt opens a store that the child process has found to be sound.
 func openBolt(path string, sp *space, leading func() bool, onFail func(error)) (*boltStore, error) {
-	s := &boltStore{path: path, space: sp, leading: leading, onFail: onFail, aborted: make(chan struct{})}
+	s := &boltStore{path: path, space: sp, leading: leading, onFail: onFail, aborted: make(chan struct{}), prefill: prefiller{path: path}}
 	s.abort = sync.OnceFunc(func() { close(s.aborted) })
 	s.cache.init()
 	err := guard(func() (err error) {
@@ -264,6 +266,8 @@ func (s *boltStore) write(what string, f func() error) error {
 					return err
 				}
 			}
+			s.txMu.Lock()
+			defer s.txMu.Unlock()
 			return f()
 		})
 		switch {
@@ -372,7 +376,13 @@ func (s *boltStore) StoreLogs(logs []*raft.Log) error {
 		records = append(records, r)
 	}
 	records = append(records, sealEnds(next))
-	if err := s.write("log entries", func() error { return s.db.StoreLogs(records) }); err != nil {
+	err := s.write("log entries", func() error {
+		if !s.space.full.Load() {
+			s.prefill.prepareFor(logs)
+		}
+		return s.db.StoreLogs(records)
+	})
+	if err != nil {
 		return err
 	}
 	s.mu.Lock()
