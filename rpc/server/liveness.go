@@ -35,8 +35,9 @@ const (
 )
 
 type queuedBeat struct {
-	beat    *peerv1.Beat
-	session *session
+	beat     *peerv1.Beat
+	session  *session
+	received time.Time
 }
 
 // add queues the beat of a Sync.
@@ -56,9 +57,9 @@ func (b *livenessBatcher) add(request *nodev1.SyncRequest, session *session) {
 		b.byNode = map[uint32]*queuedBeat{}
 	}
 	if waiting := b.byNode[beat.Node]; waiting != nil && (waiting.session != session || waiting.beat.Sequence < beat.Sequence) {
-		waiting.beat, waiting.session = beat, session
+		*waiting = queuedBeat{beat, session, time.Now()}
 	} else if waiting == nil {
-		queued := &queuedBeat{beat, session}
+		queued := &queuedBeat{beat, session, time.Now()}
 		b.byNode[beat.Node] = queued
 		b.queue = append(b.queue, queued)
 	}
@@ -162,7 +163,7 @@ func (s *Server) reportLiveness(batch []*queuedBeat) {
 	refused := set(response.Refused)
 	for _, queued := range batch {
 		if !refused[queued.beat.Node] {
-			queued.session.grant(queued.beat.Sequence)
+			queued.session.grant(grantedSync{queued.beat.Sequence, queued.received})
 		}
 	}
 }

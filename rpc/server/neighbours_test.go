@@ -68,7 +68,7 @@ func TestAnAgentGetsThePeerBookOnlyWhenItsOwnIsOutOfDate(t *testing.T) {
 	second, epoch := c.join("n2")
 	sync := func(has uint64) *nodev1.PeerBook {
 		request := a.request(0)
-		request.PeerBook = has
+		request.PeerBook, request.LastGrant = has, 0 // an agent with a lease gets a book only with a grant
 		return a.send(request).PeerBook
 	}
 	time.Sleep(10 * time.Millisecond) // Longer than between two books of so few nodes.

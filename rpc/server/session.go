@@ -22,16 +22,21 @@ type session struct {
 	// hurried: its last Sync was answered because it waited for a grant.
 	hurried atomic.Bool
 
-	mu          sync.Mutex
-	sequence    uint64        // highest Sync that began
-	superseded  chan struct{} // closed when a newer Sync begins
-	granted     uint64        // highest sequence whose beat the leader has acknowledged, with the entry applied here
-	delivered   uint64        // highest sequence whose grant was answered
-	deliveredAt time.Time
-	members     string // controllers as they were told last
-	asked       string // nodes that it was asked about last
-	refused     string // what checks found, as it was refused last
-	wake        chan struct{}
+	mu         sync.Mutex
+	sequence   uint64        // highest Sync that began
+	superseded chan struct{} // closed when a newer Sync begins
+	granted    grantedSync   // newest Sync whose beat the leader has acknowledged, with the entry applied here
+	delivered  grantedSync   // newest Sync whose grant was answered
+	members    string        // controllers as they were told last
+	asked      string        // nodes that it was asked about last
+	refused    string        // what checks found, as it was refused last
+	wake       chan struct{}
+}
+
+// grantedSync is the Sync from which a lease counts. Its time decides only when a grant is answered, never how long a lease lasts.
+type grantedSync struct {
+	sequence uint64
+	received time.Time
 }
 
 func newSessions() *sessions { return &sessions{byNo: map[uint32]*session{}} }
@@ -71,10 +76,12 @@ func (s *session) begin(sequence uint64) (superseded <-chan struct{}, newer bool
 	return s.superseded, true
 }
 
-// grant notes that the beat with a sequence counts.
-func (s *session) grant(sequence uint64) {
+// grant notes that the beat of a Sync counts.
+func (s *session) grant(granted grantedSync) {
 	s.mu.Lock()
-	s.granted = max(s.granted, sequence)
+	if granted.sequence > s.granted.sequence {
+		s.granted = granted
+	}
 	s.mu.Unlock()
 	select {
 	case s.wake <- struct{}{}:
@@ -82,25 +89,32 @@ func (s *session) grant(sequence uint64) {
 	}
 }
 
-// undelivered returns the sequence of a grant that was not answered yet, or 0, and how long ago one was answered.
-func (s *session) undelivered(now time.Time) (sequence uint64, since time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.granted > s.delivered {
-		sequence = s.granted
-	}
-	return sequence, now.Sub(s.deliveredAt)
+// hasGrantAfter reports whether a grant waits that would extend the lease of an agent with lastGrant. The grant for a probe of a
+// standby controller usually would not. s.mu is held.
+func (s *session) hasGrantAfter(lastGrant uint64) bool {
+	return s.granted.sequence > max(s.delivered.sequence, lastGrant)
 }
 
-// deliver takes the newest grant for an answer; 0 if there is none that was not answered before.
-func (s *session) deliver(now time.Time) uint64 {
+// grantDue returns when a waiting grant must be answered: when a third of the agent's lease is left. It is due at once if the age
+// of that lease is unknown, because the agent has none, comes from another controller, or has missed an answer.
+func (s *session) grantDue(lastGrant uint64, lease time.Duration) (due time.Time, waiting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.granted <= s.delivered {
+	if lastGrant != 0 && lastGrant == s.delivered.sequence {
+		due = s.delivered.received.Add(lease - lease/3)
+	}
+	return due, s.hasGrantAfter(lastGrant)
+}
+
+// deliver takes the waiting grant for an answer; 0 if there is none.
+func (s *session) deliver(lastGrant uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.hasGrantAfter(lastGrant) {
 		return 0
 	}
-	s.delivered, s.deliveredAt = s.granted, now
-	return s.granted
+	s.delivered = s.granted
+	return s.granted.sequence
 }
 
 // tell reports whether the controllers are to be told: they are not what they were when they were told last.

@@ -267,15 +267,19 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	third := time.Duration(view.Settings().GetLeaseMs()) * time.Millisecond / 3
+	end := time.Now().Add(limit)
+	lease := time.Duration(view.Settings().GetLeaseMs()) * time.Millisecond
 	for {
 		if h.news(view) || h.session.unasked(named(h.server.neighbours.questionsFor(view, h.request.Node)), false) {
 			return h.answer(view), nil
 		}
-		sequence, since := h.session.undelivered(time.Now())
-		if sequence > 0 && (since >= third || h.request.LastGrant == 0) {
-			h.session.hurried.Store(true)
-			return h.answer(view), nil // the agent has no lease, or waits for the next one already
+		if due, waiting := h.session.grantDue(h.request.LastGrant, lease); waiting && due.Before(end) {
+			untilDue := time.Until(due)
+			if untilDue <= 0 {
+				h.session.hurried.Store(true)
+				return h.answer(view), nil
+			}
+			timer.Reset(untilDue)
 		}
 		select {
 		case <-waiter.wake:
@@ -331,11 +335,13 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	response.TestWanted = node.GetUntested()
 	response.Questions = h.server.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)
-	if sequence := h.session.deliver(time.Now()); sequence > 0 {
+	if sequence := h.session.deliver(h.request.LastGrant); sequence > 0 {
 		response.Grant = &nodev1.Grant{Sequence: sequence, LeaseMs: settings.GetLeaseMs(), FenceWindowMs: settings.GetFenceWindowMs()}
 	}
-	// The book is as new as the grant: the view may be from before its commit.
-	response.PeerBook = h.server.neighbours.bookFor(h.server.replica.View(), h.request.Node, h.request.PeerBook, time.Now())
+	// An agent with a lease ignores a book that comes without a grant. The book is as new as the grant: the view may be from before its commit.
+	if response.Grant != nil || h.request.LastGrant == 0 {
+		response.PeerBook = h.server.neighbours.bookFor(h.server.replica.View(), h.request.Node, h.request.PeerBook, time.Now())
+	}
 	if r := h.server.rosterAt(view); h.session.tell(r.fingerprint) {
 		response.Members = r.members
 	}

@@ -19,7 +19,8 @@ func TestSyncsOnAStreamMeanWhatCallsDo(t *testing.T) {
 	sync := func(request *nodev1.SyncRequest, within time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), within)
 		defer cancel()
-		_, err := calls.Sync(ctx, at.address, request)
+		answer, err := calls.Sync(ctx, at.address, request)
+		a.granted = max(a.granted, answer.GetGrant().GetSequence())
 		return err
 	}
 	large := a.request(1)
