@@ -129,16 +129,22 @@ func (l *liveness) joined(number, epoch uint32, instance *apiv1.Instance, at tim
 	l.lives[number] = &life{epoch: epoch, instance: instance, heard: at, granted: granted, confirmed: at}
 }
 
-// pressing tells whether a beat's sender is not to be kept waiting for its lease: it has none yet, or none that was renewed in time; or
-// it tells of silent nodes.
-func (l *liveness) pressing(b *peerv1.Beat, at time.Time, renewal time.Duration) bool {
+// patienceFor is how long a beat may wait for an entry that is written anyway. It does not wait if its sender has no lease, has none that
+// was renewed in time, or tells of silent nodes. It waits only briefly for the first grant of a term: the election has used up part of the lease.
+func (l *liveness) patienceFor(b *peerv1.Beat, at time.Time, limits bounds) time.Duration {
 	if b.LastGrant == 0 || len(b.Findings) > 0 {
-		return true
+		return 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.lives[b.Node]
-	return x == nil || at.Sub(x.granted) > renewal
+	switch {
+	case x == nil || at.Sub(x.granted) > limits.overdue():
+		return 0
+	case !x.granted.After(l.began):
+		return min(limits.patience(), patienceReady)
+	}
+	return limits.patience()
 }
 
 // hear takes in a beat; false if its sender is not the node's present life.
@@ -231,7 +237,7 @@ func sameInstance(a, b *apiv1.Instance) bool {
 }
 
 // ReportLiveness takes in Syncs that controllers pass on. It answers when an entry proposed after it was called has committed: within a
-// twentieth of the lease and a commit, soon if one of the nodes prepares something, and at once if one has no lease.
+// twentieth of the lease and a commit, soon if one of the nodes prepares something or has no grant of this term, and at once if one has no lease.
 // Only then may leases be granted
 // for these beats, by a controller that has applied the index in the answer. Beats of a node's former lives are listed as refused. Errors: ErrNotLeading; a bare error of ctx.
 func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*peerv1.ReportLivenessResponse, error) {
@@ -251,8 +257,8 @@ func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*pe
 			continue
 		}
 		ready, found = ready || len(b.Actual) > 0, found || len(b.Findings) > 0
-		if patience > 0 && r.nodes.pressing(b, at, limits.overdue()) {
-			patience = 0
+		if patience > 0 {
+			patience = min(patience, r.nodes.patienceFor(b, at, limits))
 		}
 	}
 	if ready {
