@@ -34,6 +34,9 @@ const (
 	// announceTimeout bounds one call, and maxAnnouncements the calls in flight.
 	announceTimeout  = 2 * time.Second
 	maxAnnouncements = 64
+	// maxSilentCalls bounds the silent agents that are called in one round. When thousands are silent because the controllers are
+	// overloaded, a TLS handshake with each would keep them so.
+	maxSilentCalls = 256
 )
 
 // Announcer calls agents. *client.Peers is one.
@@ -178,17 +181,35 @@ func (s *Server) announceToAgents(ctx context.Context) {
 	view := s.replica.View()
 	recorded := view.Member(s.replica.ID())
 	callAll := fsm.OpenRestore(view) != nil || (recorded != nil && recorded.ApiAddress != s.self.GetApiAddress())
+	var calls silentCalls
 	for round := 0; ; round++ {
 		changed := s.replica.LeaderChanged()
 		if s.replica.Leader().IsSelf {
 			view = s.replica.View()
-			s.announceTo(ctx, view, s.agentsToCall(view, callAll, round%announceDownEvery == 0))
+			agents := s.agentsToCall(view, callAll, round%announceDownEvery == 0)
+			if !callAll {
+				agents = calls.takeTurn(agents)
+			}
+			s.announceTo(ctx, view, agents)
 			callAll = false
 		}
 		if pause(ctx, announceEvery, changed) != nil {
 			return
 		}
 	}
+}
+
+// silentCalls lets silent agents take turns.
+type silentCalls struct{ next int }
+
+// takeTurn returns at most maxSilentCalls of the addresses, continuing after those of the round before.
+func (c *silentCalls) takeTurn(addresses []string) []string {
+	if len(addresses) <= maxSilentCalls {
+		return addresses
+	}
+	first := c.next % len(addresses)
+	c.next += maxSilentCalls
+	return slices.Concat(addresses[first:], addresses[:first])[:maxSilentCalls]
 }
 
 // agentsToCall returns the addresses of all agents, or of the silent ones.

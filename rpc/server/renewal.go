@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -23,6 +24,9 @@ import (
 const (
 	// maxCertificatePoll bounds the long poll of a daemon.
 	maxCertificatePoll = 10 * time.Minute
+	// wakeSpacing, times the number of nodes, is the span over which a change ends the polls. Each daemon asks again at once, and its
+	// answer may cost a signature and a log entry.
+	wakeSpacing = 3 * time.Millisecond
 	// maxReportedPins bounds the lists in a report, which are stored. A rotation needs two.
 	maxReportedPins = 32
 	// expiredGrace is how long after its expiry an agent's certificate can still be renewed. A machine that was off for
@@ -83,22 +87,27 @@ func (s *Server) syncCertificate(ctx context.Context, name string, controller bo
 			wait = min(wait, untilDue)
 		}
 	}
-	return answer, s.awaitCertificateChange(ctx, wait, changed)
+	return answer, s.awaitCertificateChange(ctx, wait, changed, view.NodeCount())
 }
 
 // awaitCertificateChange holds an empty answer back. The daemon then asks again, which checks it anew.
-func (s *Server) awaitCertificateChange(ctx context.Context, wait time.Duration, changed <-chan struct{}) error {
+func (s *Server) awaitCertificateChange(ctx context.Context, wait time.Duration, changed <-chan struct{}, nodes int) error {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-changed:
-	case <-s.serving.Done():
-		return s.leaving()
-	case <-ctx.Done():
-		return ctx.Err()
+	end := time.Now().Add(wait)
+	for {
+		select {
+		case <-timer.C:
+			return nil
+		case <-changed:
+			changed = nil
+			timer.Reset(min(time.Until(end), rand.N(time.Duration(nodes)*wakeSpacing+1)))
+		case <-s.serving.Done():
+			return s.leaving()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	return nil
 }
 
 // RenewExpired renews the expired certificate of an agent that the cluster still knows. The caller is anonymous: the

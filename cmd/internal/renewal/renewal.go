@@ -25,6 +25,10 @@ const (
 	// firstRetry is the pause after a failure. It doubles up to maxRetry.
 	firstRetry = 100 * time.Millisecond
 	maxRetry   = 5 * time.Second
+	// brokenPollSpread bounds the random pause after a poll that was held for longer than heldAfter and then failed. Its controller
+	// has probably stopped, so thousands of daemons are in the same position, and their Syncs must get through first.
+	brokenPollSpread = 10 * time.Second
+	heldAfter        = time.Second
 	// refusedRetry is the pause after an answer that will not change soon, such as that of an older release.
 	refusedRetry = time.Minute
 )
@@ -88,6 +92,7 @@ func (r *Renewer) Poll(ctx context.Context) {
 	retry := firstRetry
 	for ctx.Err() == nil {
 		changed := r.Identity.Changed()
+		began := time.Now()
 		err := r.syncOnce(ctx, changed)
 		if err == nil || ctx.Err() != nil {
 			retry, warned = firstRetry, ""
@@ -98,13 +103,20 @@ func (r *Renewer) Poll(ctx context.Context) {
 			r.warnOverdue(cause)
 		}
 		r.Log.Debug("the certificate could not be checked with a controller", "error", err)
-		pause := retry
-		if isLasting(err) {
-			pause = refusedRetry
-		}
-		sleep(ctx, pause/2+rand.N(pause/2), changed)
+		sleep(ctx, pauseAfter(err, time.Since(began), retry), changed)
 		retry = min(2*retry, maxRetry)
 	}
+}
+
+// pauseAfter returns the random pause after a poll that failed. retry is the present back-off.
+func pauseAfter(err error, took, retry time.Duration) time.Duration {
+	switch {
+	case isLasting(err):
+		return refusedRetry/2 + rand.N(refusedRetry/2)
+	case took > heldAfter:
+		return rand.N(brokenPollSpread)
+	}
+	return retry/2 + rand.N(retry/2)
 }
 
 func (r *Renewer) warnOverdue(cause string) {
