@@ -90,7 +90,8 @@ func (a *Agent) newSync(address string) contact.Sync {
 	if n := len(req.Reports); n > 0 {
 		sent.lastReport = req.Reports[n-1].GetJournalId()
 	}
-	return contact.Sync{Request: req, Apply: func(res *nodev1.SyncResponse) bool { return a.applySync(sent, res) }}
+	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(sent, res) }
+	return contact.Sync{Request: req, LeaseLeft: a.lease.Remaining(), Apply: apply}
 }
 
 // holdTime is how long a controller may hold a Sync. a.mu is held.

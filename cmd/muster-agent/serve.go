@@ -115,7 +115,7 @@ func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, cfg
 		Controllers: cfg.Addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
 		NodeName: cfg.Spec.GetName(), Log: cfg.Log,
 	}
-	calls := client.OpenDirect(direct)
+	calls := client.OpenForSyncs(direct)
 	defer calls.Close()
 	peers := client.OpenPeers(direct.NodeTLS)
 	defer peers.Close()

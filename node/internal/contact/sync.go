@@ -35,6 +35,8 @@ const (
 // Sync is one request, with the code that takes its response.
 type Sync struct {
 	Request *nodev1.SyncRequest
+	// LeaseLeft is the time until the node's lease ends.
+	LeaseLeft time.Duration
 	// Apply reports whether the response had nothing new. It may be called from any goroutine, and out of order.
 	Apply func(*nodev1.SyncResponse) (idle bool)
 }
@@ -90,6 +92,7 @@ type syncLoop struct {
 	// failures counts the consecutive failures of the newest call.
 	failures  int
 	slack     time.Duration
+	lateness  lateness
 	lastProbe time.Duration
 	search    relaySearch
 }
@@ -158,19 +161,19 @@ func (l *syncLoop) send(ctx context.Context, c *call) {
 	c.sentAt, c.hold, c.apply = l.cfg.Now(), time.Duration(next.Request.GetHoldMs())*time.Millisecond, next.Apply
 	c.hasReports = len(next.Request.GetReports()) > 0
 	l.inFlight = append(l.inFlight, c)
-	l.startCall(ctx, c, next.Request)
+	l.startCall(ctx, c, next)
 }
 
 // startCall makes the call in a goroutine. Its result is the response, or a timeout as soon as it is overdue.
-func (l *syncLoop) startCall(ctx context.Context, c *call, req *nodev1.SyncRequest) {
-	slack := l.slack
+func (l *syncLoop) startCall(ctx context.Context, c *call, next Sync) {
+	slack := max(l.slack, l.lateness.slack(c.hold, next.LeaseLeft))
 	if c.relayed {
 		slack = max(slack, relaySlack)
 	}
 	ctx, c.cancel = context.WithTimeout(ctx, c.hold+slack+LateResponseWindow)
 	overdue := time.AfterFunc(c.hold+slack, func() { l.results <- result{call: c, err: context.DeadlineExceeded} })
 	l.calls.Go(func() {
-		res, err := l.route(c.relayed).Sync(ctx, c.address, req)
+		res, err := l.route(c.relayed).Sync(ctx, c.address, next.Request)
 		c.cancel()
 		switch {
 		case overdue.Stop():
@@ -186,6 +189,9 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 	l.inFlight = slices.DeleteFunc(l.inFlight, func(c *call) bool { return c == r.call })
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if !r.call.probe {
+		l.lateness.observe(l.cfg.Now()-r.call.sentAt, r.call.hold)
 	}
 	routeChanged := r.call.probe && l.finishProbe(r)
 	needsSuccessor := r.call == l.newest || l.postponed || routeChanged

@@ -43,7 +43,8 @@ func (m *Membership) Rotate() (address string, count int) {
 	return m.inUse, len(m.addresses)
 }
 
-// Controllers returns the addresses for calls other than Join and Sync: none of another cluster, and the selected one first.
+// Controllers returns the addresses for calls other than Join and Sync: none of another cluster, the selected one first, and
+// the others in the order of Rotate.
 func (m *Membership) Controllers() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -65,36 +66,42 @@ func (m *Membership) setAddresses(members []*apiv1.Member) {
 	}
 }
 
+func (m *Membership) nameHash() uint32 {
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(m.cfg.Node)) // never fails
+	return hash.Sum32()
+}
+
 func (m *Membership) selectController() string {
 	if len(m.addresses) > 0 && !slices.Contains(m.addresses, m.inUse) {
-		hash := fnv.New32a()
-		_, _ = hash.Write([]byte(m.cfg.Node)) // never fails
-		m.inUse = m.addresses[hash.Sum32()%uint32(len(m.addresses))]
+		m.inUse = m.addresses[m.nameHash()%uint32(len(m.addresses))]
 	}
 	return m.inUse
 }
 
-func (m *Membership) nextController() string {
-	selected := m.selectController()
+// rotationOrder lists the controllers from the selected one on. Half of the nodes go through the addresses backwards, so that the
+// nodes of a failed controller do not all turn to the same one.
+func (m *Membership) rotationOrder() []string {
 	if len(m.addresses) == 0 {
-		return selected
+		return nil
 	}
-	return m.addresses[(slices.Index(m.addresses, selected)+1)%len(m.addresses)]
+	at := slices.Index(m.addresses, m.selectController())
+	order := slices.Concat(m.addresses[at:], m.addresses[:at])
+	if backwards := m.nameHash()/uint32(len(order))%2 == 1; backwards {
+		slices.Reverse(order[1:])
+	}
+	return order
+}
+
+func (m *Membership) nextController() string {
+	if order := m.rotationOrder(); len(order) > 1 {
+		return order[1]
+	}
+	return m.inUse
 }
 
 func (m *Membership) ownControllers() []string {
-	selected := m.selectController()
-	var own []string
-	for _, address := range m.addresses {
-		switch {
-		case m.foreign[address]:
-		case address == selected:
-			own = slices.Insert(own, 0, address)
-		default:
-			own = append(own, address)
-		}
-	}
-	return own
+	return slices.DeleteFunc(m.rotationOrder(), func(address string) bool { return m.foreign[address] })
 }
 
 func (m *Membership) publishControllers() {
