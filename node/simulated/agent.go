@@ -198,7 +198,8 @@ func (a *Agent) newSync(address string) contact.Sync {
 		PeerBook:        a.peerBook,
 		HostAccess:      a.hostAccess,
 	}
-	return contact.Sync{Request: request, Apply: func(res *nodev1.SyncResponse) bool { return a.applySync(address, res) }}
+	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(address, res) }
+	return contact.Sync{Request: request, LeaseLeft: a.lease.Remaining(), Apply: apply}
 }
 
 func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) {

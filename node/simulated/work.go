@@ -13,7 +13,7 @@ type attemptID struct{ job, attempt uint32 }
 type work struct {
 	actual  []*nodev1.ActualAttempt
 	running []attemptID
-	// selfFences is set if a step ends at the fencing deadline.
+	// selfFences is set if an attempt ends at the fencing deadline. Each counts as having a step on the node, as under srun.
 	selfFences bool
 }
 
@@ -27,8 +27,8 @@ func followOrders(desired []*nodev1.DesiredAttempt, taskAddress string) work {
 		attempt := &nodev1.ActualAttempt{JobId: order.GetJob().GetId(), Fence: order.GetFence(), State: order.GetWant(), Address: taskAddress}
 		for _, step := range order.GetSteps() {
 			attempt.Steps = append(attempt.Steps, &nodev1.ActualStep{StepId: step.GetStep().GetId(), State: step.GetWant()})
-			w.selfFences = w.selfFences || order.GetStopsItself()
 		}
+		w.selfFences = w.selfFences || order.GetStopsItself()
 		w.actual = append(w.actual, attempt)
 		if order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING {
 			w.running = append(w.running, attemptID{attempt.JobId, attempt.Fence.GetAttempt()})

@@ -16,8 +16,8 @@ const (
 	agentsWatched = 25 * time.Second
 	// failoverWatched is how long leases and jobs are watched after the leader is killed: more than the default lease and fence window.
 	failoverWatched = 20 * time.Second
-	// jobsPerWave is how many jobs are started at a time.
-	jobsPerWave = 500
+	// nodesPerJob is the size of the jobs. The loss of any one node would end the attempt on all of them.
+	nodesPerJob = 250
 )
 
 // agentsCluster has three controllers with the default lease and the production timeouts, and one real node.
@@ -30,7 +30,7 @@ func agents(ctx context.Context, r *run) error {
 		return err
 	}
 	defer api.Close()
-	f := &fleet{agents: r.Agents}
+	f := &fleet{agents: r.Agents, say: r.say, saidAt: time.Now()}
 	defer f.stop()
 	begin := time.Now()
 	if err := f.start(ctx, r); err != nil {
@@ -58,27 +58,23 @@ func agents(ctx context.Context, r *run) error {
 	return r.measureLeaderLoss(ctx, f, api)
 }
 
-// fillNodes runs one job with --requeue on each simulated node.
+// fillNodes starts jobs with --requeue, one after the other, until each simulated node runs one.
 func (r *run) fillNodes(ctx context.Context, f *fleet, api *client.Client) error {
-	job := submission("requeue", false)
-	job.Spec.Requeue, job.Spec.AutomaticRecovery = true, true
-	job.Spec.Resources.CpusPerTask, job.Spec.Resources.Constraint = simulatedCPUs, simulatedFeature
 	begin := time.Now()
-	for submitted := 0; submitted < r.Agents; {
-		request := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}
-		for range min(jobsPerWave, r.Agents-submitted) {
-			request.Jobs = append(request.Jobs, job)
-		}
-		answer, err := api.Jobs().SubmitJobs(ctx, request)
+	for free := r.Agents; free > 0; {
+		nodes := min(nodesPerJob, free)
+		free -= nodes
+		job := submission("requeue", false)
+		job.Spec.Requeue, job.Spec.AutomaticRecovery = true, true
+		job.Spec.Resources = &apiv1.ResourceRequest{NodesMin: uint32(nodes), Ntasks: uint32(nodes), CpusPerTask: simulatedCPUs, Constraint: simulatedFeature}
+		answer, err := api.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
 		if err != nil {
 			return fmt.Errorf("submit: %w", err)
 		}
 		if refusal := answer.Results[0].Refusal; refusal != nil {
 			return fmt.Errorf("submit: %s", refusal.Sentence)
 		}
-		submitted += len(request.Jobs)
-		unsubmitted := r.Agents - submitted
-		if err := f.awaitAll(ctx, censusRequest{}, "run a job or have none yet", func(c census) int { return c.Running + unsubmitted }); err != nil {
+		if err := f.awaitAll(ctx, censusRequest{}, "run a job or have none yet", func(c census) int { return c.Running + free }); err != nil {
 			return err
 		}
 	}

@@ -13,17 +13,23 @@ import (
 )
 
 const (
-	// agentsPerProcess keeps a process below 8,000 open files: an agent may be connected to all three controllers.
-	agentsPerProcess = 2500
+	// agentsPerProcess keeps garbage collections short, which hold up all agents of a process, and bounds its open files.
+	agentsPerProcess = 1000
+	// joinsAtOnce bounds the agents that have begun to join and have no lease yet.
+	joinsAtOnce = 128
 	// censusInterval is the pause between two looks at the agents, and agentsPatience how long the last agent is waited for.
-	censusInterval = 200 * time.Millisecond
-	agentsPatience = 5 * time.Minute
+	censusInterval   = 200 * time.Millisecond
+	agentsPatience   = 5 * time.Minute
+	progressInterval = 10 * time.Second
 )
 
 // fleet is the processes that host the simulated agents.
 type fleet struct {
 	agents int
 	hosts  []hostProcess
+	// say reports progress, which it last did at saidAt.
+	say    func(format string, args ...any)
+	saidAt time.Time
 }
 
 type hostProcess struct {
@@ -47,6 +53,7 @@ func (f *fleet) start(ctx context.Context, r *run) error {
 	for config.Last < f.agents {
 		config.First = config.Last + 1
 		config.Last = min(config.Last+agentsPerProcess, f.agents)
+		config.JoinsAtOnce = max(1, joinsAtOnce*(config.Last-config.First+1)/f.agents)
 		if err := f.startHost(config); err != nil {
 			return fmt.Errorf("start a process for simulated agents: %w", err)
 		}
@@ -59,8 +66,9 @@ func (f *fleet) startHost(config hostConfig) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "bench", HostAgentsCommand)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // idle threads that look for work would take CPU from the controllers
+	// Real agents have CPUs of their own. These yield to the controllers, have no idle threads that look for work, and collect garbage seldom.
+	cmd := exec.Command("nice", "-n", "5", self, "bench", HostAgentsCommand)
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -110,6 +118,10 @@ func (f *fleet) awaitAll(ctx context.Context, request censusRequest, what string
 		now, err := f.takeCensus(request)
 		if err != nil || count(now) >= f.agents {
 			return err
+		}
+		if time.Since(f.saidAt) > progressInterval {
+			f.saidAt = time.Now()
+			f.say("%d of %d %s; %d of %d Syncs failed, %d leases expired", count(now), f.agents, what, now.FailedSyncs, now.Syncs, now.ExpiredLeases)
 		}
 		if err := rest(ctx, censusInterval); err != nil {
 			return fmt.Errorf("%d of %d simulated agents %s: %w", count(now), f.agents, what, err)

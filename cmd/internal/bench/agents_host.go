@@ -26,8 +26,6 @@ import (
 const HostAgentsCommand = "host-agents"
 
 const (
-	// joinsAtOnce bounds the agents of one process that have begun to join and have no lease yet.
-	joinsAtOnce = 12
 	// simulatedCPUs is what each simulated node declares, and each job asks for.
 	simulatedCPUs = 64
 	// simulatedFeature keeps the jobs off the cluster's real node.
@@ -41,6 +39,7 @@ type hostConfig struct {
 	Controllers []string
 	// The agents are named vFirst to vLast.
 	First, Last int
+	JoinsAtOnce int
 }
 
 // censusRequest is each further message. It is answered with a census.
@@ -96,9 +95,9 @@ func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	h.group, ctx = errgroup.WithContext(ctx)
-	for offset := range joinsAtOnce {
+	for offset := range h.JoinsAtOnce {
 		h.group.Go(func() error {
-			for number := h.First + offset; number <= h.Last; number += joinsAtOnce {
+			for number := h.First + offset; number <= h.Last; number += h.JoinsAtOnce {
 				if err := h.startAgent(ctx, fmt.Sprintf("v%d", number)); err != nil {
 					return err
 				}
@@ -135,7 +134,7 @@ func (h *agentHost) startAgent(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	calls := client.OpenDirect(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
+	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
 	agent, err := simulated.New(simulated.Config{Dir: identity.Dir(), Client: calls, Spec: &apiv1.NodeSpec{
 		Name: name, Declared: true, Features: []string{simulatedFeature},
 		Cpus: simulatedCPUs, Sockets: 1, CoresPerSocket: simulatedCPUs, ThreadsPerCore: 1, MemoryMb: 512 << 10,
