@@ -27,6 +27,8 @@ const (
 type fleet struct {
 	agents int
 	hosts  []hostProcess
+	// dir has the agents' certificates.
+	dir string
 	// say reports progress, which it last did at saidAt.
 	say    func(format string, args ...any)
 	saidAt time.Time
@@ -44,7 +46,11 @@ func (f *fleet) start(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	config := hostConfig{Dir: filepath.Join(r.cluster.Dir(), "simulated"), CADir: filepath.Join(r.cluster.Dir(), "ca")}
+	// Thousands of new files on the controllers' disk could hold up their fsyncs.
+	if f.dir, err = os.MkdirTemp("/dev/shm", "muster-bench-"); err != nil {
+		f.dir = filepath.Join(r.cluster.Dir(), "simulated")
+	}
+	config := hostConfig{Dir: f.dir, CADir: filepath.Join(r.cluster.Dir(), "ca")}
 	for _, p := range status.Processes {
 		if p.Role == dev.RoleController {
 			config.Controllers = append(config.Controllers, p.Address)
@@ -91,6 +97,7 @@ func (f *fleet) stop() {
 		_ = host.cmd.Process.Kill() // it has nothing to save
 		_ = host.cmd.Wait()
 	}
+	_ = os.RemoveAll(f.dir)
 }
 
 func (f *fleet) takeCensus(request censusRequest) (census, error) {
