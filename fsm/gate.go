@@ -35,7 +35,7 @@ type principalKey struct {
 }
 
 // command passes one command through the gates and applies it. An error stops the replica.
-func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command) (*logv1.Result, error) {
+func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command, needs uint32) (*logv1.Result, error) {
 	incarnation := m.s.Incarnation()
 	begins := cmd.GetBootstrap() != nil && cmd.GetBootstrap().Incarnation > incarnation
 	m.cmd = cmd
@@ -44,7 +44,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	if planted.Active(m.faults.UnknownIsNoOp) && cmd.Op == nil {
 		return &logv1.Result{Revision: m.rev}, nil
 	}
-	if refusal := m.gate(cmd, term); refusal != nil {
+	if refusal := m.gate(cmd, term, needs); refusal != nil {
 		if m.s.Bootstrapped() {
 			m.s.Advance(m.rev, m.proposed(cmd))
 		}
@@ -88,14 +88,14 @@ func (m *Machine) proposed(cmd *logv1.Command) *timestamppb.Timestamp {
 }
 
 // gate refuses what no operation needs to look at.
-func (m *Machine) gate(cmd *logv1.Command, term uint64) *apiv1.ErrorDetail {
+func (m *Machine) gate(cmd *logv1.Command, term uint64, needs uint32) *apiv1.ErrorDetail {
 	if cmd.ProposedAt.CheckValid() != nil {
 		return refuse("COMMAND_MALFORMED", "command", "the command has no valid time of proposal")
 	}
 	if !m.s.Bootstrapped() && cmd.GetBootstrap() == nil {
 		return refuse("NOT_BOOTSTRAPPED", "cluster", "the cluster has not been bootstrapped; bootstrap it first")
 	}
-	if needs := m.ladder.Of(cmd); cmd.Level < needs {
+	if cmd.Level < needs {
 		return refuse("LEVEL_MISSTATED", "command", "the command says that it needs feature level %d; it needs %d", cmd.Level, needs)
 	}
 	if m.s.Bootstrapped() && cmd.Level > m.s.Level() {

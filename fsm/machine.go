@@ -61,7 +61,7 @@ func LevelOf(cmd *logv1.Command) uint32 {
 	if cmd.GetBootstrap().GetIncarnation() == 1 {
 		return MaxLevel
 	}
-	return level.Current().Of(cmd)
+	return neededLevel(cmd)
 }
 
 // Ended reports whether a job state is final.
@@ -147,14 +147,14 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 	if m.stopped != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStopped, m.stopped)
 	}
-	commands, err := m.decode(index, entry)
+	commands, needs, err := m.decode(index, entry)
 	if err != nil {
 		m.stopped = err
 		return nil, err
 	}
 	results := make([]*logv1.Result, len(commands))
 	for i, cmd := range commands {
-		if results[i], err = m.command(index, term, uint32(i), cmd); err != nil {
+		if results[i], err = m.command(index, term, uint32(i), cmd, needs[i]); err != nil {
 			m.stopped = &EntryError{index, i, operation(cmd), err}
 			return nil, m.stopped
 		}
@@ -164,36 +164,37 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 	return results, nil
 }
 
-// decode reads an entry and makes sure that every part of it is known.
-func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, error) {
+// decode reads an entry and makes sure that every part of it is known. It also returns the feature level that each command needs.
+func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, []uint32, error) {
 	whole := func(err error) error { return &EntryError{Index: index, Ordinal: -1, Err: err} }
 	batch := &logv1.Batch{}
 	if err := proto.Unmarshal(entry, batch); err != nil {
-		return nil, whole(fmt.Errorf("cannot be decoded: %w", err))
+		return nil, nil, whole(fmt.Errorf("cannot be decoded: %w", err))
 	}
-	if err := clean(batch); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
-		return nil, whole(err)
+	needs, err := m.examine(batch, entry)
+	if err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
+		return nil, nil, whole(err)
 	}
 	if len(batch.Commands) == 0 {
-		return nil, whole(errors.New("it holds no command"))
+		return nil, nil, whole(errors.New("it holds no command"))
 	}
 	if last := m.s.Revision(); index <= last.GetIndex() && batch.Commands[0].GetBootstrap().GetIncarnation() <= last.GetIncarnation() {
-		return nil, whole(fmt.Errorf("it comes after entry %d, which has been applied", last.GetIndex()))
+		return nil, nil, whole(fmt.Errorf("it comes after entry %d, which has been applied", last.GetIndex()))
 	}
 	for i, cmd := range batch.Commands {
-		if err := m.known(cmd); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
-			return nil, &EntryError{index, i, operation(cmd), err}
+		if err := m.known(cmd, needs[i]); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
+			return nil, nil, &EntryError{index, i, operation(cmd), err}
 		}
 	}
-	return batch.Commands, nil
+	return batch.Commands, needs, nil
 }
 
 // known reports what in a command is beyond this program.
-func (m *Machine) known(cmd *logv1.Command) error {
+func (m *Machine) known(cmd *logv1.Command, needs uint32) error {
 	if cmd.Op == nil {
 		return errors.New("it holds no operation that this program knows")
 	}
-	if needs := max(cmd.Level, m.ladder.Of(cmd)); needs > m.ladder.Max() {
+	if needs := max(cmd.Level, needs); needs > m.ladder.Max() {
 		return fmt.Errorf("it needs feature level %d; this program knows levels up to %d", needs, m.ladder.Max())
 	}
 	return nil

@@ -2,6 +2,7 @@ package level
 
 import (
 	"fmt"
+	"sync"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -261,6 +262,8 @@ type Ladder struct {
 	fields map[protoreflect.FullName]uint32
 	// leading has, for each message that can be in a command, the fields that have a row or lead to one: the others need not be looked at.
 	leading map[protoreflect.FullName][]protoreflect.FieldDescriptor
+	// commandLayout is for OfEncoded. It is built on first use, because most programs that link a ladder never apply a command.
+	commandLayout func() *messageLayout
 }
 
 // New makes a ladder from its rows: ops by the name of the field in Command's oneof, fields by full name
@@ -300,6 +303,7 @@ func New(highest uint32, ops map[protoreflect.Name]uint32, fields map[protorefle
 		}
 	}
 	l.lead((&logv1.Command{}).ProtoReflect().Descriptor())
+	l.commandLayout = sync.OnceValue(l.buildCommandLayout)
 	return l, nil
 }
 
