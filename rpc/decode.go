@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -22,4 +23,9 @@ var requestLimits = bounded.Limits{
 // turns the refusal into ReasonTooMany.
 func BoundedDecoding() connecthttp.Option {
 	return connecthttp.WithCodecs(bounded.Codecs(requestLimits)...)
+}
+
+// BoundedBinaryCodec is the protobuf codec of BoundedDecoding, for requests that come by another transport.
+func BoundedBinaryCodec() connect.Codec {
+	return bounded.Codecs(requestLimits)[0]
 }

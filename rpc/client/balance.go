@@ -12,12 +12,15 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/internal/callstream"
 )
 
 // target is one controller.
 type target struct {
 	address string
 	client  *connect.Client
+	// submissions carries the calls of SubmitJobs while they are frequent.
+	submissions *callstream.Client
 }
 
 // balancer is a connect.Transport over all controllers: it sends calls to the preferred one (the leader, if it is
@@ -53,7 +56,7 @@ func newBalancer(addresses []string, scheme string, transport *http.Transport, c
 }
 
 func (b *balancer) newTarget(address string) *target {
-	return &target{address: address, client: connect.NewClient(b.direct(address))}
+	return &target{address: address, client: connect.NewClient(b.direct(address)), submissions: b.newSubmissionStream(address)}
 }
 
 // direct returns a transport to one controller, without retries.

@@ -212,6 +212,9 @@ func (a *attempts) try(t *target) answer {
 	}
 	tokens := a.u.balancer.credentials.current(ctx)
 	authorize(info, tokens.controllers)
+	if result, sent := a.u.tryOnStream(ctx, t, info.RequestHeader()); sent {
+		return answer{target: t, data: result.Message, leader: result.Leader, tokens: tokens, err: result.Err}
+	}
 	var got frame
 	err := t.client.CallUnary(ctx, a.u.spec, &frame{data: a.u.request}, &got)
 	return answer{target: t, data: got.data, leader: info.ResponseHeader().Get(rpc.LeaderHeader), tokens: tokens, err: err}

@@ -234,6 +234,9 @@ func (c *Client) Close() {
 		c.line.close()
 		c.line.mu.Unlock()
 	}
+	for _, t := range c.balance.order() {
+		t.submissions.Close()
+	}
 	c.controllers.CloseIdleConnections()
 	c.nodes.CloseIdleConnections()
 	if agent := c.balance.agent.Load(); agent != nil {

@@ -13,6 +13,8 @@
 //   - A Sync is answered only from a state at or above what the agent has seen. A grant leaves only when the leader has
 //     committed an entry after receiving the beat, and this controller has applied it.
 //   - What an agent shall do (desired.go) is a pure function of a view and the node's number.
+//   - A large listing waits for its turn (list_large.go), and is never older than the call.
+//   - A submission on a call stream passes the same interceptors as an ordinary one.
 //   - A controller in quarantine answers nobody but its peers' questions about itself.
 //   - A long poll wakes only when something of its own has changed, or the controller leaves.
 //

@@ -155,7 +155,9 @@ func TestSubmissionsAtAnyControllerAndOtherCallsCompeteWithListings(t *testing.T
 	if competes(func() { _, _ = reader.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{}) }) {
 		t.Error("a listing counts as other work")
 	}
-	if !competes(func() { _, _ = c.user(1000, "alice", follower).Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: 1}) }) {
+	if !competes(func() {
+		_, _ = c.user(1000, "alice", follower).Jobs().GetJob(t.Context(), &apiv1.GetJobRequest{JobId: 1})
+	}) {
 		t.Error("GetJob does not count as other work")
 	}
 	if !competes(func() { submitOne(t, c.user(1000, "alice", leader), "elsewhere") }) {

@@ -25,6 +25,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/internal/callstream"
 )
 
 // Replica is the part of a Raft member that handlers need. *replica.Replica is one; its documentation says what the
@@ -193,7 +194,7 @@ func New(config Config) *Server {
 		Refuse:   s.refuse,
 		Log:      log,
 	}
-	s.handler = s.exchangeLineage(s.routes())
+	s.handler = growStackForSubmissions(s.exchangeLineage(s.routes()))
 	if s.peers != nil {
 		s.peers.client.ExchangeLineage(lineageHolder{s})
 	}
@@ -229,6 +230,7 @@ func (s *Server) routes() http.Handler {
 		connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes),
 		rpc.BoundedDecoding(),
 		connecthttp.WithCompressMinBytes(compressMinBytes))
+	mux.HandleFunc("POST "+apiv1connect.JobServiceSubmitJobsProcedure+callstream.PathSuffix, s.submitStreams(services))
 	mux.HandleFunc("GET /healthz", s.healthz)
 	mux.HandleFunc("GET /readyz", s.readyz)
 	return s.endingStreams(limitEnrollments(sendEncodedBodies(mux)))
