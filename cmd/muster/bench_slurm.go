@@ -24,7 +24,7 @@ settings; Muster has three controllers with production timing. Without arguments
   sbatch        sbatch of a held job, median of 50 runs
   sbatch-loops  2,000 held jobs from 8 loops of sbatch
   squeue        squeue with 2,050 held jobs, median of 9 runs
-  api           one held job per API call for 5 s: 8 threads on Slurm's C library, 256 callers on Muster's Go client
+  api           one held job per API call for 5 s: 8 threads on Slurm's C library, 512 callers on Muster's Go client
   squeue-long   squeue with 100,000 separate held jobs, median of 3 runs; only in the last round, because filling
                 Slurm's queue takes minutes
 

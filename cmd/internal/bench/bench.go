@@ -78,6 +78,7 @@ var benchmarks = []struct {
 	{"wide", benchmark{measure: wide, size: wideCluster, named: true}},
 	{"agents", benchmark{measure: agents, size: agentsCluster, named: true}},
 	{"output", benchmark{measure: output, named: true}},
+	{"pollers", benchmark{measure: pollers, named: true}},
 }
 
 // Names returns the names of all benchmarks, or only of those that "all" stands for.

@@ -17,10 +17,9 @@ import (
 )
 
 const (
-	// musterCallers and musterConnections are those of `muster bench submit`. Each caller waits for a quorum's fsync,
-	// so it takes many callers to keep the controllers busy.
-	musterCallers     = 256
-	musterConnections = 16
+	// musterCallers share one client, as Slurm's threads share one process. Each waits for a quorum's fsync, so it takes
+	// many to keep the controllers busy.
+	musterCallers = 512
 	// bulkJobsPerCall keeps one call well below the size limit of a log entry.
 	bulkJobsPerCall = 500
 )
@@ -98,26 +97,22 @@ type musterAPI struct {
 }
 
 func (m musterAPI) submitSingly(ctx context.Context, maxJobs int, maxTime time.Duration) (int, time.Duration, error) {
-	var clients []*client.Client
-	for range musterConnections {
-		api, err := client.Open(ctx, client.Config{Socket: m.socket})
-		if err != nil {
-			return 0, 0, err
-		}
-		defer api.Close()
-		// Connections are opened before the clock starts, as Slurm's library is initialised before it.
-		if _, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Page: &apiv1.Page{Size: 1}}); err != nil {
-			return 0, 0, err
-		}
-		clients = append(clients, api)
+	api, err := client.Open(ctx, client.Config{Socket: m.socket})
+	if err != nil {
+		return 0, 0, err
+	}
+	defer api.Close()
+	// The connection is opened before the clock starts, as Slurm's library is initialised before it.
+	if _, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Page: &apiv1.Page{Size: 1}}); err != nil {
+		return 0, 0, err
 	}
 	var started, acknowledged atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
 	begin := time.Now()
-	for caller := range musterCallers {
+	for range musterCallers {
 		group.Go(func() error {
 			for time.Since(begin) < maxTime && started.Add(1) <= int64(maxJobs) {
-				if err := submitHeldJobs(ctx, clients[caller%len(clients)], 1); err != nil {
+				if err := submitHeldJobs(ctx, api, 1); err != nil {
 					return err
 				}
 				acknowledged.Add(1)
@@ -125,7 +120,7 @@ func (m musterAPI) submitSingly(ctx context.Context, maxJobs int, maxTime time.D
 			return nil
 		})
 	}
-	err := group.Wait()
+	err = group.Wait()
 	return int(acknowledged.Load()), time.Since(begin), err
 }
 
