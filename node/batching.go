@@ -1,6 +1,10 @@
 package node
 
-import "time"
+import (
+	"time"
+
+	"github.com/muster-hpc/muster/node/environ"
+)
 
 // A Sync waits for work on the node while that work keeps producing results; see package contact.
 const (
@@ -14,6 +18,11 @@ const (
 func (a *Agent) newsExpectedFor() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	for _, at := range a.openAttempts() {
+		if at.hasUnacknowledgedStepEnd() {
+			return 0 // The job's next srun needs the step's resources, and is about to ask for them.
+		}
+	}
 	if a.control.hasNewOrders {
 		return quietGap // the work loop is about to look at them
 	}
@@ -24,6 +33,16 @@ func (a *Agent) newsExpectedFor() time.Duration {
 		}
 	}
 	return 0
+}
+
+// hasUnacknowledgedStepEnd reports whether the end of a step other than the batch script is in the journal. Agent.mu is held.
+func (at *attempt) hasUnacknowledgedStepEnd() bool {
+	for _, s := range at.steps {
+		if s.id != environ.BatchStep && s.report != 0 && s.settled == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // hasWorkOrderedAfter reports whether the attempt is being cleaned up, or a step is being prepared or run, by an order that the agent
