@@ -49,6 +49,8 @@ func (s jobService) ListJobs(ctx context.Context, request *apiv1.ListJobsRequest
 type jobQuery struct {
 	*apiv1.ListJobsRequest
 	from uint32
+	// briefs may be nil.
+	briefs *briefCache
 }
 
 func (q jobQuery) pageSize() int {
@@ -133,15 +135,25 @@ var jobsField = (*apiv1.ListJobsResponse)(nil).ProtoReflect().Descriptor().Field
 // nothing per job and reads each record from memory once.
 func (q jobQuery) encodePage(match *matcher, info *apiv1.ReadInfo) (body []byte, err error) {
 	var brief briefJob
-	var encoded []byte
+	var scratch []byte
+	cache := q.briefs.forQuery(q, match.view)
 	rest := q.scanPage(match, func(job *apiv1.Job) {
 		if err != nil {
 			return
 		}
-		if q.Brief {
-			job = brief.of(job)
+		encoded := cache.find(job)
+		if encoded == nil {
+			shown := job
+			if q.Brief {
+				shown = brief.of(job)
+			}
+			scratch, err = proto.MarshalOptions{}.MarshalAppend(scratch[:0], shown)
+			if err != nil {
+				return
+			}
+			encoded = scratch
+			cache.keep(job, encoded)
 		}
-		encoded, err = proto.MarshalOptions{}.MarshalAppend(encoded[:0], job)
 		if cap(body)-len(body) < len(encoded)+binary.MaxVarintLen64 {
 			body = slices.Grow(body, len(body)+len(encoded)) // append grows a large slice by only a quarter
 		}

@@ -211,6 +211,7 @@ func (s *Server) makePage(query jobQuery, format bodyFormat) (*jobPage, error) {
 	var body []byte
 	switch format.encoding {
 	case protobufBody:
+		query.briefs = &s.briefs
 		body, err = query.encodePage(match, s.info(view))
 	case jsonBody:
 		body, err = protojson.Marshal(query.buildPage(match, s.info(view)))

@@ -131,6 +131,7 @@ type Server struct {
 	hooks      *rpc.Slots // submission programs that run
 	uploads    *rpc.Slots // see admitPiece
 	goodputs   *goodputs
+	briefs     briefCache
 	listings   *largeListings
 
 	caughtUp atomic.Bool // a read has been linearizable since the start
