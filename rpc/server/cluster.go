@@ -52,6 +52,7 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 		response.Silent = s.silentOf(ctx, response.Nodes)
 	}
 	explainAbsentAgents(response, time.Now())
+	response.NoReservations = !hasReservations(view)
 	return response, nil
 }
 

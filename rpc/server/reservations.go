@@ -51,6 +51,13 @@ func (s reservationService) ListReservations(ctx context.Context, request *apiv1
 	return response, nil
 }
 
+func hasReservations(view *fsm.View) bool {
+	for range view.Entries(state.EntryReservation) {
+		return true
+	}
+	return false
+}
+
 func reservationOf(view *fsm.View, name string) *apiv1.Reservation {
 	return view.Entry(state.EntryReservation.Key(name)).GetReservation()
 }

@@ -193,7 +193,9 @@ func listNodes(ctx context.Context, cluster session.Cluster, names []string, rea
 	if read == nil && answer.GetInfo().GetRevision() != nil { // the rest need only be as fresh, which spares the leader's check
 		read = &apiv1.ReadOptions{AtLeast: answer.GetInfo().GetRevision()}
 	}
-	out.Reserved = reserved(ctx, cluster, out.Now, read)
+	if !answer.GetNoReservations() {
+		out.Reserved = reserved(ctx, cluster, out.Now, read)
+	}
 	jobs := map[uint32]bool{}
 	for _, node := range out.Nodes {
 		for _, owner := range node.GetOwners() {

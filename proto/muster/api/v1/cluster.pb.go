@@ -3072,9 +3072,11 @@ type ListNodesResponse struct {
 	// How fresh.
 	Info *ReadInfo `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
 	// Those of the nodes that are up but silent; only as far as the leader could be asked, and never with stale reads.
-	Silent        []*SilentNode `protobuf:"bytes,4,rep,name=silent,proto3" json:"silent,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Silent []*SilentNode `protobuf:"bytes,4,rep,name=silent,proto3" json:"silent,omitempty"`
+	// Set if the cluster has no advance reservation, which saves asking for them. Older controllers never set it.
+	NoReservations bool `protobuf:"varint,5,opt,name=no_reservations,json=noReservations,proto3" json:"no_reservations,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListNodesResponse) Reset() {
@@ -3133,6 +3135,13 @@ func (x *ListNodesResponse) GetSilent() []*SilentNode {
 		return x.Silent
 	}
 	return nil
+}
+
+func (x *ListNodesResponse) GetNoReservations() bool {
+	if x != nil {
+		return x.NoReservations
+	}
+	return false
 }
 
 // UpdateNodesRequest changes nodes.
@@ -4441,14 +4450,15 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\tsilent_ms\x18\x02 \x01(\x04R\bsilentMs\"X\n" +
 	"\x10ListNodesRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12.\n" +
-	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xd8\x01\n" +
+	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\x81\x02\n" +
 	"\x11ListNodesResponse\x12)\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.muster.api.v1.NodeR\x05nodes\x128\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x18.muster.api.v1.PartitionR\n" +
 	"partitions\x12+\n" +
 	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x121\n" +
-	"\x06silent\x18\x04 \x03(\v2\x19.muster.api.v1.SilentNodeR\x06silent\"\xf6\x01\n" +
+	"\x06silent\x18\x04 \x03(\v2\x19.muster.api.v1.SilentNodeR\x06silent\x12'\n" +
+	"\x0fno_reservations\x18\x05 \x01(\bR\x0enoReservations\"\xf6\x01\n" +
 	"\x12UpdateNodesRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
