@@ -134,7 +134,7 @@ func TestNoSourceIgnoresAnOption(t *testing.T) {
 }
 
 func TestVersionsAndHelpNeedNoCluster(t *testing.T) {
-	for name, run := range commands {
+	for name, run := range listCommands() {
 		for _, word := range []string{"--version", "--help"} {
 			out := &strings.Builder{}
 			s := &session.Session{Program: name, Args: []string{word}, Stdout: out, Stderr: out}
