@@ -12,6 +12,7 @@ import (
 	"mime"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -94,15 +95,20 @@ var errNoConnection = errors.New("no connection")
 // Close closes the idle connections to controllers.
 func (f *Forwarder) Close() { f.transport.CloseIdleConnections() }
 
-// Wrap returns a handler that forwards the procedures of agentsocket.IsForwarded and leaves all others to next. It must be served with
+// Wrap returns a handler that forwards the procedures of agentsocket.IsForwarded and leaves the agent's own to next. It must be served with
 // KeepCredentials.
 func (f *Forwarder) Wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !agentsocket.IsForwarded(r.URL.Path) {
+		var err error
+		switch {
+		case agentsocket.IsForwarded(r.URL.Path):
+			err = f.forward(w, r)
+		case strings.HasPrefix(r.URL.Path, "/muster.api."):
+			err = refuseForwarding("it forwards only the calls of everyday commands")
+		default:
 			next.ServeHTTP(w, r)
-			return
 		}
-		if err := f.forward(w, r); err != nil {
+		if err != nil {
 			_ = f.refusals.Write(w, r, err) // the caller may be gone
 		}
 	})

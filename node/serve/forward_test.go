@@ -163,6 +163,10 @@ func TestOnlyListedProceduresAndSmallRequestsAreForwarded(t *testing.T) {
 			t.Fatalf("%s with %d bytes was forwarded", procedure, size)
 		}
 	}
+	_, err := client.Call(t.Context(), apiv1connect.JobServiceWatchJobsProcedure, nil)
+	if !strings.Contains(rpc.Sentence(err), "call a controller") {
+		t.Errorf("the refusal names no remedy: %v", err)
+	}
 }
 
 func TestNoTokenGoesToAServerThatIsNoController(t *testing.T) {
