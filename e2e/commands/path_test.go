@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -165,6 +166,30 @@ func TestCommandPath(t *testing.T) {
 		loops.Wait()
 		if jobs := len(listIDs(c, "restart")); jobs != int(submitted.Load()) {
 			t.Errorf("%d submissions have made %d jobs", submitted.Load(), jobs)
+		}
+	})
+
+	t.Run("a signal ends a wait for a hung agent", func(t *testing.T) {
+		listener, err := net.Listen("unix", filepath.Join(whole.Dir, "hung.sock"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer listener.Close()
+		for _, name := range []string{"srun", "salloc"} {
+			command := exec.Command(filepath.Join(cluster.Bin(t), "slurm", name), "true")
+			command.Env = []string{agentsocket.Variable + "=" + listener.Addr().String()}
+			if err := command.Start(); err != nil {
+				t.Fatal(err)
+			}
+			conn, err := listener.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			command.Process.Signal(syscall.SIGTERM) // a test's SIGINT may be ignored by inheritance
+			if err := command.Wait(); command.ProcessState.Exited() {
+				t.Errorf("%s has outwaited the signal: %v", name, err)
+			}
 		}
 	})
 

@@ -67,7 +67,7 @@ func Check(script []byte) error {
 		return refuse(`Batch script contains DOS line breaks (\r\n)`, `instead of expected UNIX line breaks (\n).`)
 	case len(script) > MaxBytes:
 		return refuse("Batch job submission failed: Pathname of a file, directory or other parameter too long",
-			fmt.Sprintf("The script has %d bytes; the most that is kept is %d.", len(script), MaxBytes))
+			fmt.Sprintf("The script has more than %d bytes, which is the limit.", MaxBytes))
 	}
 	return nil
 }

@@ -50,14 +50,14 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return request.Allocation.Say(s, err)
 	}
-	if s.Signals != nil {
-		heard, silence := s.Signals(signalsHeard...)
-		defer silence()
-		r.heard = heard
-	}
 	cluster, ok := request.Allocation.Open(ctx, s, r.options)
 	if !ok {
 		return submit.CodeRefused
+	}
+	if s.Signals != nil { // only now, so that Ctrl-C ends a wait for the agent
+		heard, silence := s.Signals(signalsHeard...)
+		defer silence()
+		r.heard = heard
 	}
 	return r.allocate(ctx, cluster)
 }

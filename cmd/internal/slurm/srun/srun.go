@@ -71,14 +71,14 @@ func Run(ctx context.Context, s *session.Session) int {
 func (r *run) connect(ctx context.Context) int {
 	s := r.s
 	signal.Ignore(syscall.SIGPIPE) // a reader that left is an error of Write, not the end of this process
-	if s.Signals != nil {
-		heard, silence := s.Signals(signalsHeard...)
-		defer silence()
-		r.heard = heard
-	}
 	cluster, ok := request.Allocation.Open(ctx, s, r.options)
 	if !ok {
 		return submit.CodeRefused
+	}
+	if s.Signals != nil { // only now, so that Ctrl-C ends a wait for the agent
+		heard, silence := s.Signals(signalsHeard...)
+		defer silence()
+		r.heard = heard
 	}
 	r.trace.Mark("vouched")
 	r.env = append(r.env, launchAddress(cluster.Controllers())...)
