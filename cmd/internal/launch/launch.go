@@ -62,7 +62,9 @@ type Cluster interface {
 // command that calls this.
 func WithNodes(cluster interface {
 	Jobs() apiv1connect.JobServiceClient
-}) Cluster { return cluster.(Cluster) }
+}) Cluster {
+	return cluster.(Cluster)
+}
 
 // Options say what to attach to and where to.
 type Options struct {
