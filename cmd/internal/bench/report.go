@@ -79,7 +79,7 @@ func (r *Report) Print(out io.Writer) error {
 		if !f.Met {
 			verdict = "MISSED"
 		}
-		if _, err := fmt.Fprintf(out, "%-11s %-28s %10.1f %-6s (target %s %.0f, %s; runs %.1f)\n",
+		if _, err := fmt.Fprintf(out, "%-11s %-28s %10.1f %-6s (target %s %.6g, %s; runs %.1f)\n",
 			f.Benchmark, f.Name, f.Median, f.Unit, relation, f.Target, verdict, f.Values); err != nil {
 			return err
 		}
