@@ -23,20 +23,11 @@ func submission(name string, hold bool) *apiv1.JobSubmission {
 
 // submitMany submits n jobs in one call and checks that each was accepted.
 func submitMany(ctx context.Context, api *client.Client, n int, name string, hold bool) error {
-	request := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}
+	var jobs []*apiv1.JobSubmission
 	for range n {
-		request.Jobs = append(request.Jobs, submission(name, hold))
+		jobs = append(jobs, submission(name, hold))
 	}
-	answer, err := api.Jobs().SubmitJobs(ctx, request)
-	if err != nil {
-		return fmt.Errorf("submit: %w", err)
-	}
-	for _, result := range answer.Results {
-		if result.Refusal != nil {
-			return fmt.Errorf("submit: %s", result.Refusal.Sentence)
-		}
-	}
-	return nil
+	return submitAll(ctx, api, jobs)
 }
 
 // connections is how many TLS connections the callers of one benchmark share: as many as a busy login host has programs.
