@@ -33,6 +33,8 @@ const (
 	// looks drainLook apart at which nothing came and nothing was being written, so that neither a slow reader of the
 	// output nor a process that was stopped counts as a silent agent.
 	drainAfterEnd = 5 * time.Second
+	// drainUnreachable is that time for the launcher of a completed step, if the agent does not answer at all.
+	drainUnreachable = 5 * time.Minute
 	// drainLeaving is that time for a reader that was told to end: the job that it is in makes way, and begins again when it has.
 	drainLeaving = 500 * time.Millisecond
 	drainLook    = 250 * time.Millisecond
@@ -197,6 +199,8 @@ type nodeReader struct {
 	exits  []*apiv1.TaskExit
 	heard  uint64 // of contact, at the last look
 	silent int    // looks at which nothing had come
+	// announced is set once the user was told that the node's output is waited for.
+	announced bool
 
 	started atomic.Bool
 	contact contact

@@ -209,6 +209,45 @@ func TestOutputThatIsMissingIsSaidAndIsNoSuccess(t *testing.T) {
 	}
 }
 
+func TestTheLauncherOfACompletedStepOutwaitsAPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		healed := make(chan struct{})
+		time.AfterFunc(2*time.Minute, func() { close(healed) })
+		c := cluster(t, &slurmtest.Agent{Exits: slurmtest.Ends(0, 2, 0, 0)}, &slurmtest.Agent{Release: healed, Exits: slurmtest.Ends(2, 2, 0, 0)})
+		c.StepList[0].State, c.StepList[0].StartTime = apiv1.StepState_STEP_STATE_COMPLETED, timestamppb.Now()
+		_, errs, outcome, err := attach(t, c, func(o *launch.Options) { o.Launcher = true })
+		const want = "srun: step 6.0 has completed, but n2 cannot be reached; waiting up to 5 min for the remaining output\n"
+		if err != nil || outcome.ExitCode != 0 || errs != want {
+			t.Errorf("stderr %q, %+v, %v", errs, outcome, err)
+		}
+	})
+}
+
+func TestAPartitionIsNotOutwaitedWhereTheExitCodeDoesNotDependOnIt(t *testing.T) {
+	for name, change := range map[string]func(*apiv1.Step, *launch.Options){
+		"the step failed": func(step *apiv1.Step, _ *launch.Options) { step.State = apiv1.StepState_STEP_STATE_FAILED },
+		"not a launcher":  func(_ *apiv1.Step, o *launch.Options) { o.Launcher = false },
+		"the job ends": func(_ *apiv1.Step, o *launch.Options) {
+			leaving := make(chan struct{})
+			time.AfterFunc(20*time.Second, func() { close(leaving) })
+			o.Leaving = leaving
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := cluster(t, &slurmtest.Agent{Release: make(chan struct{})})
+			c.StepList[0].State, c.StepList[0].StartTime = apiv1.StepState_STEP_STATE_COMPLETED, timestamppb.Now()
+			began := time.Now()
+			_, _, outcome, err := attach(t, c, func(o *launch.Options) {
+				o.Launcher = true
+				change(c.StepList[0], o)
+			})
+			if waited := time.Since(began); err != nil || !outcome.Cut || waited > time.Minute {
+				t.Errorf("%s: %+v, %v after %v", name, outcome, err, waited)
+			}
+		})
+	}
+}
+
 func TestTheFirstEndIsThatOfOneTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
 )
 
 // finished tells whether every node has told the exits of its tasks.
@@ -31,14 +33,17 @@ func (a *attachment) settle() {
 		a.heard = heard
 		return
 	}
-	patience := drainAfterEnd
-	select {
-	case <-a.options.Leaving:
-		patience = drainLeaving
-	default:
-	}
+	var awaited []string
 	for _, reader := range a.nodes {
-		if reader.done || !reader.isSilent(patience) {
+		if reader.done {
+			continue
+		}
+		silence, patience := reader.countSilence(), a.patienceWith(reader)
+		if silence < patience {
+			if silence >= drainAfterEnd && !reader.announced {
+				reader.announced = true
+				awaited = append(awaited, reader.share.GetNode())
+			}
 			continue
 		}
 		reader.cancel()
@@ -57,18 +62,46 @@ func (a *attachment) settle() {
 		reader.contact.mu.Unlock()
 		a.printer.message("error: %s: output of its tasks may be missing: %s", reader.share.GetNode(), cause)
 	}
+	if len(awaited) > 0 {
+		notation.Sort(awaited)
+		a.printer.message("step %d.%d has completed, but %s cannot be reached; waiting up to %g min for the remaining output",
+			a.options.Job, a.options.Step, notation.Fold(awaited), drainUnreachable.Minutes())
+	}
 }
 
-// isSilent counts one more look, and tells whether the agent has been silent for long enough.
-func (r *nodeReader) isSilent(patience time.Duration) bool {
+// patienceWith returns how long a node may be silent after the step's end. Giving up on a completed step would turn a network
+// fault into an error of the job's script, so its launcher waits for the network to recover. If the node is lost meanwhile, the
+// controllers end the job, and a launcher inside the job is told to leave.
+func (a *attachment) patienceWith(reader *nodeReader) time.Duration {
+	select {
+	case <-a.options.Leaving:
+		return drainLeaving
+	default:
+	}
+	completed := a.step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED
+	if a.options.Launcher && completed && !reader.wasRefused() {
+		return drainUnreachable
+	}
+	return drainAfterEnd
+}
+
+// wasRefused reports whether the agent itself ended the last connection with an error, for example because the output is gone.
+func (r *nodeReader) wasRefused() bool {
+	r.contact.mu.Lock()
+	defer r.contact.mu.Unlock()
+	return r.contact.err != nil && rpc.Detail(r.contact.err) != nil
+}
+
+// countSilence counts one more look, and returns how long the agent has been silent.
+func (r *nodeReader) countSilence() time.Duration {
 	r.contact.mu.Lock()
 	defer r.contact.mu.Unlock()
 	if r.contact.writing || r.contact.pieces != r.heard {
 		r.heard, r.silent = r.contact.pieces, 0
-		return false
+		return 0
 	}
 	r.silent++
-	return r.silent >= int(patience/drainLook)
+	return time.Duration(r.silent) * drainLook
 }
 
 // explain says why the step ended if it did not end by itself.
