@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/upgrade/release"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -73,7 +74,7 @@ func expectEqualDigests(t *testing.T, c *cluster.Cluster, level uint32) {
 
 func TestOldAndNewControllersAgreeOnManyRefusals(t *testing.T) {
 	const lastLevelWithText = 7
-	old, current := releases(t)[lastLevelWithText-1].build(t), cluster.Bin(t)
+	old, current := release.List(t)[lastLevelWithText-1].Build(t), cluster.Bin(t)
 	c := cluster.Up(t, "--nodes", "2", "--bin", old)
 	upgrade := func(names ...string) {
 		for _, name := range names {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/upgrade/release"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -39,9 +40,8 @@ func pageCommand(t *testing.T, prefix string) string {
 }
 
 func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
-	all := releases(t)
 	s := newSite(t)
-	old, current := s.addRelease(all[len(all)-1].build(t)), s.addRelease(cluster.Bin(t))
+	old, current := s.addRelease(release.Previous(t).Build(t)), s.addRelease(cluster.Bin(t))
 	s.start(old)
 	s.await(current, "muster cluster upgrade check c1 && [ $(sinfo -hN -t idle | wc -l) = 3 ]")
 	// New commands meet old controllers on a host that is upgraded early. There, API clients' jobs have a umask of 0 by default.

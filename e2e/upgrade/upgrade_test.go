@@ -1,11 +1,9 @@
 package upgrade
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -13,86 +11,19 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/upgrade/release"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-type release struct{ name, commit, level string }
-
-// releases reads the list.
-func releases(t *testing.T) []release {
-	t.Helper()
-	text, err := os.ReadFile("releases")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var all []release
-	for line := range strings.Lines(string(text)) {
-		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
-			continue
-		}
-		fields := strings.Fields(line)
-		if len(fields) != 3 {
-			t.Fatalf("releases: %q is not NAME COMMIT LEVEL", line)
-		}
-		all = append(all, release{fields[0], fields[1], fields[2]})
-	}
-	return all
-}
-
-// build builds the programs of a release and returns their directory. A checkout without the commit (a shallow clone) is a skip,
-// because nothing can be said about it; a commit that does not build is a failure.
-func (r release) build(t *testing.T) string {
-	t.Helper()
-	cache, err := filepath.Abs(filepath.Join(".cache", r.commit))
-	if err != nil {
-		t.Fatal(err)
-	}
-	bin := filepath.Join(cache, "bin")
-	if _, err := os.Stat(filepath.Join(bin, "muster-slurm")); err == nil {
-		return bin
-	}
-	if err := exec.Command("git", "cat-file", "-e", r.commit+"^{commit}").Run(); err != nil {
-		t.Skipf("this checkout does not have commit %s of release %s: fetch the whole history to test upgrades from it", r.commit, r.name)
-	}
-	source := filepath.Join(cache, "source")
-	if err := os.MkdirAll(source, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	archive := exec.Command("git", "archive", "--format=tar", r.commit)
-	archive.Dir = "../.."
-	var tar, stderr bytes.Buffer
-	archive.Stdout, archive.Stderr = &tar, &stderr
-	if err := archive.Run(); err != nil {
-		t.Fatalf("git archive: %v: %s", err, stderr.String())
-	}
-	unpack := exec.Command("tar", "-x", "-C", source)
-	unpack.Stdin = &tar
-	if out, err := unpack.CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v: %s", err, out)
-	}
-	build := exec.Command("make", "build", "VERSION="+r.name)
-	build.Dir = source
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("release %s does not build any more: %v\n%s", r.name, err, out)
-	}
-	if err := os.Rename(filepath.Join(source, "bin"), bin); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(source); err != nil {
-		t.Fatal(err)
-	}
-	return bin
-}
-
 func TestEveryProcessIsUpgradedUnderLoadAndThereIsAWayBack(t *testing.T) {
-	from := releases(t)
+	from := release.List(t)
 	if !cluster.Campaign() {
 		from = from[len(from)-1:]
 	}
 	for _, r := range from {
-		t.Run(r.name, func(t *testing.T) {
-			old, new := r.build(t), cluster.Bin(t)
+		t.Run(r.Name, func(t *testing.T) {
+			old, new := r.Build(t), cluster.Bin(t)
 			c := cluster.Up(t, "--nodes", "2", "--bin", old)
 			job := c.Must(c.Dir, "sbatch", "--parsable", "-N2", "--ntasks-per-node=1", c.Script("long.sh",
 				"#!/bin/bash\nsrun bash -c 'echo $$ >> pids.$SLURM_PROCID; while [ ! -e stop ]; do sleep 0.1; done; exit 0'\necho srun returned $?\n"))

@@ -1,0 +1,5 @@
+// Package release builds Muster's earlier releases for tests.
+//
+// The file e2e/upgrade/releases lists them. A release is built from git history into e2e/upgrade/.cache. Callers are suites that
+// run in a directory directly below e2e.
+package release

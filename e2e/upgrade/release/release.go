@@ -1,0 +1,97 @@
+package release
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/fsm/level"
+)
+
+// suiteDir has the list and the cache.
+const suiteDir = "../upgrade"
+
+// Release is a line of the list.
+type Release struct {
+	Name, Commit string
+	// Level is the highest feature level that the release knows.
+	Level uint32
+}
+
+// List returns all releases, oldest first.
+func List(t testing.TB) []Release {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(suiteDir, "releases"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []Release
+	for line := range strings.Lines(string(text)) {
+		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
+			continue
+		}
+		var r Release
+		if _, err := fmt.Sscanln(line, &r.Name, &r.Commit, &r.Level); err != nil {
+			t.Fatalf("releases: %q is not NAME COMMIT LEVEL: %v", line, err)
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// Previous returns the newest release below the highest feature level.
+func Previous(t testing.TB) Release {
+	t.Helper()
+	older := slices.DeleteFunc(List(t), func(r Release) bool { return r.Level >= level.Max })
+	return older[len(older)-1]
+}
+
+// Build builds the programs of a release and returns their directory. A checkout without the commit (a shallow clone) is a skip,
+// because nothing can be said about it; a commit that does not build is a failure.
+func (r Release) Build(t testing.TB) string {
+	t.Helper()
+	cache, err := filepath.Abs(filepath.Join(suiteDir, ".cache", r.Commit))
+	if err != nil {
+		t.Fatal(err)
+	}
+	bin := filepath.Join(cache, "bin")
+	if _, err := os.Stat(filepath.Join(bin, "muster-slurm")); err == nil {
+		return bin
+	}
+	if err := exec.Command("git", "cat-file", "-e", r.Commit+"^{commit}").Run(); err != nil {
+		t.Skipf("this checkout does not have commit %s of release %s: fetch the whole history to test upgrades from it", r.Commit, r.Name)
+	}
+	source := filepath.Join(cache, "source")
+	if err := os.MkdirAll(source, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	archive := exec.Command("git", "archive", "--format=tar", r.Commit)
+	archive.Dir = "../.."
+	var tar, stderr bytes.Buffer
+	archive.Stdout, archive.Stderr = &tar, &stderr
+	if err := archive.Run(); err != nil {
+		t.Fatalf("git archive: %v: %s", err, stderr.String())
+	}
+	unpack := exec.Command("tar", "-x", "-C", source)
+	unpack.Stdin = &tar
+	if out, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v: %s", err, out)
+	}
+	build := exec.Command("make", "build", "VERSION="+r.Name)
+	build.Dir = source
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("release %s does not build any more: %v\n%s", r.Name, err, out)
+	}
+	if err := os.Rename(filepath.Join(source, "bin"), bin); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(source); err != nil {
+		t.Fatal(err)
+	}
+	return bin
+}
