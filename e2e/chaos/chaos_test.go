@@ -17,25 +17,32 @@ import (
 	"github.com/muster-hpc/muster/e2e/chaos/sandbox"
 	"github.com/muster-hpc/muster/e2e/chaos/testbed"
 	"github.com/muster-hpc/muster/e2e/chaos/workload"
+	"github.com/muster-hpc/muster/e2e/hosts"
+	"github.com/muster-hpc/muster/e2e/upgrade/release"
 )
 
-// workloadTimeout bounds the workload's end: jobs must make progress and finish once all faults have healed.
-const workloadTimeout = 3 * time.Minute
+const (
+	// workloadTimeout bounds the workload's end: jobs must make progress and finish once all faults have healed.
+	workloadTimeout = 3 * time.Minute
+	// shortestUpgradeRun leaves time for other faults after an upgrade, a rollback and a second upgrade.
+	shortestUpgradeRun = 5 * time.Minute
+)
 
 // options are the variables of `make chaos`.
 type options struct {
 	seed     uint64
 	duration time.Duration
 	// kinds are the names of the faults to inject; empty for all.
-	kinds   []string
-	testbed testbed.Config
+	kinds []string
+	// bin and releaseBin replace the programs under test and those of the previous release.
+	bin, releaseBin string
 }
 
 func readOptions(t *testing.T) options {
 	if os.Getenv("CHAOS_DURATION") == "" {
 		t.Skip("long and random: run `make chaos`")
 	}
-	o := options{testbed: testbed.Config{Bin: os.Getenv("CHAOS_BIN"), ReleaseBin: os.Getenv("CHAOS_RELEASE_BIN")}}
+	o := options{bin: os.Getenv("CHAOS_BIN"), releaseBin: os.Getenv("CHAOS_RELEASE_BIN")}
 	var err error
 	o.seed, err = strconv.ParseUint(os.Getenv("CHAOS_SEED"), 10, 64)
 	if err != nil {
@@ -45,7 +52,7 @@ func readOptions(t *testing.T) options {
 	if err != nil || o.duration <= 0 {
 		t.Fatalf("DURATION must be a time such as 15m, not %q", os.Getenv("CHAOS_DURATION"))
 	}
-	known := []string{"none"}
+	known := []string{"none", faults.Upgrade}
 	for _, kind := range faults.Kinds() {
 		known = append(known, kind.Name)
 	}
@@ -58,13 +65,20 @@ func readOptions(t *testing.T) options {
 	return o
 }
 
+func (o options) hasUpgrade() bool {
+	if len(o.kinds) > 0 {
+		return slices.Contains(o.kinds, faults.Upgrade)
+	}
+	return o.duration >= shortestUpgradeRun
+}
+
 func (o options) command() string {
 	command := fmt.Sprintf("make chaos SEED=%d DURATION=%v", o.seed, o.duration)
 	if len(o.kinds) > 0 {
 		command += " FAULTS=" + strings.Join(o.kinds, ",")
 	}
-	if o.testbed.ReleaseBin != "" {
-		command += " RELEASE_BIN=" + o.testbed.ReleaseBin
+	if o.releaseBin != "" {
+		command += " RELEASE_BIN=" + o.releaseBin
 	}
 	return command
 }
@@ -76,21 +90,36 @@ func TestGuaranteesHoldUnderMixedFaults(t *testing.T) {
 			t.Logf("seed %d failed; repeat it with: %s", o.seed, o.command())
 		}
 	})
-	sandbox.Run(t, func(cgroup sandbox.Cgroup) { runChaos(t, testbed.Start(t, cgroup, o.testbed), o) })
+	config := testbed.Config{Bin: o.bin}
+	if o.hasUpgrade() {
+		config.ReleaseBin = findPreviousRelease(t, o)
+	}
+	sandbox.Run(t, func(cgroup sandbox.Cgroup) { runChaos(t, testbed.Start(t, cgroup, config), o) })
+}
+
+// findPreviousRelease builds the release if need be. That happens before the sandbox exists, whose test then finds it cached.
+func findPreviousRelease(t *testing.T, o options) string {
+	if o.releaseBin != "" {
+		return o.releaseBin
+	}
+	defer func() {
+		if t.Skipped() {
+			t.Error("the run needs the previous release: fetch its commit, or set RELEASE_BIN to its programs")
+		}
+	}()
+	return release.Previous(t).Build(t)
 }
 
 func runChaos(t *testing.T, bed *testbed.Testbed, o options) {
 	schedule := planFaults(t, bed, o)
 	load, err := workload.Start(t.Context(), workload.Config{
-		Seed: o.seed, Dir: bed.Shared, Bin: bed.CommandsBin(), Nodes: testbed.Nodes, Socket: bed.Socket(), Dial: new(net.Dialer).DialContext,
+		Seed: o.seed, Dir: bed.Shared, Bin: bed.Bin, Nodes: testbed.Nodes, Socket: bed.Socket(),
+		UserID: hosts.OrdinaryID, Dial: new(net.Dialer).DialContext,
 	})
 	if err != nil {
 		t.Fatalf("start the workload: %v", err)
 	}
 
-	if bed.IsFromRelease() {
-		upgrade(t, bed)
-	}
 	end := time.Now().Add(o.duration)
 	if err := faults.Run(t.Context(), bed, schedule); err != nil {
 		t.Errorf("a fault or an operator's procedure failed: %v", err)
@@ -104,7 +133,7 @@ func runChaos(t *testing.T, bed *testbed.Testbed, o options) {
 	ctx, cancel := context.WithTimeout(t.Context(), workloadTimeout)
 	defer cancel()
 	record := load.Finish(ctx)
-	record.Faults = bed.Journal()
+	record.Controllers, record.Faults = testbed.Controllers, bed.Journal()
 	if err := record.Save(filepath.Join(bed.Dir, "history.json")); err != nil {
 		t.Error(err)
 	}
@@ -117,15 +146,6 @@ func runChaos(t *testing.T, bed *testbed.Testbed, o options) {
 	}
 	if err := bed.CheckForCrashes(); err != nil {
 		t.Errorf("a daemon crashed: %v", err)
-	}
-}
-
-// upgrade is the first upgrade of a cluster of the previous release, under the workload.
-func upgrade(t *testing.T, bed *testbed.Testbed) {
-	end := bed.Begin(faults.RollbackKind, slices.Concat(testbed.Controllers, testbed.Nodes), "the first upgrade")
-	defer end()
-	if err := bed.Upgrade(t.Context()); err != nil {
-		t.Fatalf("upgrade: %v", err)
 	}
 }
 
@@ -145,7 +165,7 @@ func planFaults(t *testing.T, bed *testbed.Testbed, o options) []faults.Entry {
 			t.Logf("NOT INJECTED: %s cannot run: %v", kind.Name, err)
 		}
 	}
-	schedule := faults.Plan(o.seed, o.duration, kinds)
+	schedule := faults.Plan(o.seed, o.duration, kinds, o.hasUpgrade())
 	counts := map[string]int{}
 	for _, entry := range schedule {
 		counts[entry.Kind]++
@@ -157,6 +177,13 @@ func planFaults(t *testing.T, bed *testbed.Testbed, o options) []faults.Entry {
 		} else {
 			planned = append(planned, fmt.Sprintf("%s (%d)", kind.Name, counts[kind.Name]))
 		}
+	}
+	if o.hasUpgrade() {
+		planned = append(planned, "an upgrade from the previous release with a rollback and a raise of the feature level")
+	} else if len(o.kinds) > 0 {
+		t.Logf("NOT INJECTED, because FAULTS lacks it: %s", faults.Upgrade)
+	} else {
+		undrawn = append(undrawn, fmt.Sprintf("%s (from %v on)", faults.Upgrade, shortestUpgradeRun))
 	}
 	t.Logf("seed %d has %d faults: %s", o.seed, len(schedule), strings.Join(planned, ", "))
 	if len(undrawn) > 0 {

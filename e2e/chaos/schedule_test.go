@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -9,7 +10,7 @@ import (
 )
 
 func TestSeedFixesTheSchedule(t *testing.T) {
-	plan := func(seed uint64) []faults.Entry { return faults.Plan(seed, 15*time.Minute, faults.Kinds()) }
+	plan := func(seed uint64) []faults.Entry { return faults.Plan(seed, 15*time.Minute, faults.Kinds(), true) }
 	first, again, other := plan(1), plan(1), plan(2)
 	if !reflect.DeepEqual(first, again) {
 		t.Error("one seed gave two schedules")
@@ -20,9 +21,9 @@ func TestSeedFixesTheSchedule(t *testing.T) {
 }
 
 func TestFullRunHasEveryKindAndOverlapsAndEndsInTime(t *testing.T) {
-	const total = 15 * time.Minute
+	const total, upgradeSteps = 15 * time.Minute, 3
 	for seed := range uint64(20) {
-		schedule := faults.Plan(seed, total, faults.Kinds())
+		schedule := faults.Plan(seed, total, faults.Kinds(), true)
 		kinds, overlaps := map[string]bool{}, 0
 		for i, entry := range schedule {
 			kinds[entry.Kind] = true
@@ -33,8 +34,21 @@ func TestFullRunHasEveryKindAndOverlapsAndEndsInTime(t *testing.T) {
 				overlaps++
 			}
 		}
-		if len(kinds) != len(faults.Kinds()) || overlaps < len(schedule)/3 {
+		if len(kinds) != len(faults.Kinds())+upgradeSteps || overlaps < len(schedule)/3 {
 			t.Errorf("seed %d: %d faults of %d kinds, of which %d overlap their predecessor", seed, len(schedule), len(kinds), overlaps)
+		}
+	}
+}
+
+func TestFaultsThatNeedTheFeatureLevelFollowItsRaise(t *testing.T) {
+	for seed := range uint64(20) {
+		schedule := faults.Plan(seed, shortestUpgradeRun, faults.Kinds(), true)
+		raise := schedule[slices.IndexFunc(schedule, func(e faults.Entry) bool { return e.Kind == "raise-level" })]
+		for _, entry := range schedule {
+			needsLevel := slices.Contains([]string{"replace-member", "renew-certificates", "backup"}, entry.Kind)
+			if needsLevel && entry.Start < raise.Start {
+				t.Errorf("seed %d: %+v precedes %+v", seed, entry, raise)
+			}
 		}
 	}
 }

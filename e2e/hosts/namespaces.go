@@ -19,7 +19,8 @@ const (
 	gateway         = namespaceSubnet + "254"
 	// OrdinaryUser exists on every host in a namespace, and is no operator.
 	OrdinaryUser = "alice"
-	ordinaryID   = 41500
+	// OrdinaryID is that user's uid and gid.
+	OrdinaryID = 41500
 )
 
 // network is the switch of a site: a bridge in a namespace of its own.
@@ -58,8 +59,8 @@ func InNamespaces(t testing.TB) *Site {
 	s.Bin = programs
 
 	s.writeSystemFile("hosts", "127.0.0.1 localhost\n")
-	s.writeSystemFile("passwd", fmt.Sprintf("root:x:0:0::/root:/bin/bash\n%s:x:%d:%[2]d::%s:/bin/bash\n", OrdinaryUser, ordinaryID, s.Shared))
-	s.writeSystemFile("group", fmt.Sprintf("root:x:0:\n%s:x:%d:\n", OrdinaryUser, ordinaryID))
+	s.writeSystemFile("passwd", fmt.Sprintf("root:x:0:0::/root:/bin/bash\n%s:x:%d:%[2]d::%s:/bin/bash\n", OrdinaryUser, OrdinaryID, s.Shared))
+	s.writeSystemFile("group", fmt.Sprintf("root:x:0:\n%s:x:%d:\n", OrdinaryUser, OrdinaryID))
 	s.network = &network{site: s, bridge: startNamespaces(t, "true")}
 	s.network.bridge.configure(t, "link add switch type bridge", "address add "+gateway+"/24 dev switch", "link set switch up")
 	return s

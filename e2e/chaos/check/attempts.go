@@ -49,7 +49,7 @@ func checkOneAttempt(r history.Record) Result {
 // wasPausedAcross reports whether an event comes from a host that has just woken from a pause during which the next attempt started.
 func wasPausedAcross(r history.Record, e history.Event, restart time.Time) bool {
 	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool {
-		isPause := f.Kind == pauseHost && slices.Contains(f.Hosts, e.Node)
+		isPause := isOfKind(f, pauses) && slices.Contains(f.Hosts, e.Node)
 		return isPause && f.Start.Before(restart) && isActive(f, e.Time.Add(-wakeUpGrace), e.Time)
 	})
 }

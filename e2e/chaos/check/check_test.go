@@ -30,15 +30,21 @@ func fault(kind string, start, end int, hosts ...string) history.Fault {
 	return history.Fault{Kind: kind, Hosts: hosts, Start: at(start), End: at(end)}
 }
 
+func mild(f history.Fault) history.Fault {
+	f.IsMild = true
+	return f
+}
+
 // cleanRun has a trainer (job 1) that loses its node at 104 s, a pipeline (2, 3), an urgent job (4) and a target (5).
 func cleanRun() history.Record {
 	once := []history.Attempt{{Number: 1, Nodes: []string{"n3"}}}
 	return history.Record{
+		Controllers: []string{"c1", "c2", "c3"}, Nodes: []string{"n1", "n2", "n3"},
 		Healed: at(130),
 		Faults: []history.Fault{fault("kill-host", 104, 130, "n1")},
 		Jobs: []history.Job{
 			{ID: 1, Name: "trainer", Role: history.Trainer, State: history.Completed, Constraints: history.Constraints{Keep: 2}, Attempts: []history.Attempt{
-				{Number: 1, Nodes: []string{"n1"}, End: at(115), Failure: "HARDWARE"}, {Number: 2, Nodes: []string{"n2"}},
+				{Number: 1, Nodes: []string{"n1"}, Start: at(60), End: at(115), Failure: "HARDWARE"}, {Number: 2, Nodes: []string{"n2"}},
 			}},
 			{ID: 2, Name: "first", Role: history.Stage, State: history.Completed, Attempts: once},
 			{ID: 3, Name: "second", Role: history.Stage, State: history.Completed, Attempts: once, Constraints: history.Constraints{After: 2}},
@@ -161,6 +167,16 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{RestartsCaused, "controllers alone", withFaults(fault("kill-host", 90, 130, "c1"), fault("kill-host", 90, 130, "c2")), "no fault explains"},
 		{RestartsCaused, "controllers and a silent peer", withFaults(fault("kill-host", 90, 130, "c1", "c2"), fault("kill-host", 90, 130, "n3")), ""},
 		{RestartsCaused, "agent during a rollback", withFaults(fault("kill-agent", 90, 130, "n1"), fault(rollback, 80, 130)), ""},
+		{RestartsCaused, "agent of an attempt from before the upgrade", withFaults(fault("kill-agent", 90, 130, "n1"), fault(upgrade, 10, 65)), ""},
+		{RestartsCaused, "agent after the upgrade", withFaults(fault("kill-agent", 90, 130, "n1"), fault(upgrade, 10, 50)), "no fault explains"},
+		{RestartsCaused, "rollback alone", withFaults(fault(rollback, 80, 130, "c1", "n1")), "no fault explains"},
+		{RestartsCaused, "power fence alone", withFaults(fault(powerFence, 103, 104, "n1")), "no fault explains"},
+		{RestartsCaused, "reboot before", withFaults(fault("kill-host", 90, 95, "n1")), "no fault explains"},
+		{RestartsCaused, "partition just before", withFaults(fault("partition", 85, 95, "n1", "c1")), ""},
+		{RestartsCaused, "mild fault alone", withFaults(mild(fault("partition", 90, 130, "n1", "c1"))), "no fault explains"},
+		{RestartsCaused, "mild fault and another", withFaults(mild(fault("partition", 90, 130, "n1", "c1")), fault("kill-agent", 91, 130, "n2")), ""},
+		{RestartsCaused, "one controller and a silent peer", withFaults(fault("kill-host", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), "no fault explains"},
+		{RestartsCaused, "slow controller and a silent peer", withFaults(fault("slow-disk", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), ""},
 		{RestartsCaused, "preemption by an urgent job", preemptedBy(4), ""},
 		{RestartsCaused, "preemption by an equal", preemptedBy(2), "job 2, which may not preempt"},
 

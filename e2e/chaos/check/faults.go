@@ -9,30 +9,42 @@ import (
 
 // Kinds of faults that the checkers treat specially.
 const (
-	pauseHost = "pause-host"
-	rollback  = "rollback-and-upgrade"
+	pauseHost  = "pause-host"
+	lateWakeUp = "late-wake-up"
+	powerFence = "power-fence"
+	upgrade    = "upgrade"
+	rollback   = "rollback-and-upgrade"
 )
 
 var (
-	// nodeFaults can end an attempt if they hit one of its nodes.
-	nodeFaults = []string{
-		"kill-host", pauseHost, "power-fence", "partition", "one-way-partition", "packet-loss", "slow-disk", "full-disk", "lost-writes",
-	}
+	// powerFaults end all work on a host at once.
+	powerFaults = []string{"kill-host", "lost-writes"}
+	pauses      = []string{pauseHost, lateWakeUp}
+	// networkFaults and diskFaults degrade a host that keeps running.
+	networkFaults = []string{"partition", "one-way-partition", "packet-loss"}
+	diskFaults    = []string{"slow-disk", "full-disk"}
 	// agentFaults leave the node to its lease keeper, so by G3 they end nothing.
 	agentFaults = []string{"kill-agent", "pause-agent", "agent-outage"}
+	// releaseChanges are the periods in which members may run the previous release. They restart one controller at a time.
+	releaseChanges = []string{upgrade, rollback}
 	// harmlessFaults cost no node its lease, whichever hosts they hit.
-	harmlessFaults = []string{"backup", "renew-certificates", "clock-offset"}
+	harmlessFaults = []string{"backup", "renew-certificates", "clock-offset", "raise-level"}
 )
+
+func isOfKind(f history.Fault, groups ...[]string) bool {
+	return slices.Contains(slices.Concat(groups...), f.Kind)
+}
 
 // isActive reports whether a fault lasted into the period.
 func isActive(f history.Fault, from, to time.Time) bool {
 	return !f.Start.After(to) && (f.End.IsZero() || !f.End.Before(from))
 }
 
-func isCenteredOn(f history.Fault, hosts []string) bool {
-	return len(f.Hosts) > 0 && slices.Contains(hosts, f.Hosts[0])
-}
-
-func hitsAny(f history.Fault, hosts []string) bool {
-	return slices.ContainsFunc(f.Hosts, func(host string) bool { return slices.Contains(hosts, host) })
+// strikes reports whether a fault hits one of the hosts. Being the peer in a partition does not count.
+func strikes(f history.Fault, hosts []string) bool {
+	struck := f.Hosts
+	if isOfKind(f, networkFaults) {
+		struck = struck[:1]
+	}
+	return slices.ContainsFunc(struck, func(host string) bool { return slices.Contains(hosts, host) })
 }

@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// faultAftermath is how long after its repair a fault can still stop a rank: lease, fence window and kill grace, with a margin.
-	faultAftermath = 30 * time.Second
+	// faultAftermath is how long after its repair a fault can still stop a rank: lease (10 s), fence window (5 s) and kill grace
+	// (2 s), with a margin.
+	faultAftermath = 20 * time.Second
 	// heartbeatGap is how long after its last line a rank may still have been alive, on a busy machine.
 	heartbeatGap = 5 * time.Second
 )
@@ -32,9 +33,9 @@ func checkRestartsCaused(r history.Record) Result {
 				continue
 			}
 			from, to := stopPeriod(attempt, events[job.ID])
-			if !isExplained(r, attempt.Nodes, from.Add(-faultAftermath), to.Add(heartbeatGap)) {
+			if !isExplained(r, attempt, from, to.Add(heartbeatGap)) {
 				result.addViolation("attempt %d of job %d on %v stopped at %s (%s: %s), and no fault explains that",
-					attempt.Number, job.ID, attempt.Nodes, clock(from), attempt.Failure, attempt.Message)
+					attempt.Number, job.ID, attempt.Nodes, clock(to), attempt.Failure, attempt.Message)
 			}
 		}
 	}
@@ -47,8 +48,8 @@ func mayPreempt(r history.Record, id uint32) bool {
 	})
 }
 
-// stopPeriod returns when the first and the last rank of an attempt fell silent. If no rank was interrupted, the attempt failed
-// before or after its program, and only Muster knows when.
+// stopPeriod returns the period in which an attempt failed. It ends when the first rank was interrupted, so a later fault explains
+// nothing. A rank that never logged or that finished does not show when its node failed, and only Muster knows the end.
 func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.Time) {
 	lastOfRank := map[int]history.Event{}
 	for _, e := range events {
@@ -56,59 +57,82 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 			lastOfRank[e.Rank] = e
 		}
 	}
-	var times []time.Time
-	wasInterrupted := false
+	var lastLines, interruptions []time.Time
 	for _, e := range lastOfRank {
-		times = append(times, e.Time)
-		wasInterrupted = wasInterrupted || e.Kind != history.Finished
+		lastLines = append(lastLines, e.Time)
+		if e.Kind != history.Finished {
+			interruptions = append(interruptions, e.Time)
+		}
 	}
-	if !wasInterrupted {
-		times = append(times, attempt.End)
+	from, to = attempt.Start, attempt.End
+	if len(lastOfRank) == len(attempt.Nodes) {
+		from = slices.MinFunc(lastLines, time.Time.Compare)
 	}
-	return slices.MinFunc(times, time.Time.Compare), slices.MaxFunc(times, time.Time.Compare)
+	if len(interruptions) > 0 {
+		to = slices.MinFunc(interruptions, time.Time.Compare)
+	}
+	return from, to
 }
 
-// isExplained reports whether the faults of a period may end an attempt on the nodes. These may:
-//   - a fault of one of those nodes, other than of its agent alone (being the peer in a partition is not enough);
-//   - a fault of the agent there during a rollback, because the old release has no lease keeper;
-//   - a fault of a controller together with another that silences a node, because a silent peer counts as having a lease.
-func isExplained(r history.Record, nodes []string, from, to time.Time) bool {
-	active := slices.DeleteFunc(slices.Clone(r.Faults), func(f history.Fault) bool {
-		return !isActive(f, from, to) || slices.Contains(harmlessFaults, f.Kind)
+// isExplained reports whether faults may have ended an attempt in a period. These may:
+//   - a loss of power, a pause, or a fault of the network or the disk on one of its nodes;
+//   - a mild one of those only together with another fault;
+//   - a fault of the agent there, if the attempt ran beside the previous release, which has no lease keeper;
+//   - an outage of the controllers while a fault silences a node, because a silent peer counts as having a lease.
+//
+// The power fence explains nothing by itself, because Muster decides to call it.
+func isExplained(r history.Record, attempt history.Attempt, from, to time.Time) bool {
+	recent := slices.DeleteFunc(slices.Clone(r.Faults), func(f history.Fault) bool {
+		return !isActive(f, from.Add(-faultAftermath), to) || isOfKind(f, harmlessFaults)
 	})
-	allNodes := computeNodes(r)
-	for i, f := range active {
-		isNodeFault, isAgentFault := slices.Contains(nodeFaults, f.Kind), slices.Contains(agentFaults, f.Kind)
-		if isNodeFault && isCenteredOn(f, nodes) {
+	metPreviousRelease := slices.ContainsFunc(r.Faults, func(f history.Fault) bool {
+		return isOfKind(f, releaseChanges) && isActive(f, attempt.Start, to)
+	})
+	isNodeSilent := false
+	for _, f := range recent {
+		if strikes(f, r.Nodes) && !isOfKind(f, releaseChanges) {
+			isNodeSilent = true
+		}
+		if !strikes(f, attempt.Nodes) {
+			continue
+		}
+		hasCompany := slices.ContainsFunc(recent, func(other history.Fault) bool {
+			return other.Kind != powerFence && !other.Start.Equal(f.Start)
+		})
+		switch {
+		case isOfKind(f, powerFaults) && isActive(f, from, to):
+			return true
+		case isOfKind(f, pauses, networkFaults, diskFaults) && (!f.IsMild || hasCompany):
+			return true
+		case isOfKind(f, agentFaults) && metPreviousRelease:
 			return true
 		}
-		silencesNode := (isNodeFault || isAgentFault) && hitsAny(f, allNodes)
-		for j, other := range active {
-			if i == j || !silencesNode || !overlap(f, other) {
+	}
+	return isNodeSilent && mayStopGrants(recent, r.Controllers)
+}
+
+// mayStopGrants reports whether the faults may keep the controllers from granting leases. The plain loss of a minority may not.
+// One controller that is only degraded may, because it can stay the leader.
+func mayStopGrants(faults []history.Fault, controllers []string) bool {
+	lost := 0
+	if slices.ContainsFunc(faults, func(f history.Fault) bool { return isOfKind(f, releaseChanges) }) {
+		lost++
+	}
+	for _, controller := range controllers {
+		isLost := false
+		for _, f := range faults {
+			if !strikes(f, []string{controller}) || isOfKind(f, releaseChanges) {
 				continue
 			}
-			lacksKeeper := other.Kind == rollback && hitsAny(f, nodes)
-			hitsController := slices.ContainsFunc(other.Hosts, func(host string) bool { return !slices.Contains(allNodes, host) })
-			if lacksKeeper || hitsController {
+			isIsolation := f.Kind == "partition" && !f.IsMild
+			if isOfKind(f, networkFaults, diskFaults) && !isIsolation {
 				return true
 			}
+			isLost = true
+		}
+		if isLost {
+			lost++
 		}
 	}
-	return false
-}
-
-func overlap(a, b history.Fault) bool {
-	return isActive(a, b.Start, b.Start) || isActive(b, a.Start, a.Start)
-}
-
-// computeNodes returns the hosts that ran jobs.
-func computeNodes(r history.Record) []string {
-	var nodes []string
-	for _, job := range r.Jobs {
-		for _, attempt := range job.Attempts {
-			nodes = append(nodes, attempt.Nodes...)
-		}
-	}
-	slices.Sort(nodes)
-	return slices.Compact(nodes)
+	return lost > len(controllers)/2
 }

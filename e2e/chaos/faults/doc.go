@@ -3,6 +3,7 @@
 // A fault is a type in a file of its own, with an entry in Kinds. Every choice is made when the schedule is planned, so a seed
 // always gives the same faults. Faults overlap unless they claim the same part of a host.
 //
-// Faults stay within the guarantees of docs/architecture.md: a node that was paused for longer than its lease never wakes up, a
-// disk is erased only while the other controllers are healthy, and clocks differ by less than a token's leeway.
+// Faults stay within the guarantees of docs/architecture.md: a disk is erased only while the other controllers are healthy, and
+// clocks differ by less than a token's leeway. Only a node that wakes from a long pause may overlap with the next attempt, which
+// package check allows for a moment.
 package faults

@@ -21,6 +21,8 @@ type Fault interface {
 type Description struct {
 	Hosts  []string
 	Detail string
+	// IsMild is set if the fault alone must cost no node its lease.
+	IsMild bool
 	claims []claim
 }
 
@@ -63,6 +65,10 @@ func (d Description) conflictsWith(other Description) bool {
 type Kind struct {
 	Name string
 	draw func(*rand.Rand) Fault
+	// shortest replaces minDuration, if it is set.
+	shortest time.Duration
+	// needsLevel is set if the kind must wait until an upgrade has raised the feature level.
+	needsLevel bool
 	// obstacle says why the kind cannot run on a testbed, or returns nil. A kind that runs everywhere has none.
 	obstacle func(*testbed.Testbed) error
 }
@@ -84,10 +90,10 @@ func Kinds() []Kind {
 		{Name: "lost-writes", draw: drawLostWrites},
 		{Name: "clock-offset", draw: drawClockOffset, obstacle: needClockOffsets},
 		{Name: "agent-outage", draw: drawAgentOutage},
-		{Name: "replace-member", draw: drawReplacement, obstacle: needInit},
-		{Name: "renew-certificates", draw: drawRenewal, obstacle: needInit},
-		{Name: "backup", draw: drawBackup, obstacle: needInit},
-		{Name: RollbackKind, draw: drawRollback, obstacle: needRelease},
+		{Name: "replace-member", draw: drawReplacement, needsLevel: true},
+		{Name: "renew-certificates", draw: drawRenewal, needsLevel: true},
+		{Name: "backup", draw: drawBackup, needsLevel: true},
+		{Name: "late-wake-up", draw: drawLateWakeUp, shortest: restartTime},
 	}
 }
 

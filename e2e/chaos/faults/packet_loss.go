@@ -10,6 +10,9 @@ import (
 	"github.com/muster-hpc/muster/e2e/chaos/testbed"
 )
 
+// mildLoss is a percentage that TCP must hide.
+const mildLoss = 5
+
 // packetLoss drops a share of the packets that reach a host.
 type packetLoss struct {
 	host    string
@@ -17,11 +20,13 @@ type packetLoss struct {
 }
 
 func drawPacketLoss(random *rand.Rand) Fault {
-	return packetLoss{pickOne(random, append(members(), testbed.Admin)), pickOne(random, []int{5, 20, 50})}
+	return packetLoss{pickOne(random, append(members(), testbed.Admin)), pickOne(random, []int{mildLoss, 20, 50})}
 }
 
 func (f packetLoss) Describe() Description {
-	return describeOn(f.host, fmt.Sprintf("%d %%", f.percent), network)
+	description := describeOn(f.host, fmt.Sprintf("%d %%", f.percent), network)
+	description.IsMild = f.percent == mildLoss
+	return description
 }
 
 func (f packetLoss) Inject(ctx context.Context, bed *testbed.Testbed, duration time.Duration) error {

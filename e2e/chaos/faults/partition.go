@@ -50,6 +50,7 @@ func (f partition) Describe() Description {
 	}
 	description := describeOn(f.host, fmt.Sprintf("%s loses packets %s %s", f.host, direction, strings.Join(f.peers, ",")), network)
 	description.Hosts = append(description.Hosts, f.peers...)
+	description.IsMild = slices.ContainsFunc(members(), func(name string) bool { return !slices.Contains(description.Hosts, name) })
 	return description
 }
 

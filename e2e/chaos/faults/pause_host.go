@@ -10,13 +10,8 @@ import (
 	"github.com/muster-hpc/muster/e2e/chaos/testbed"
 )
 
-// longestSafePause ends before the controllers can restart a job: a node always has a third of its lease and the fence window left.
-const longestSafePause = 6 * time.Second
-
-// hostPause freezes a host and silences its network, like a paused VM.
-//
-// A node that wakes after its jobs have restarted is outside the guarantees, even with a power fence. So a node either wakes
-// early, or stays frozen until the power fence or the end of the fault switches it off.
+// hostPause freezes a host and silences its network, like a paused VM. The power fence may switch a node off meanwhile. Otherwise
+// the host wakes up at the end of the fault, or is switched off then.
 type hostPause struct {
 	host  string
 	wakes bool
@@ -37,9 +32,6 @@ func (f hostPause) Describe() Description {
 
 func (f hostPause) Inject(ctx context.Context, bed *testbed.Testbed, duration time.Duration) error {
 	host := bed.Host(f.host)
-	if f.wakes && slices.Contains(testbed.Nodes, f.host) {
-		duration = min(duration, longestSafePause)
-	}
 	if err := testbed.Retry(ctx, host.Freeze); err != nil {
 		return err
 	}

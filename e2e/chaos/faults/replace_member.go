@@ -29,13 +29,17 @@ func (f replacement) Inject(ctx context.Context, bed *testbed.Testbed, _ time.Du
 		release := host.Hold(daemon)
 		defer release()
 	}
+	removeHost := `hosts=$(muster hosts) && { ! grep -q '^%[1]s ' <<<"$hosts" || muster hosts remove %[1]s; }`
+	if host.IsInstalledByHand() {
+		removeHost = `muster hosts remove --unlisted %[1]s`
+	}
 	if err := host.Reinstall(); err != nil {
 		return err
 	}
 	// A removal whose answer was lost must not be repeated.
 	for _, line := range []string{
 		`members=$(muster cluster members) && { ! grep -q '^%[1]s ' <<<"$members" || muster cluster members remove %[1]s; }`,
-		`hosts=$(muster hosts) && { ! grep -q '^%[1]s ' <<<"$hosts" || muster hosts remove %[1]s; }`,
+		removeHost,
 	} {
 		if _, err := admin.Insist(ctx, fmt.Sprintf(line, f.host)); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/e2e/chaos/history"
 	"github.com/muster-hpc/muster/e2e/chaos/testbed"
 )
 
@@ -25,24 +26,40 @@ type Entry struct {
 	Kind            string
 	Start, Duration time.Duration
 	Fault           Fault
+	needsLevel      bool
 }
 
 func (e Entry) conflictsWith(other Entry) bool {
 	return e.Fault.Describe().conflictsWith(other.Fault.Describe())
 }
 
-// Plan returns the schedule of a seed. Kinds are dealt like cards, so each occurs once before any occurs twice.
-func Plan(seed uint64, total time.Duration, kinds []Kind) []Entry {
+// mustFollow reports whether the entry has to wait for the end of an earlier one.
+func (e Entry) mustFollow(earlier Entry) bool {
+	return e.conflictsWith(earlier) || (e.needsLevel && earlier.Kind == raiseKind)
+}
+
+// Plan returns the schedule of a seed. Kinds are dealt like cards, so each occurs once before any occurs twice. A schedule with
+// an upgrade begins with its steps, and passes over the kinds that need the new feature level until that is due.
+func Plan(seed uint64, total time.Duration, kinds []Kind, hasUpgrade bool) []Entry {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var schedule []Entry
+	var raiseTime time.Duration
+	if hasUpgrade {
+		schedule = planUpgrade(random, total)
+		raiseTime = schedule[len(schedule)-1].Start
+	}
 	var deck []int
 	for start := time.Duration(0); len(kinds) > 0; deck = deck[1:] {
 		if len(deck) == 0 {
 			deck = random.Perm(len(kinds))
 		}
 		kind := kinds[deck[0]]
-		entry := Entry{Kind: kind.Name, Fault: kind.draw(random), Duration: drawDuration(random, minDuration, maxDuration)}
+		entry := Entry{Kind: kind.Name, Fault: kind.draw(random), needsLevel: kind.needsLevel}
+		entry.Duration = drawDuration(random, max(minDuration, kind.shortest), maxDuration)
 		start += drawDuration(random, 0, maxGap)
+		if kind.needsLevel && start < raiseTime {
+			continue
+		}
 		for _, earlier := range schedule {
 			if entry.conflictsWith(earlier) {
 				start = max(start, earlier.Start+earlier.Duration+settleTime)
@@ -72,7 +89,7 @@ func Run(ctx context.Context, bed *testbed.Testbed, schedule []Entry) error {
 			defer close(healed[i])
 			testbed.Sleep(ctx, entry.Start)
 			for j, earlier := range schedule[:i] {
-				if entry.conflictsWith(earlier) {
+				if entry.mustFollow(earlier) {
 					<-healed[j]
 				}
 			}
@@ -87,7 +104,7 @@ func Run(ctx context.Context, bed *testbed.Testbed, schedule []Entry) error {
 
 func inject(ctx context.Context, bed *testbed.Testbed, entry Entry) error {
 	description := entry.Fault.Describe()
-	end := bed.Begin(entry.Kind, description.Hosts, description.Detail)
+	end := bed.Begin(history.Fault{Kind: entry.Kind, Hosts: description.Hosts, Detail: description.Detail, IsMild: description.IsMild})
 	defer end()
 	err := entry.Fault.Inject(ctx, bed, entry.Duration)
 	if err == nil {

@@ -9,8 +9,10 @@ import (
 
 // Record is everything that the checkers see.
 type Record struct {
-	Seed     uint64
-	Requests []Request
+	Seed uint64
+	// Controllers and Nodes are the names of the hosts.
+	Controllers, Nodes []string
+	Requests           []Request
 	// Jobs are the workload's jobs at the end of the run.
 	Jobs []Job
 	// Events are the lines of the jobs' own logs, in order of time.
@@ -130,8 +132,8 @@ const Preemption = "PREEMPTION"
 type Attempt struct {
 	Number int
 	Nodes  []string
-	// End is in state time, and zero while the attempt runs.
-	End time.Time
+	// Start and End are in state time. End is zero while the attempt runs.
+	Start, End time.Time
 	// Failure is the failure class, or empty. Message explains it.
 	Failure, Message string
 	PreemptedBy      uint32
@@ -153,6 +155,8 @@ type Fault struct {
 	// Hosts are the affected hosts. A partition names the host that is cut off, and then its peers.
 	Hosts  []string
 	Detail string
+	// IsMild marks a fault that alone must cost no node its lease, such as a partition that leaves a relay.
+	IsMild bool `json:",omitempty"`
 	// End is zero if the fault was never repaired.
 	Start, End time.Time
 }

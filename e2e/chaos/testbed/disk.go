@@ -164,5 +164,6 @@ func (h *Host) Reinstall() error {
 	if err := h.powerOff(); err != nil {
 		return err
 	}
+	h.byHand = nil
 	return errors.Join(h.disk.format(), os.RemoveAll(h.host.Layout.ConfigDir()))
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+
+	"github.com/muster-hpc/muster/e2e/chaos/history"
 )
 
 // fenceProgram is the cluster's power_fence.
@@ -14,7 +16,15 @@ func (b *Testbed) fenceNode(arguments []string) error {
 	if len(arguments) != 1 || !slices.Contains(Nodes, arguments[0]) {
 		return fmt.Errorf("the power fence was called for %q, which is no node", arguments)
 	}
-	end := b.Begin("power-fence", arguments, "called by a controller")
+	host := b.Host(arguments[0])
+	if host.isHeld(fence) {
+		b.Logf("the power fence fails for %s", host.Name)
+		return errRefused
+	}
+	end := b.Begin(history.Fault{Kind: "power-fence", Hosts: arguments, Detail: "called by a controller"})
 	defer end()
-	return b.Host(arguments[0]).PowerOff()
+	return host.PowerOff()
 }
+
+// BreakFence makes the power fence fail for the host, as if its BMC did not answer, until repair is called.
+func (h *Host) BreakFence() (repair func()) { return h.Hold(fence) }

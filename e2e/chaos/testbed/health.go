@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"regexp"
 	"strings"
@@ -96,6 +97,9 @@ func (b *Testbed) CheckForCrashes() error {
 		for _, daemon := range h.daemons {
 			path := h.logPath(daemon)
 			log, err := os.ReadFile(path)
+			if errors.Is(err, fs.ErrNotExist) { // a controller that was installed by hand has no agent
+				continue
+			}
 			if crash := goCrash.Find(log); crash != nil {
 				err = fmt.Errorf("%s: %s", path, crash)
 			}

@@ -32,13 +32,11 @@ type Host struct {
 	// disk is nil on the login host.
 	disk    *disk
 	daemons []Unit
-	// flags are those of the only daemon of a host that was installed by hand; otherwise empty.
-	flags string
 
 	mu   sync.Mutex
 	isOn bool
-	// programs is the directory of the daemon that gets flags.
-	programs string
+	// byHand is nil on a host that `muster init` or `muster join` sets up.
+	byHand *manualInstallation
 	// holds counts the faults that keep a unit down.
 	holds map[Unit]int
 	// dropRules are the iptables matches of the packets that the host drops. They outlast a reboot.

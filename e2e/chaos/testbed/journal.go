@@ -15,12 +15,12 @@ func (b *Testbed) Logf(format string, args ...any) {
 }
 
 // Begin notes the start of a fault. Calling end puts the fault in the journal.
-func (b *Testbed) Begin(kind string, hosts []string, detail string) (end func()) {
-	fault := history.Fault{Kind: kind, Hosts: hosts, Detail: detail, Start: time.Now()}
-	b.Logf("begin %s %s %s", kind, strings.Join(hosts, ","), detail)
+func (b *Testbed) Begin(fault history.Fault) (end func()) {
+	fault.Start = time.Now()
+	b.Logf("begin %s %s %s", fault.Kind, strings.Join(fault.Hosts, ","), fault.Detail)
 	return func() {
 		fault.End = time.Now()
-		b.Logf("end   %s %s", kind, strings.Join(hosts, ","))
+		b.Logf("end   %s %s", fault.Kind, strings.Join(fault.Hosts, ","))
 		b.journalMu.Lock()
 		defer b.journalMu.Unlock()
 		b.journal = append(b.journal, fault)

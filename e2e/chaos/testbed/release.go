@@ -1,10 +1,10 @@
 package testbed
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -27,11 +27,20 @@ func readRelease(bin string) (release, error) {
 	return release{bin, version}, nil
 }
 
-// IsFromRelease reports whether the previous release founded the cluster, which can therefore be rolled back.
-func (b *Testbed) IsFromRelease() bool { return b.previous != release{} }
+// manualInstallation is the only daemon of a host that the previous release has set up.
+type manualInstallation struct {
+	daemon Unit
+	flags  string
+	// programs is the directory of the installed release.
+	programs string
+}
 
-// CommandsBin returns the directory of the users' commands. They stay those of the previous release, if there is one.
-func (b *Testbed) CommandsBin() string { return cmp.Or(b.previous.bin, b.bin) }
+// IsInstalledByHand reports whether the host has never joined with a token.
+func (h *Host) IsInstalledByHand() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.byHand != nil
+}
 
 // upgradeProgram is the site's command for `muster cluster upgrade`.
 func (b *Testbed) upgradeProgram() string { return filepath.Join(b.Dir, "upgrade-host") }
@@ -45,7 +54,7 @@ func (b *Testbed) installRelease(ctx context.Context, bin string) error {
 	}
 	var previousErr, currentErr error
 	b.previous, previousErr = readRelease(copied)
-	b.current, currentErr = readRelease(b.bin)
+	b.current, currentErr = readRelease(b.Bin)
 	ca, caErr := pki.NewCA("chaos")
 	programErr := writeRequestProgram(b.upgradeProgram(), `"$MUSTER_UPGRADE_NAME" "$MUSTER_UPGRADE_VERSION"`)
 	if err := errors.Join(previousErr, currentErr, caErr, programErr); err != nil {
@@ -53,6 +62,9 @@ func (b *Testbed) installRelease(ctx context.Context, bin string) error {
 	}
 	if b.previous.version == b.current.version {
 		return fmt.Errorf("both releases have the version %s", b.current.version)
+	}
+	if err := b.saveKeys(ctx, ca); err != nil {
+		return err
 	}
 	for _, name := range slices.Concat(Controllers, Nodes, []string{Admin}) {
 		if err := b.Host(name).installByHand(ctx, ca); err != nil {
@@ -66,6 +78,19 @@ func (b *Testbed) installRelease(ctx context.Context, bin string) error {
 	return b.AwaitControllers(ctx)
 }
 
+// saveKeys keeps the CA's key and a recovery key for Finalize.
+func (b *Testbed) saveKeys(ctx context.Context, ca *pki.CA) error {
+	caKey, err := ca.KeyPEM()
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(b.Shared, "ca-key.pem"), caKey, 0o600); err != nil {
+		return err
+	}
+	b.RecoveryKey, err = b.Host(Admin).Run(ctx, "umask 077; muster backup key generate > recovery.key && grep -o 'AGE-SECRET-KEY-1.*' recovery.key")
+	return err
+}
+
 func (h *Host) installByHand(ctx context.Context, ca *pki.CA) error {
 	b, layout := h.bed, h.host.Layout
 	var addresses []string
@@ -75,23 +100,22 @@ func (h *Host) installByHand(ctx context.Context, ca *pki.CA) error {
 	controllers := strings.Join(addresses, ",")
 
 	daemon, role, dir := Agent, pki.RoleNode, layout.AgentDir()
-	h.programs = b.previous.bin
+	programs, flags := b.previous.bin, ""
 	switch {
 	case h.Name == Admin:
-		h.programs = b.current.bin
-		h.flags = fmt.Sprintf("--login --controllers %s --socket %s", controllers, layout.AgentSocket())
+		programs = b.current.bin
+		flags = fmt.Sprintf("--login --controllers %s --socket %s", controllers, layout.AgentSocket())
 	case slices.Contains(Nodes, h.Name):
-		h.flags = fmt.Sprintf("--controllers %s --listen %s:%d --cpus 4 --memory 8G", controllers, h.Address, hostlayout.AgentPort)
+		flags = fmt.Sprintf("--controllers %s --listen %s:%d --cpus 4 --memory 8G", controllers, h.Address, hostlayout.AgentPort)
 	default:
 		daemon, role, dir = Controller, pki.RoleController, layout.ControllerDir()
 		entry := "--join " + controllers
 		if h.Name == Controllers[0] {
 			entry = "--bootstrap cluster.json"
 		}
-		h.flags = fmt.Sprintf("--listen %s:%d --raft %[1]s:%[3]d %s", h.Address, hostlayout.APIPort, hostlayout.RaftPort, entry)
+		flags = fmt.Sprintf("--listen %s:%d --raft %[1]s:%[3]d %s", h.Address, hostlayout.APIPort, hostlayout.RaftPort, entry)
 	}
-	h.flags = fmt.Sprintf("--dir %s --name %s %s", dir, h.Name, h.flags)
-	h.daemons = []Unit{daemon}
+	h.byHand = &manualInstallation{daemon: daemon, flags: fmt.Sprintf("--dir %s --name %s %s", dir, h.Name, flags), programs: programs}
 
 	identity, err := ca.Issue(h.Name, role)
 	if err != nil {
@@ -117,8 +141,8 @@ func (b *Testbed) switchRelease(arguments []string) error {
 	b.Logf("installing %s on %s", target.version, host.Name)
 	host.mu.Lock()
 	defer host.mu.Unlock()
-	host.programs = target.bin
-	if err := host.Signal(host.daemons[0], syscall.SIGTERM); !errors.Is(err, ErrNotRunning) {
+	host.byHand.programs = target.bin
+	if err := host.Signal(host.byHand.daemon, syscall.SIGTERM); !errors.Is(err, ErrNotRunning) {
 		return err
 	}
 	return nil
@@ -133,9 +157,27 @@ func (b *Testbed) RollBack(ctx context.Context) error { return b.roll(ctx, "roll
 // roll repeats the command, which stops at a member that a fault has hit and skips nodes that are down.
 func (b *Testbed) roll(ctx context.Context, verb string, target release) error {
 	const script = `muster cluster upgrade %s --to %s --command %s --settle 1s --wait 45s && test "$(sinfo -h -N -o %%v | sort -u)" = %[2]s`
-	line := fmt.Sprintf(script, verb, target.version, b.upgradeProgram())
+	return b.repeatStep(ctx, fmt.Sprintf(script, verb, target.version, b.upgradeProgram()))
+}
+
+// Finalize raises the feature level, and gives the cluster the keys that `muster init` would have made.
+func (b *Testbed) Finalize(ctx context.Context) error {
+	for _, line := range []string{
+		"muster cluster upgrade finalize", "muster certs import-key ca-key.pem", "muster backup key set --key-file recovery.key",
+	} {
+		if err := b.repeatStep(ctx, line); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *Testbed) repeatStep(ctx context.Context, line string) error {
 	return retryFor(ctx, rollTimeout, func() error {
 		_, err := b.Host(Admin).Run(ctx, line)
+		if err != nil {
+			b.Logf("the operator will try again: %.600v", err)
+		}
 		return err
 	})
 }

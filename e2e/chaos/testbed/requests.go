@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,15 +11,21 @@ import (
 )
 
 const (
-	// requestProgram lets a host ask the testbed for something, as it would ask a BMC or use ssh. It returns once that is done.
+	// requestProgram lets a host ask the testbed for something, as it would ask a BMC or use ssh. It returns once that is done or refused.
 	requestProgram = `#!/bin/sh -e
 request=$(mktemp "$0.requests/XXXXXXXX")
 echo %s > "$request"
 mv "$request" "$request.open"
-until test -e "$request.open.done"; do sleep 0.2; done
+until test -e "$request.open.done"; do
+	test ! -e "$request.open.refused"
+	sleep 0.2
+done
 `
 	requestPollInterval = 200 * time.Millisecond
 )
+
+// errRefused, from the handler of a request, makes the program fail.
+var errRefused = errors.New("the request is refused")
 
 // writeRequestProgram writes a program whose requests consist of the given shell words.
 func writeRequestProgram(path, words string) error {
@@ -46,7 +53,11 @@ func serveRequest(path string, handle func(words []string) error) error {
 	if err != nil {
 		return err
 	}
-	if err := handle(strings.Fields(string(text))); err != nil {
+	err = handle(strings.Fields(string(text)))
+	if errors.Is(err, errRefused) {
+		return os.Rename(path, path+".refused")
+	}
+	if err != nil {
 		return err
 	}
 	return os.Rename(path, path+".done")

@@ -38,14 +38,14 @@ type Testbed struct {
 	Dir string
 	// Shared is a directory that all hosts see. No fault reaches it.
 	Shared string
+	// Bin has the programs under test, at a path that all hosts see. Commands always come from there.
+	Bin string
 	// RecoveryKey opens the cluster's backups.
 	RecoveryKey string
 
 	t     testing.TB
 	log   io.Writer
 	hosts map[string]*Host
-	// bin has the programs under test, at a path that all hosts see.
-	bin string
 	// previous and current are set only if the previous release founded the cluster.
 	previous, current release
 	// bootMu serializes boots, which share the site's bridge.
@@ -72,7 +72,7 @@ func Start(t testing.TB, cgroup sandbox.Cgroup, config Config) *Testbed {
 		site.Bin = filepath.Join(site.Dir, "bin-under-test")
 		must(t, copyPrograms(config.Bin, site.Bin))
 	}
-	b := &Testbed{Dir: site.Dir, Shared: site.Shared, bin: site.Bin, t: t, log: io.MultiWriter(os.Stdout, logFile), hosts: map[string]*Host{}}
+	b := &Testbed{Dir: site.Dir, Shared: site.Shared, Bin: site.Bin, t: t, log: io.MultiWriter(os.Stdout, logFile), hosts: map[string]*Host{}}
 	b.Logf("the hosts' files and logs are in %s", b.Dir)
 	for _, name := range slices.Concat(Controllers, Nodes, []string{Admin}) {
 		must(t, b.addHost(site.Host(name), cgroup))
@@ -84,7 +84,7 @@ func Start(t testing.TB, cgroup sandbox.Cgroup, config Config) *Testbed {
 	var services sync.WaitGroup
 	t.Cleanup(services.Wait)
 	services.Go(func() { b.serveRequests(ctx, b.fenceProgram(), b.fenceNode) })
-	if b.IsFromRelease() {
+	if config.ReleaseBin != "" {
 		services.Go(func() { b.serveRequests(ctx, b.upgradeProgram(), b.switchRelease) })
 	}
 	for _, h := range b.hosts {

@@ -19,6 +19,7 @@ const (
 	Power      Unit = "power"
 	Controller Unit = "controller"
 	Agent      Unit = "agent"
+	fence      Unit = "fence"
 )
 
 // restartDelay is RestartSec of the systemd units.
@@ -37,6 +38,12 @@ func (h *Host) Hold(unit Unit) (release func()) {
 		defer h.mu.Unlock()
 		h.holds[unit]--
 	}
+}
+
+func (h *Host) isHeld(unit Unit) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.holds[unit] > 0
 }
 
 // FindDaemon returns the id of a daemon's main process, in the sandbox's PID namespace.
@@ -94,14 +101,15 @@ func (h *Host) bootIfOff() {
 func (h *Host) startIfDown(ctx context.Context, daemon Unit) error {
 	h.mu.Lock()
 	_, err := h.FindDaemon(daemon)
-	if !h.isOn || h.holds[daemon] > 0 || !errors.Is(err, ErrNotRunning) {
+	isInstalled := h.byHand == nil || h.byHand.daemon == daemon
+	if !h.isOn || !isInstalled || h.holds[daemon] > 0 || !errors.Is(err, ErrNotRunning) {
 		h.mu.Unlock()
 		return nil
 	}
 	h.bed.Logf("starting the %s of %s", daemon, h.Name)
 	line := "muster host start " + string(daemon)
-	if h.flags != "" {
-		line = fmt.Sprintf("setsid --fork %s/muster-%s %s >> %s 2>&1", h.programs, daemon, h.flags, h.logPath(daemon))
+	if h.byHand != nil {
+		line = fmt.Sprintf("setsid --fork %s/muster-%s %s >> %s 2>&1", h.byHand.programs, daemon, h.byHand.flags, h.logPath(daemon))
 	}
 	wait := h.startCommand(ctx, line)
 	h.mu.Unlock()

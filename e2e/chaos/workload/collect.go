@@ -159,7 +159,7 @@ func startedAttempts(attempts []*apiv1.Attempt, nodeNames map[uint32]string) []h
 		if a.StartTime == nil {
 			continue
 		}
-		attempt := history.Attempt{Number: int(a.Number), Message: a.EndSentence, PreemptedBy: a.PreemptedBy}
+		attempt := history.Attempt{Number: int(a.Number), Start: a.StartTime.AsTime(), Message: a.EndSentence, PreemptedBy: a.PreemptedBy}
 		if a.EndTime != nil {
 			attempt.End = a.EndTime.AsTime()
 		}

@@ -27,6 +27,8 @@ const (
 // connection provides a client with current credentials. Unlike client.Open, it can also call one chosen controller as a user.
 type connection struct {
 	config Config
+	// uid is the user whose tokens the connection gets.
+	uid int
 
 	mu      sync.Mutex
 	current *client.Client
@@ -79,7 +81,7 @@ func (c *connection) withToken(ctx context.Context) context.Context {
 
 func (c *connection) reopenLocked(ctx context.Context) error {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", c.config.Socket)
+		return dialAsUser(ctx, c.config.Socket, c.uid)
 	}}
 	defer transport.CloseIdleConnections()
 	agent := nodev1connect.NewVouchServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: transport}, "http://agent")))

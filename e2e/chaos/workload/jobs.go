@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -59,7 +59,7 @@ func trySubmit(ctx context.Context, api *client.Client, message *apiv1.SubmitJob
 
 // submit tries until the cluster answers, and then repeats the submission as a restarted script would. A job with an idempotency key
 // gets a new request id for each try, so that only the key protects it.
-func (w *Workload) submit(ctx context.Context, job *apiv1.JobSubmission, constraints history.Constraints) (uint32, error) {
+func (w *Workload) submit(ctx context.Context, owner *connection, job *apiv1.JobSubmission, constraints history.Constraints) (uint32, error) {
 	w.mu.Lock()
 	w.constraints[job.Spec.Name] = constraints
 	w.mu.Unlock()
@@ -67,7 +67,7 @@ func (w *Workload) submit(ctx context.Context, job *apiv1.JobSubmission, constra
 	var id uint32
 	for _, isRepeat := range []bool{false, true} {
 		request := history.Request{Verb: history.Submit, Name: job.Spec.Name, IsRepeat: isRepeat, Call: time.Now(), Outcome: history.Unknown}
-		err := w.api.insist(ctx, func(ctx context.Context, api *client.Client) error {
+		err := owner.insist(ctx, func(ctx context.Context, api *client.Client) error {
 			if job.IdempotencyKey != "" {
 				requestID = client.NewRequestID()
 			}
@@ -86,22 +86,17 @@ func (w *Workload) submit(ctx context.Context, job *apiv1.JobSubmission, constra
 }
 
 func (w *Workload) submitTrainers(ctx context.Context) error {
+	owners := []*connection{w.userAPI, w.api}
 	for i, interval := range saveIntervals {
 		job := w.newJob(history.Trainer, strconv.Itoa(i+1), 2, "train", strconv.Itoa(interval))
 		dir := filepath.Join(w.dir, "checkpoints", job.Spec.Name)
-		if err := os.MkdirAll(dir, 0o755); err != nil {
+		if err := makeSharedDir(dir); err != nil {
 			return err
 		}
 		job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{dir}, ScanIntervalS: 5, Keep: keptCheckpoints}
-		id, err := w.submit(ctx, job, history.Constraints{Keep: keptCheckpoints})
-		if err != nil {
+		if _, err := w.submit(ctx, owners[i%len(owners)], job, history.Constraints{Keep: keptCheckpoints}); err != nil {
 			return err
 		}
-		submitted, err := w.getJob(ctx, id)
-		if err != nil {
-			return err
-		}
-		w.user = submitted.Job.Owner.User
 	}
 	return nil
 }
@@ -115,16 +110,17 @@ func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
 // runPipeline submits a chain of stages, and waits for the last.
 func (w *Workload) runPipeline(ctx context.Context, name string) {
 	var previous uint32
+	hasKeys := w.allowsIdempotencyKeys(ctx)
 	for stage := range stageCount {
 		job := w.newJob(history.Stage, fmt.Sprintf("%s.%d", name, stage+1), 1, "work", shortSteps)
-		if w.hasKeys {
+		if hasKeys {
 			job.IdempotencyKey = job.Spec.Name
 		}
 		if previous != 0 {
 			job.Spec.Dependencies = []*apiv1.Dependency{{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, JobId: previous}}
 			job.Spec.KillOnInvalidDependency = true
 		}
-		id, err := w.submit(ctx, job, history.Constraints{After: previous})
+		id, err := w.submit(ctx, w.userAPI, job, history.Constraints{After: previous})
 		if err != nil {
 			w.noteProblem("%v", err)
 			return
@@ -132,6 +128,16 @@ func (w *Workload) runPipeline(ctx context.Context, name string) {
 		previous = id
 	}
 	w.awaitJob(ctx, previous)
+}
+
+// allowsIdempotencyKeys asks for the feature level, which an upgrade raises during the run.
+func (w *Workload) allowsIdempotencyKeys(ctx context.Context) bool {
+	var cluster *apiv1.GetClusterResponse
+	_ = w.api.insist(ctx, func(ctx context.Context, api *client.Client) (err error) { // The submission fails too, and reports that.
+		cluster, err = api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+		return err
+	})
+	return cluster.GetLevel() >= level.IdempotencyKeys
 }
 
 // runUrgentJobs asks for all nodes but one, which preempts at least one trainer. The first job comes early, so that a short run has a
@@ -147,7 +153,7 @@ func (w *Workload) runUrgentJobs(ctx context.Context, random *rand.Rand) {
 }
 
 func (w *Workload) runJob(ctx context.Context, job *apiv1.JobSubmission, constraints history.Constraints) {
-	id, err := w.submit(ctx, job, constraints)
+	id, err := w.submit(ctx, w.api, job, constraints)
 	if err != nil {
 		w.noteProblem("%v", err)
 		return
@@ -159,7 +165,7 @@ func (w *Workload) runJob(ctx context.Context, job *apiv1.JobSubmission, constra
 func (w *Workload) runReservations(ctx context.Context, random *rand.Rand) {
 	for number := 1; pause(w.active, between(random, 15*time.Second, 45*time.Second)); number++ {
 		reservation := &apiv1.Reservation{
-			Name: namePrefix + strconv.Itoa(number), NodeList: w.config.Nodes[random.IntN(len(w.config.Nodes))], Users: []string{w.user},
+			Name: namePrefix + strconv.Itoa(number), NodeList: w.config.Nodes[random.IntN(len(w.config.Nodes))], Users: []string{"root"},
 			StartTime: timestamppb.Now(), EndTime: timestamppb.New(time.Now().Add(24 * time.Hour)), IgnoreJobs: true, Lend: true,
 		}
 		if !w.changeReservation(ctx, &apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Create{Create: reservation}}) {

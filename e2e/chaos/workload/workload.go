@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -40,8 +40,10 @@ type Config struct {
 	Bin string
 	// Nodes are at least three compute nodes with at least three CPUs each.
 	Nodes []string
-	// Socket belongs to an agent that no fault touches. The calling process must be an admin there.
+	// Socket belongs to an agent that no fault touches. The calling process must be root, and an admin there.
 	Socket string
+	// UserID is the uid and gid of an ordinary user, who owns the pipelines and a trainer. Root owns the other jobs.
+	UserID int
 	// Dial connects to controllers; nil means directly.
 	Dial client.DialFunc
 }
@@ -51,11 +53,8 @@ type Workload struct {
 	config Config
 	// dir is the jobs' working directory.
 	dir string
-	api *connection
-	// hasKeys is set if the feature level allows idempotency keys.
-	hasKeys bool
-	// user owns the jobs.
-	user string
+	// api calls as root, and userAPI as the ordinary user.
+	api, userAPI *connection
 
 	// Actors begin nothing new once windDown has ended active. They abandon what they began when abort is called.
 	actors   sync.WaitGroup
@@ -73,11 +72,13 @@ type Workload struct {
 // call Finish, or end ctx.
 func Start(ctx context.Context, config Config) (*Workload, error) {
 	w := &Workload{
-		config: config, dir: filepath.Join(config.Dir, "workload"), api: &connection{config: config},
-		record: history.Record{Seed: config.Seed}, constraints: map[string]history.Constraints{},
+		config: config, dir: filepath.Join(config.Dir, "workload"),
+		api: &connection{config: config}, userAPI: &connection{config: config, uid: config.UserID},
+		record: history.Record{Seed: config.Seed, Nodes: config.Nodes}, constraints: map[string]history.Constraints{},
 	}
 	if err := w.prepare(ctx); err != nil {
 		w.api.close()
+		w.userAPI.close()
 		return nil, fmt.Errorf("start the workload: %w", err)
 	}
 	ctx, w.abort = context.WithCancel(ctx)
@@ -95,7 +96,7 @@ func Start(ctx context.Context, config Config) (*Workload, error) {
 func (w *Workload) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := os.MkdirAll(filepath.Join(w.dir, "logs"), 0o755); err != nil {
+	if err := errors.Join(makeSharedDir(w.dir), makeSharedDir(filepath.Join(w.dir, "logs"))); err != nil {
 		return err
 	}
 	if err := os.WriteFile(filepath.Join(w.dir, "rank.sh"), rankScript, 0o644); err != nil {
@@ -123,7 +124,6 @@ func (w *Workload) addPartitions(ctx context.Context, api *client.Client) error 
 	if err != nil {
 		return err
 	}
-	w.hasKeys = cluster.Level >= level.IdempotencyKeys
 	configuration := cluster.Configuration
 	if slices.ContainsFunc(configuration.Partitions, func(p *apiv1.Partition) bool { return p.Name == lowPartition }) {
 		return nil // An earlier try took effect.
@@ -137,9 +137,10 @@ func (w *Workload) addPartitions(ctx context.Context, api *client.Client) error 
 }
 
 // Finish is called when all faults are repaired. It submits a last pipeline, tells the trainers to finish, and waits until every job has
-// ended or ctx does. The caller adds the journal of faults to the record.
+// ended or ctx does. The caller adds the controllers and the journal of faults to the record.
 func (w *Workload) Finish(ctx context.Context) history.Record {
 	defer w.api.close()
+	defer w.userAPI.close()
 	defer w.abort()
 	defer context.AfterFunc(ctx, w.abort)()
 	healed := time.Now()
