@@ -109,7 +109,7 @@ SEED     ?= 1
 DURATION ?= 15m
 
 .PHONY: chaos
-chaos: build ## check the guarantees under mixed faults, for a SEED (1) and a DURATION (15m); FAULTS=a,b selects faults; RELEASE_BIN=DIR adds upgrades (needs root)
+chaos: build ## check the guarantees under mixed faults, for a SEED (1) and a DURATION (15m); FAULTS=a,b selects faults (needs root)
 	CHAOS_SEED='$(SEED)' CHAOS_DURATION='$(DURATION)' CHAOS_FAULTS='$(FAULTS)' CHAOS_RELEASE_BIN='$(abspath $(RELEASE_BIN))' \
 		$(TEST) -count 1 -timeout 0 -v -run MixedFaults ./e2e/chaos
 
