@@ -261,7 +261,9 @@ func (m *machine) look(a *attempt, o *nodev1.DesiredAttempt) {
 		if a.asked != asked {
 			return
 		}
-		a.resume = &logv1.ResumeCheck{}
+		if len(o.ResumeCandidates) > 0 { // an empty check would be a pending one
+			a.resume = &logv1.ResumeCheck{}
+		}
 		for _, c := range o.ResumeCandidates {
 			if f := m.s.fileAt(a.job, c.Path); f != nil && f.whole && f.hash == c.ManifestHash {
 				a.resume.Path, a.resume.ManifestHash = c.Path, c.ManifestHash

@@ -204,6 +204,7 @@ func (k *Keeper) open(a Attempt) *book {
 
 // Checked says what was found of the checkpoints to resume from, nil if there was nothing to look at. ready is false as long as
 // that is not known: the attempt must not be called prepared before. failed is why nobody knows, a sentence: then the node can't prepare it.
+// The check is pending until it has been repeated after the cleanup of all earlier attempts.
 func (k *Keeper) Checked(a Attempt) (check *logv1.ResumeCheck, ready bool, failed error) {
 	if !a.looksBefore() && len(a.Order.GetResumeCandidates()) == 0 {
 		return nil, true, nil
@@ -215,7 +216,7 @@ func (k *Keeper) Checked(a Attempt) (check *logv1.ResumeCheck, ready bool, faile
 		return nil, false, nil
 	}
 	if !a.Order.GetAlone() || b.asked != signature(a.Order) {
-		return nil, b.checked, b.failed // It may not be true any more when the attempt starts.
+		return checkpoint.PendingCheck(), b.checked, b.failed // What was found may not be true any more when the attempt starts.
 	}
 	return b.check, b.checked, b.failed
 }

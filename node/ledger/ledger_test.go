@@ -362,11 +362,11 @@ func TestCheckpointsAreLookedAtAgainWhenNobodyCanWriteAnyMore(t *testing.T) {
 		early.Order.Alone = false
 		k.Tend(ctx, early)
 		synctest.Wait()
-		if check, ready, _ := k.Checked(early); !ready || check != nil {
+		if check, ready, _ := k.Checked(early); !ready || !checkpoint.IsPending(check) {
 			t.Errorf("beside the last attempt: %v, %v", check, ready)
 		}
 		w.save("/ckpt/b", 20, partial, "3")
-		if check, _, _ := k.Checked(alone); check != nil {
+		if check, _, _ := k.Checked(alone); !checkpoint.IsPending(check) {
 			t.Errorf("an old look counts: %v", check)
 		}
 		k.Tend(ctx, alone)
@@ -411,7 +411,7 @@ func TestASaveOfACutOffNodeIsFoundOnceThatNodeIsFenced(t *testing.T) {
 		k.Tend(ctx, alone)
 		synctest.Wait()
 		w.expect("b@20")
-		if check, _, _ := k.Checked(alone); check != nil {
+		if check, _, _ := k.Checked(alone); !checkpoint.IsPending(check) {
 			t.Errorf("the node confirms %v, before the controllers have offered the newer checkpoint", check)
 		}
 		alone = offer(w, "b", "a")
@@ -419,6 +419,26 @@ func TestASaveOfACutOffNodeIsFoundOnceThatNodeIsFenced(t *testing.T) {
 		synctest.Wait()
 		if check, ready, _ := k.Checked(alone); !ready || check.GetPath() != "/ckpt/b" {
 			t.Errorf("found %v, %v", check, ready)
+		}
+	})
+}
+
+func TestWithAnEmptyLedgerTheCheckIsPendingUntilTheLastScan(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		k := w.keeper()
+		early, alone := offer(w), offer(w)
+		early.Order.Alone = false
+		k.Tend(ctx, early)
+		synctest.Wait()
+		for _, a := range []Attempt{early, alone} {
+			if check, ready, _ := k.Checked(a); !ready || !checkpoint.IsPending(check) {
+				t.Errorf("before the last scan, alone %t: %v, %v", a.Order.Alone, check, ready)
+			}
+		}
+		k.Tend(ctx, alone)
+		synctest.Wait()
+		if check, ready, _ := k.Checked(alone); !ready || check != nil {
+			t.Errorf("after a last scan that found nothing: %v, %v", check, ready)
 		}
 	})
 }

@@ -44,6 +44,8 @@ type waiting struct {
 	newest string
 	// followed is when an earlier attempt was not accounted for last.
 	followed time.Time
+	// scans is set if the first node's last scan for checkpoints is waited for: the job declares directories, and no earlier attempt is left.
+	scans    bool
 	tries    int
 	notUntil time.Time
 	busy     bool
@@ -135,8 +137,9 @@ func (g *gate) due(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.C
 		w.steps = expected(v, key)
 	}
 	w.newest = newest(v, key) // The last checkpoints of the attempt before may come while this one prepares.
+	w.scans = !key.isStep && len(v.Job(key.job).GetSpec().GetCheckpoint().GetDirectories()) > 0
 	if !key.isStep && follows(v, key) {
-		w.newest, w.followed = "", at // The first node looks when nobody can write any more.
+		w.newest, w.scans, w.followed = "", false, at // The first node looks when nobody can write any more.
 	}
 	if !key.isStep && slices.ContainsFunc(v.Attempt(key.job, key.attempt).GetUnprepared(), func(u *apiv1.UnpreparedNode) bool {
 		return slices.Contains(nodes, u.Node)
@@ -170,7 +173,8 @@ func (g *gate) due(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.C
 
 // begun is from when on its nodes may be waited for: looking at checkpoints begins when nothing is left of the attempt before.
 func (w *waiting) begun() time.Time {
-	if w.newest != "" && w.followed.After(w.since) {
+	looks := w.newest != "" || w.scans
+	if looks && w.followed.After(w.since) {
 		return w.followed
 	}
 	return w.since
@@ -319,12 +323,16 @@ func newest(v *fsm.View, key workKey) string {
 	return candidates[0].Path
 }
 
-// looked tells whether the first node has looked at the newest checkpoint again, or there is none.
+// looked tells whether the first node has looked at the newest checkpoint again. With an empty ledger it tells whether that node's
+// last scan is done: a cut-off node may have saved the job's first checkpoint before it self-fenced.
 func (g *gate) looked(key workKey, w *waiting, first uint32) bool {
-	if w.newest == "" {
+	if w.newest == "" && !w.scans {
 		return true
 	}
 	r := g.r.nodes.reported(first, key.job, w.fence).GetResume()
+	if w.newest == "" {
+		return !checkpoint.IsPending(r)
+	}
 	return r != nil && (r.Path == w.newest || slices.Contains(r.Torn, w.newest))
 }
 

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -226,6 +227,8 @@ type agent struct {
 	mute atomic.Bool
 	// shy: it does not say whom it reaches.
 	shy atomic.Bool
+	// scanning: its last scan for checkpoints is pending.
+	scanning atomic.Bool
 }
 
 const script = "#!/bin/sh\ntrue\n"
@@ -399,6 +402,9 @@ func (a *agent) sync() {
 			actual.Steps = []*nodev1.ActualStep{{StepId: 0, State: nodev1.WorkState_WORK_STATE_PREPARED}}
 		} else if at.Placement.Groups[0].Nodes[0] == a.number {
 			actual.Steps = []*nodev1.ActualStep{{StepId: fsm.BatchStep, State: nodev1.WorkState_WORK_STATE_PREPARED, Port: 29500}}
+		}
+		if a.scanning.Load() {
+			actual.Resume = checkpoint.PendingCheck()
 		}
 		b.Actual = append(b.Actual, actual)
 	}
