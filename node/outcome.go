@@ -131,6 +131,7 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 	}
 	a.mu.Unlock()
 	a.attributeToStorage(ctx, s, report)
+	a.attributeToNetwork(ctx, s, report)
 	id, ok := a.append(ctx, report)
 	if !ok {
 		return false

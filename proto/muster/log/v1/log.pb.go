@@ -2781,7 +2781,7 @@ type StepEnded struct {
 	Exits []*v1.TaskExit `protobuf:"bytes,2,rep,name=exits,proto3" json:"exits,omitempty"`
 	// The supervisor ended it because the time limit was reached.
 	TimeLimit bool `protobuf:"varint,3,opt,name=time_limit,json=timeLimit,proto3" json:"time_limit,omitempty"`
-	// The supervisor ended it because its lease deadline passed.
+	// The node was cut off: its lease deadline passed, or the batch script failed while another node of the job was unreachable.
 	Deadline bool `protobuf:"varint,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// Something the user should know.
 	Sentence string `protobuf:"bytes,5,opt,name=sentence,proto3" json:"sentence,omitempty"`
