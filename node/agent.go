@@ -156,6 +156,8 @@ type Agent struct {
 
 	// work wakes the loop that reconciles; reconciled is notified after each of its rounds; news asks for a Sync.
 	work, reconciled, news wake.Signal
+	// outageEnded is notified when a peer that had no lease has one again.
+	outageEnded wake.Signal
 	// wg counts the goroutines that Run waits for.
 	wg sync.WaitGroup
 

@@ -65,6 +65,7 @@ func newAgent(cfg Config) *Agent {
 		supervisors: cfg.Supervisors,
 		work:        wake.NewSignal(),
 		news:        wake.NewSignal(),
+		outageEnded: wake.NewSignal(),
 		reconciled:  wake.NewSignal(),
 		attempts:    make(map[attemptKey]*attempt),
 		index:       newAttemptIndex(),
@@ -142,7 +143,9 @@ func (a *Agent) openContact() error {
 	}
 	a.hostAccess = loadHostAccess(cfg.Dir, a.log)
 	a.peerBook = peers.LoadBook(cfg.Dir, cfg.Spec.GetName(), a.log)
-	a.poller = peers.NewPoller(peers.PollerConfig{Client: cfg.Peers, Now: a.boot, NextPoll: a.nextPeerPoll, Extend: a.extendDeadline})
+	a.poller = peers.NewPoller(peers.PollerConfig{
+		Client: cfg.Peers, Now: a.boot, NextPoll: a.nextPeerPoll, Extend: a.extendDeadline, OutageEnded: a.outageEnded.Notify,
+	})
 	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, a.log)
 	a.client = contact.New(contact.Config{
 		Direct: cfg.Controllers, Relay: cfg.Detour, HasPeers: a.peerBook.HasPeers, Refusal: cfg.Refusal, Members: a.members, Now: a.boot, Log: a.log,

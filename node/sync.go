@@ -56,7 +56,7 @@ type sentSync struct {
 func (a *Agent) runSync(ctx context.Context) error {
 	return a.client.RunSync(ctx, contact.Hooks{
 		News: a.news, NewSync: a.newSync, RejoinIfAsked: a.rejoinIfAsked,
-		NewsExpectedFor: a.newsExpectedFor, Progress: a.reconciled,
+		NewsExpectedFor: a.newsExpectedFor, Progress: a.reconciled, OutageEnded: a.outageEnded,
 		Failed: func(address string) {
 			a.mu.Lock()
 			defer a.mu.Unlock()

@@ -34,3 +34,13 @@ func (l *syncLoop) seekGrantIfStarved(ctx context.Context, answered *call) {
 		l.send(ctx, &call{probe: true, seeksGrant: true})
 	}
 }
+
+// retryAtOnce follows the end of an outage. The peers no longer extend the fencing deadline, which may come before the back-off or
+// an unanswered Sync is over. Two controllers are asked, because one may still be down.
+func (l *syncLoop) retryAtOnce(ctx context.Context) {
+	l.failures = 0
+	l.sendNext(ctx)
+	if l.cfg.Members.Standby() != l.cfg.Members.InUse() {
+		l.send(ctx, &call{probe: true, seeksGrant: true})
+	}
+}

@@ -55,6 +55,8 @@ type Hooks struct {
 	NewsExpectedFor func() time.Duration
 	// Progress is notified when the answer of NewsExpectedFor may have changed. It may be nil.
 	Progress wake.Signal
+	// OutageEnded is notified when other nodes get leases again while this one has none. It may be nil.
+	OutageEnded wake.Signal
 }
 
 // call is a Sync in flight.
@@ -119,6 +121,8 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 			return ctx.Err()
 		case <-due:
 		case <-progress:
+		case <-hooks.OutageEnded:
+			l.retryAtOnce(ctx)
 		case <-hooks.News:
 			l.want(l.newest.sentAt + batchDelay - l.cfg.Now())
 		case r := <-l.results:
@@ -268,8 +272,15 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 	}
 	if rounds := l.failures / controllers; rounds > 0 {
 		doublings := min(rounds-1, 10) // more could overflow
-		if !wake.Sleep(ctx, wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax))) {
+		backOff := time.NewTimer(wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax)))
+		defer backOff.Stop()
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-l.hooks.OutageEnded:
+			l.retryAtOnce(ctx)
+			return nil
+		case <-backOff.C:
 		}
 	}
 	l.sendNext(ctx)

@@ -29,12 +29,15 @@ type PollerConfig struct {
 	NextPoll func() (Poll, bool)
 	// Extend is called when so many peers have no lease that the leader declares no node lost before the deadline.
 	Extend func(deadline time.Duration, asked *nodev1.PeerBook)
+	// OutageEnded is called when a peer that had no lease has one again. It must not block.
+	OutageEnded func()
 }
 
 // Poller keeps self-fencing work alive through an outage of the control plane.
 type Poller struct {
 	cfg       PollerConfig
 	leaseLost wake.Signal
+	peers     *leaseWatch
 
 	mu sync.Mutex
 	// cancel ends the current poll.
@@ -44,6 +47,7 @@ type Poller struct {
 // NewPoller returns a poller that begins as if the lease had just been lost: that of an earlier agent may have been.
 func NewPoller(cfg PollerConfig) *Poller {
 	p := &Poller{cfg: cfg, leaseLost: wake.NewSignal(), cancel: func() {}}
+	p.peers = &leaseWatch{Peers: cfg.Client, regained: cfg.OutageEnded, without: map[string]bool{}}
 	p.LeaseLost()
 	return p
 }
@@ -65,6 +69,7 @@ func (p *Poller) Run(ctx context.Context, startWindow time.Duration) {
 	for p.leaseLost.Wait(ctx) {
 		for p.pollOnce(ctx) {
 		}
+		p.peers.forget()
 	}
 }
 
@@ -83,7 +88,7 @@ func (p *Poller) pollOnce(ctx context.Context) bool {
 	pollCtx, stopTimeout := context.WithTimeout(pollCtx, poll.FenceWindow)
 	defer stopTimeout()
 	began := p.cfg.Now()
-	if deadline, ok := witness.GoOn(pollCtx, p.cfg.Client, poll.Peers, poll.FenceWindow, p.cfg.Now); ok {
+	if deadline, ok := witness.GoOn(pollCtx, p.peers, poll.Peers, poll.FenceWindow, p.cfg.Now); ok {
 		p.cfg.Extend(deadline, poll.Peers)
 	}
 	return wake.Sleep(ctx, poll.FenceWindow/pollsPerWindow-(p.cfg.Now()-began))
