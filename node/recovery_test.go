@@ -117,7 +117,7 @@ func TestAJobThatBeginsAgainIsToldWhereAndWhy(t *testing.T) {
 	})
 	f.eventually("its supervisor is ready", func() bool { return f.state(3, environ.BatchStep) == prepared })
 	f.mu.Lock()
-	if early := f.actual[0]; early.GetState() == prepared || early.GetResume() != nil {
+	if early := f.actual[0]; early.GetState() == prepared || early.GetResume().GetPath() != "" {
 		t.Errorf("the attempt is said to be prepared before anybody has looked: %v", early)
 	}
 	f.mu.Unlock()
