@@ -84,30 +84,25 @@ func (w *Workload) awaitAllJobs(ctx context.Context) {
 	}
 }
 
-// awaitRetention lets the trainers run until one has seen a checkpoint disappear, so that there is a deletion to check.
+// awaitRetention lets the trainers run until the paced one has seen a checkpoint disappear, so that there is a deletion to check.
 func (w *Workload) awaitRetention(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
 	for {
 		events, err := w.readLogs()
+		events = slices.DeleteFunc(events, func(e history.Event) bool { return e.JobID != w.pacedTrainer })
 		if err != nil || showsDeletion(events) || !pause(ctx, pollInterval) {
 			return
 		}
 	}
 }
 
+// showsDeletion reports whether the first checkpoint in one job's events has disappeared.
 func showsDeletion(events []history.Event) bool {
-	firstSave := map[uint32]int{}
-	for _, e := range events {
-		first, hasSaved := firstSave[e.JobID]
-		if e.Kind == history.Saved && !hasSaved {
-			firstSave[e.JobID] = e.Step
-		}
-		if e.Kind == history.Listed && hasSaved && !slices.Contains(e.Listing, first) {
-			return true
-		}
-	}
-	return false
+	first := slices.IndexFunc(events, func(e history.Event) bool { return e.Kind == history.Saved })
+	return first >= 0 && slices.ContainsFunc(events[first:], func(e history.Event) bool {
+		return e.Kind == history.Listed && !slices.Contains(e.Listing, events[first].Step)
+	})
 }
 
 // collectJobs records the final state of all jobs. For a target that is also a last read, which shows a lost update.

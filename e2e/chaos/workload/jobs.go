@@ -24,10 +24,6 @@ const (
 	shortSteps = "3"
 )
 
-// saveIntervals are the steps between the saves of each trainer. The first is often killed while it saves. The second saves so seldom
-// that retention catches up with it, and leaves exactly keptCheckpoints.
-var saveIntervals = []int{4, 50}
-
 // newJob returns a job that runs rank.sh with the arguments on one CPU of each node, as `sbatch --requeue` would submit it.
 func (w *Workload) newJob(role history.Role, suffix string, nodes uint32, args ...string) *apiv1.JobSubmission {
 	path := filepath.Join(w.config.Bin, "slurm") + ":" + w.config.Bin + ":/usr/bin:/bin"
@@ -85,20 +81,27 @@ func (w *Workload) submit(ctx context.Context, owner *connection, job *apiv1.Job
 	return id, nil
 }
 
-func (w *Workload) submitTrainers(ctx context.Context) error {
-	owners := []*connection{w.userAPI, w.api}
-	for i, interval := range saveIntervals {
-		job := w.newJob(history.Trainer, strconv.Itoa(i+1), 2, "train", strconv.Itoa(interval))
-		dir := filepath.Join(w.dir, "checkpoints", job.Spec.Name)
-		if err := makeSharedDir(dir); err != nil {
-			return err
-		}
-		job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{dir}, ScanIntervalS: 5, Keep: keptCheckpoints}
-		if _, err := w.submit(ctx, owners[i%len(owners)], job, history.Constraints{Keep: keptCheckpoints}); err != nil {
-			return err
-		}
+// submitTrainers starts three trainers. The first is often killed while it saves, and the second often has no recent checkpoint. The
+// third saves only when retention has caught up, so no newer checkpoint hides a deletion too many.
+func (w *Workload) submitTrainers(ctx context.Context) (err error) {
+	if _, err := w.submitTrainer(ctx, w.userAPI, "fast", 2, "every", "4"); err != nil {
+		return err
 	}
-	return nil
+	if _, err := w.submitTrainer(ctx, w.api, "slow", 2, "every", "50"); err != nil {
+		return err
+	}
+	w.pacedTrainer, err = w.submitTrainer(ctx, w.api, "paced", 1, "paced", strconv.Itoa(keptCheckpoints))
+	return err
+}
+
+func (w *Workload) submitTrainer(ctx context.Context, owner *connection, name string, nodes uint32, saves ...string) (uint32, error) {
+	job := w.newJob(history.Trainer, name, nodes, append([]string{"train"}, saves...)...)
+	dir := filepath.Join(w.dir, "checkpoints", job.Spec.Name)
+	if err := makeSharedDir(dir); err != nil {
+		return 0, err
+	}
+	job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{dir}, ScanIntervalS: 5, Keep: keptCheckpoints}
+	return w.submit(ctx, owner, job, history.Constraints{Keep: keptCheckpoints})
 }
 
 func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {

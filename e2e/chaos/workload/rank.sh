@@ -1,8 +1,9 @@
 #!/bin/bash
 # One rank of a job. It runs in the workload's directory, and logs in the form that history.ParseLog reads.
 #
-#   rank.sh work STEPS    does that many steps
-#   rank.sh train EVERY   goes on until the file "stop" exists; rank 0 saves every EVERY steps
+#   rank.sh work STEPS         does that many steps
+#   rank.sh train every N      goes on until the file "stop" exists; rank 0 saves every N steps
+#   rank.sh train paced KEEP   the same, but it saves only while there are at most KEEP checkpoints
 set -eu
 shopt -s nullglob
 readonly step_seconds=0.5 checkpoints=checkpoints/$SLURM_JOB_NAME
@@ -20,14 +21,28 @@ advance() {
 	log heartbeat
 }
 
-# A safetensors file whose only tensor is the step. It is written in place and slowly, so that a kill can tear it.
-save() {
-	{
-		printf '\x60\0\0\0\0\0\0\0%-96s' '{"optimizer.step":{"dtype":"U8","shape":[16],"data_offsets":[0,16]}}'
-		sleep $step_seconds
-		printf '%016d' $step
-	} >"$checkpoints/step-$step.safetensors"
-	log saved
+# A safetensors file whose only tensor is the step. It is written slowly, so that a kill can tear it.
+print_checkpoint() {
+	printf '\x60\0\0\0\0\0\0\0%-96s' '{"optimizer.step":{"dtype":"U8","shape":[16],"data_offsets":[0,16]}}'
+	sleep $step_seconds
+	printf '%016d' $step
+}
+
+save_every() { # N IS_LAST
+	if (($2 || step % $1 == 0)); then
+		print_checkpoint >"$checkpoints/step-$step.safetensors"
+		log saved
+	fi
+}
+
+# Retention leaves a torn file alone, which would stop the saves for good. So this one renames.
+save_paced() { # KEEP IS_LAST
+	local steps=($listed) draft=$checkpoints.$MUSTER_ATTEMPT.draft
+	if (($2 || ${#steps[@]} <= $1)); then
+		print_checkpoint >"$draft"
+		mv "$draft" "$checkpoints/step-$step.safetensors"
+		log saved
+	fi
 }
 
 list_checkpoints() {
@@ -54,7 +69,7 @@ train() {
 		advance
 		if ((SLURM_PROCID == 0)); then
 			list_checkpoints
-			if ((is_last || step % $1 == 0)); then save; fi
+			"save_$1" "$2" $is_last
 		fi
 	done
 }

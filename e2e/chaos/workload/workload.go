@@ -38,7 +38,7 @@ type Config struct {
 	Dir string
 	// Bin is the directory of the programs, with slurm/srun, as the nodes see it.
 	Bin string
-	// Nodes are at least three compute nodes with at least three CPUs each.
+	// Nodes are at least three compute nodes with at least four CPUs each.
 	Nodes []string
 	// Socket belongs to an agent that no fault touches. The calling process must be root, and an admin there.
 	Socket string
@@ -55,6 +55,8 @@ type Workload struct {
 	dir string
 	// api calls as root, and userAPI as the ordinary user.
 	api, userAPI *connection
+	// pacedTrainer is the job on which a mistake of retention shows first.
+	pacedTrainer uint32
 
 	// Actors begin nothing new once windDown has ended active. They abandon what they began when abort is called.
 	actors   sync.WaitGroup
@@ -108,9 +110,11 @@ func (w *Workload) prepare(ctx context.Context) error {
 	if err := w.submitTrainers(ctx); err != nil {
 		return err
 	}
+	// The first urgent job may leave the paced trainer alone, so another one must have something to resume from.
+	isSave := func(e history.Event) bool { return e.Kind == history.Saved && e.JobID != w.pacedTrainer }
 	for {
 		events, err := w.readLogs()
-		if err != nil || slices.ContainsFunc(events, func(e history.Event) bool { return e.Kind == history.Saved }) {
+		if err != nil || slices.ContainsFunc(events, isSave) {
 			return err
 		}
 		if !pause(ctx, pollInterval) {
