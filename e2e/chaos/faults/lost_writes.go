@@ -13,13 +13,12 @@ import (
 // lostWrites cuts the power of hosts, whose disks lose every write that was not synced.
 type lostWrites struct{ hosts []string }
 
-// drawLostWrites often takes all controllers, because the survivors would hide a missing fsync.
 func drawLostWrites(random *rand.Rand) Fault {
-	if random.IntN(3) == 0 {
-		return lostWrites{testbed.Controllers}
-	}
 	return lostWrites{[]string{pickOne(random, members())}}
 }
+
+// drawLostQuorumWrites takes all controllers, because survivors would hide a missing fsync.
+func drawLostQuorumWrites(*rand.Rand) Fault { return lostWrites{testbed.Controllers} }
 
 func (f lostWrites) Describe() Description {
 	return Description{Hosts: f.hosts, claims: claimParts(f.hosts, processes, disk)}
