@@ -2,68 +2,88 @@ package planted
 
 import "github.com/muster-hpc/muster/e2e/chaos/check"
 
-// bug is a defect, with a chaos run that exposes it.
+// bug is a defect, with a chaos run that exposes it whatever the seed.
 type bug struct {
 	name         string
 	property     check.Property
 	replacements []replacement
-	// isInAgent is set if muster-agent must be rebuilt as well as muster-controller.
+	// isInAgent is set if muster-agent must have the bug as well as muster-controller.
 	isInAgent bool
-	// seed, duration and faults are the variables of `make chaos`.
-	seed             int
+	// duration and faults are the variables of `make chaos`.
 	duration, faults string
 }
 
 // replacement changes a text that occurs exactly once in a file. The path is from the repository's root.
+//
+// In the new text, BUG is a condition that holds only in this bug's programs. While it is false, the code must behave as before.
 type replacement struct{ file, old, new string }
 
 var bugs = []bug{
 	{
-		name: "follower-reads-stale", property: check.Linearizable, seed: 1, duration: "30s", faults: "none",
-		replacements: []replacement{{"rpc/server/read.go", "view, err := s.replica.WaitIndex(ctx, index)", "view, err := s.replica.WaitIndex(ctx, 0)"}},
+		name: "follower-reads-stale", property: check.Linearizable, duration: "20s", faults: "none",
+		replacements: []replacement{{"rpc/server/read.go", "view, err := s.replica.WaitIndex(ctx, index)",
+			"if BUG { index = 0 }; view, err := s.replica.WaitIndex(ctx, index)"}},
 	},
 	{
-		name: "request-ids-forgotten", property: check.ExactlyOnce, seed: 1, duration: "20s", faults: "none",
-		replacements: []replacement{{"fsm/gate.go", `if cmd.RequestId != "" && m.s.Bootstrapped() &&`, `if cmd.GetSubmitJobs() == nil && cmd.RequestId != "" && m.s.Bootstrapped() &&`}},
+		name: "request-ids-forgotten", property: check.ExactlyOnce, duration: "10s", faults: "none",
+		replacements: []replacement{{"fsm/gate.go", `if cmd.RequestId != "" && m.s.Bootstrapped() &&`,
+			`if !(BUG && cmd.GetSubmitJobs() != nil) && cmd.RequestId != "" && m.s.Bootstrapped() &&`}},
 	},
 	{
-		name: "cancellation-lost", property: check.ExactlyOnce, seed: 1, duration: "30s", faults: "none",
-		replacements: []replacement{{"fsm/cancel.go", "!c.BatchOnly && !c.Full:\n\t\tm.cancelJob(job)\n", "!c.BatchOnly && !c.Full:\n"}},
+		name: "cancellation-lost", property: check.ExactlyOnce, duration: "40s", faults: "none",
+		replacements: []replacement{{"fsm/cancel.go", "!c.BatchOnly && !c.Full:\n\t\tm.cancelJob(job)\n",
+			"!c.BatchOnly && !c.Full:\n\t\tif !BUG { m.cancelJob(job) }\n"}},
 	},
 	{
-		// Self-fencing and the power fence back each other up, so both must fail. The seed isolates n2 and then n1 for over 25 s each.
-		name: "cut-off-node-not-fenced", property: check.OneAttempt, seed: 91895, duration: "90s", faults: "partition",
+		// The first entries are synced, so that the cluster keeps its members and the run can end.
+		name: "log-synced-seldom", property: check.ExactlyOnce, duration: "80s", faults: "lost-quorum-writes",
 		replacements: []replacement{
-			{"rpc/server/desired.go", "StopsItself: job.Spec.GetAutomaticRecovery(),", "StopsItself: false,"},
-			{"rpc/server/desired.go", "StopsItself:  job.Spec.GetAutomaticRecovery(),", "StopsItself: false,"},
-			{"sched/control/power.go", "run = runPowerFence", "run = func(context.Context, string, string) error { return nil }"},
+			{"fsm/replica/boltstore.go", "ReadOnly: readOnly, NoFreelistSync: true,", "ReadOnly: readOnly, NoSync: BUG, NoFreelistSync: true,"},
+			{"fsm/replica/boltstore.go", "\tprefill prefiller\n", "\tprefill prefiller\n\tsynced time.Time\n"},
+			{"fsm/replica/boltstore.go", "\t\t\treturn f()\n", `
+				if BUG && (what != "log entries" || s.last < 64 || time.Since(s.synced) > 15*time.Second) {
+					s.synced = time.Now()
+					return errors.Join(f(), s.db.Sync())
+				}
+				return f()
+			`},
 		},
 	},
 	{
-		name: "resume-from-second-newest", property: check.NewestResume, seed: 1, duration: "20s", faults: "none",
-		replacements: []replacement{{"fsm/checkpoint.go", "\tif len(best) == 0 {\n\t\treturn nil, nil\n\t}\n\treturn checkpoint.Point(best[0]), nil",
-			"\tif len(best) < 2 {\n\t\treturn nil, nil\n\t}\n\treturn checkpoint.Point(best[1]), nil"}},
+		name: "cut-off-node-not-fenced", property: check.OneAttempt, duration: "75s", faults: "isolate-node",
+		replacements: []replacement{
+			{"rpc/server/desired.go", "StopsItself: job.Spec.GetAutomaticRecovery(),", "StopsItself: !BUG && job.Spec.GetAutomaticRecovery(),"},
+			{"rpc/server/desired.go", "StopsItself:  job.Spec.GetAutomaticRecovery(),", "StopsItself:  !BUG && job.Spec.GetAutomaticRecovery(),"},
+		},
+	},
+	{
+		name: "resume-from-second-newest", property: check.NewestResume, duration: "10s", faults: "none",
+		replacements: []replacement{{"fsm/checkpoint.go", "\tif len(best) == 0 {\n\t\treturn nil, nil\n",
+			"\tif BUG && len(best) > 0 { best = best[1:] }\n\tif len(best) == 0 {\n\t\treturn nil, nil\n"}},
 	},
 	{
 		// The agent applies the controllers' rules again before it deletes.
-		name: "retention-keeps-one", property: check.CheckpointsKept, isInAgent: true, seed: 1, duration: "2m", faults: "none",
-		replacements: []replacement{{"checkpoint/retention.go", "keepUnlessReplaced(parts, steps[i+1:], policy.Keep)", "keepUnlessReplaced(parts, steps[i+1:], 1)"}},
+		name: "retention-keeps-one", property: check.CheckpointsKept, isInAgent: true, duration: "10s", faults: "none",
+		replacements: []replacement{{"checkpoint/retention.go", "keepUnlessReplaced(parts, steps[i+1:], policy.Keep)",
+			"if BUG { policy.Keep = 1 }; keepUnlessReplaced(parts, steps[i+1:], policy.Keep)"}},
 	},
 	{
-		name: "agent-restart-ends-jobs", property: check.RestartsCaused, seed: 1, duration: "45s", faults: "kill-agent",
-		replacements: []replacement{{"fsm/node.go", "\t\tm.returnNode(n, j)\n", "\t\tm.replaceInstance(n, j)\n"}},
+		name: "agent-restart-ends-jobs", property: check.RestartsCaused, duration: "45s", faults: "agent-outage",
+		replacements: []replacement{{"fsm/node.go", "\t\tm.returnNode(n, j)\n", "\t\tif BUG { m.replaceInstance(n, j) } else { m.returnNode(n, j) }\n"}},
 	},
 	{
-		name: "apply-reads-the-clock", property: check.EqualDigests, seed: 1, duration: "20s", faults: "none",
-		replacements: []replacement{{"fsm/update.go", `s.Ahead = held, reason, "", nil, false`, `s.Ahead = held, reason, "", timestamppb.Now(), false`}},
+		name: "apply-reads-the-clock", property: check.EqualDigests, duration: "20s", faults: "none",
+		replacements: []replacement{{"fsm/update.go", `s.Ahead = held, reason, "", nil, false`,
+			`s.Ahead = held, reason, "", nil, false; if BUG { s.EligibleTime = timestamppb.Now() }`}},
 	},
 	{
-		name: "dependencies-ignored", property: check.Constraints, seed: 1, duration: "20s", faults: "none",
-		replacements: []replacement{{"fsm/depend.go", "if result == fulfilled || planted.Active", "if result != impossible || planted.Active"}},
+		name: "dependencies-ignored", property: check.Constraints, duration: "10s", faults: "none",
+		replacements: []replacement{{"fsm/depend.go", "if result == fulfilled || planted.Active",
+			"if (BUG && result != impossible) || result == fulfilled || planted.Active"}},
 	},
 	{
-		name: "restart-never-starts", property: check.Progress, seed: 1, duration: "20s", faults: "none",
+		name: "restart-never-starts", property: check.Progress, duration: "10s", faults: "none",
 		replacements: []replacement{{"fsm/attempt.go", "\tfor before := range m.s.Unconcluded(c.JobId) {\n",
-			"\tif a.Number > 1 {\n\t\treturn refused(staleFence(c.JobId, c.Fence))\n\t}\n\tfor before := range m.s.Unconcluded(c.JobId) {\n"}},
+			"\tif BUG && a.Number > 1 { return refused(staleFence(c.JobId, c.Fence)) }\n\tfor before := range m.s.Unconcluded(c.JobId) {\n"}},
 	},
 }
