@@ -154,9 +154,10 @@ func (b *Testbed) Upgrade(ctx context.Context) error { return b.roll(ctx, "run",
 // RollBack brings all members to the previous release.
 func (b *Testbed) RollBack(ctx context.Context) error { return b.roll(ctx, "rollback", b.previous) }
 
-// roll repeats the command, which stops at a member that a fault has hit and skips nodes that are down.
+// roll repeats the command, which stops at a member that a fault has hit and skips nodes that are down. The wait is above the
+// minute that a controller of the previous release can take to announce its version.
 func (b *Testbed) roll(ctx context.Context, verb string, target release) error {
-	const script = `muster cluster upgrade %s --to %s --command %s --settle 1s --wait 45s && test "$(sinfo -h -N -o %%v | sort -u)" = %[2]s`
+	const script = `muster cluster upgrade %s --to %s --command %s --settle 1s --wait 90s && test "$(sinfo -h -N -o %%v | sort -u)" = %[2]s`
 	return b.repeatStep(ctx, fmt.Sprintf(script, verb, target.version, b.upgradeProgram()))
 }
 
@@ -176,7 +177,8 @@ func (b *Testbed) repeatStep(ctx context.Context, line string) error {
 	return retryFor(ctx, rollTimeout, func() error {
 		_, err := b.Host(Admin).Run(ctx, line)
 		if err != nil {
-			b.Logf("the operator will try again: %.600v", err)
+			text := err.Error()
+			b.Logf("the operator will try again after: %s", text[strings.LastIndexByte(text, '\n')+1:])
 		}
 		return err
 	})
