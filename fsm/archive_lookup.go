@@ -49,13 +49,13 @@ func Dependents(v *View, cmd *logv1.Command) []Dependent {
 	return dependents
 }
 
-// requeuedDependents returns the records of a job or array that ended while they waited for other jobs.
+// requeuedDependents returns the records of a job or array that have ended and depend on other jobs. A requeue judges the
+// conditions that are left, and takes the outputs of all.
 func requeuedDependents(v *View, id uint32) []Dependent {
 	var dependents []Dependent
 	consider := func(job *apiv1.Job) {
-		if job.GetStatus().GetDependency() != "" && state.Ended(job.Status.State) {
-			conditions, _ := left(job)
-			dependents = append(dependents, Dependent{job.Owner.Uid, conditions})
+		if len(job.GetSpec().GetDependencies()) > 0 && state.Ended(job.Status.State) {
+			dependents = append(dependents, Dependent{job.Owner.Uid, conditionsOf(job.Spec.Dependencies)})
 		}
 	}
 	consider(v.Job(id))

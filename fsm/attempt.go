@@ -398,7 +398,7 @@ func (m *Machine) conclude(a *apiv1.Attempt) {
 	if last.KeepUntil != nil && len(last.Kept) == 0 {
 		last = m.stopKeeping(last)
 	}
-	m.changeJob(job, func(s *apiv1.JobStatus) {
+	job = m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.State, s.Completing = last.FinalState, false
 		if last.FinalState != jobPending {
 			m.settleOutputs(s, last)
@@ -407,6 +407,7 @@ func (m *Machine) conclude(a *apiv1.Attempt) {
 		m.restarted(s, last)
 		m.waitAgain(s)
 	})
+	m.refreshHolders(job)
 }
 
 // waitAgain sets what a job shows that waits once more.

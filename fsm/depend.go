@@ -511,6 +511,7 @@ func (m *Machine) setDependency(job *apiv1.Job, c *apiv1.DependencyChange) *apiv
 	m.stopKeeping(m.lastAttempt(job))
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		spec.Dependencies, spec.AnyDependency = c.GetDependencies(), c.GetAnyDependency()
+		m.forgetInputs(s)
 		s.Dependency, s.Sentence = conditions(spec.Dependencies, spec.AnyDependency), ""
 		if s.Reason = standing(s); s.Reason == apiv1.WaitReason_WAIT_REASON_UNSPECIFIED {
 			s.EligibleTime = m.now()

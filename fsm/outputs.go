@@ -215,7 +215,7 @@ func (m *Machine) producers(job *apiv1.Job, c dependency.Condition) []*apiv1.Job
 // maxGathered bounds the elements of an array that are looked at for outputs at once.
 const maxGathered = 10 * MaxInputs
 
-// giveInputs adds what jobs published to what a job is given. It stays when they are removed, or run again.
+// giveInputs adds what jobs published to what a job is given. It stays when they are removed.
 func (m *Machine) giveInputs(s *apiv1.JobStatus, producers []*apiv1.Job) {
 	if len(producers) == 0 {
 		return

@@ -135,7 +135,7 @@ func (r *rig) inputs(job uint32) map[string]string {
 	return all
 }
 
-// What was published is handed over in the entry in which the job ends well, and stays though that job is removed, or runs again.
+// What was published is handed over in the entry in which the job ends well, and stays though that job is removed.
 func TestADependentKeepsWhatWasPublishedForIt(t *testing.T) {
 	r, job, fence := producer(t)
 	next := r.consumer(job)

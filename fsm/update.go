@@ -169,7 +169,10 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 		if refusal := m.checkReturn(job); refusal != nil {
 			return refusal
 		}
-		m.changeJob(job, func(s *apiv1.JobStatus) { m.queueAgain(s, sentence, hold) })
+		m.changeJob(job, func(s *apiv1.JobStatus) {
+			m.queueAgain(s, sentence, hold)
+			m.refreshInputs(job, s)
+		})
 		return nil
 	}
 	var notBefore *timestamppb.Timestamp

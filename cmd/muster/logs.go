@@ -37,7 +37,7 @@ func (a *app) logsCommand() *cobra.Command {
 stderr to stderr. Without STEP, print the batch script's output, or the command's for other jobs. The output comes through a controller.
 If a task's node is gone, another node reads its output file.
 
---follow streams output until the job ends, across restarts.`,
+--follow streams output until the job ends, across restarts. The output is printed as it is, also with --json.`,
 		Example: "  muster logs --follow 17\n  muster logs --rank 3 17.0",
 		Args:    exactlyOne("a job"),
 		RunE: func(c *cobra.Command, args []string) error {

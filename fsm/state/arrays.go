@@ -402,6 +402,7 @@ func (v *View) checkArrays() error {
 		for _, c := range waits(j) {
 			waiting = append(waiting, waiterOf(j, c))
 		}
+		waiting = append(waiting, holderKeys(j)...)
 		if !Ended(j.Status.State) {
 			names = append(names, namesake{nameOf(j), Array(j), j.Id})
 		}

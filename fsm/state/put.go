@@ -59,6 +59,7 @@ func (s *State) putJob(j *apiv1.Job, stored storedJob) {
 func (s *State) relate(old, now *apiv1.Job) {
 	s.indexElements(old, now)
 	s.indexWaits(old, now)
+	s.indexInputs(old, now)
 	s.indexName(old, now)
 	s.indexDeadline(old, now)
 	replaceUse(s.users, useOfJob(old), useOfJob(now))

@@ -60,7 +60,7 @@ func (s jobService) GetOutputs(ctx context.Context, request *apiv1.GetOutputsReq
 			job.Id, job.Id, state.Elements(job).First())
 	}
 	if job == nil || !viewerOf(ctx, view).Sees(job) {
-		return nil, jobUnknown(request.JobId)
+		return nil, jobOrElementUnknown(request.JobId, request.ArrayIndex)
 	}
 	if refusal := fsm.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
