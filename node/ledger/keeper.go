@@ -13,6 +13,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/rights"
@@ -216,7 +217,7 @@ func (k *Keeper) Checked(a Attempt) (check *logv1.ResumeCheck, ready bool, faile
 		return nil, false, nil
 	}
 	if !a.Order.GetAlone() || b.asked != signature(a.Order) {
-		return checkpoint.PendingCheck(), b.checked, b.failed // What was found may not be true any more when the attempt starts.
+		return resumecheck.Pending(), b.checked, b.failed // What was found may not be true any more when the attempt starts.
 	}
 	return b.check, b.checked, b.failed
 }

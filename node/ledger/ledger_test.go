@@ -17,6 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 
 	"github.com/muster-hpc/muster/node/rights"
 )
@@ -362,11 +363,11 @@ func TestCheckpointsAreLookedAtAgainWhenNobodyCanWriteAnyMore(t *testing.T) {
 		early.Order.Alone = false
 		k.Tend(ctx, early)
 		synctest.Wait()
-		if check, ready, _ := k.Checked(early); !ready || !checkpoint.IsPending(check) {
+		if check, ready, _ := k.Checked(early); !ready || !resumecheck.IsPending(check) {
 			t.Errorf("beside the last attempt: %v, %v", check, ready)
 		}
 		w.save("/ckpt/b", 20, partial, "3")
-		if check, _, _ := k.Checked(alone); !checkpoint.IsPending(check) {
+		if check, _, _ := k.Checked(alone); !resumecheck.IsPending(check) {
 			t.Errorf("an old look counts: %v", check)
 		}
 		k.Tend(ctx, alone)
@@ -411,7 +412,7 @@ func TestASaveOfACutOffNodeIsFoundOnceThatNodeIsFenced(t *testing.T) {
 		k.Tend(ctx, alone)
 		synctest.Wait()
 		w.expect("b@20")
-		if check, _, _ := k.Checked(alone); !checkpoint.IsPending(check) {
+		if check, _, _ := k.Checked(alone); !resumecheck.IsPending(check) {
 			t.Errorf("the node confirms %v, before the controllers have offered the newer checkpoint", check)
 		}
 		alone = offer(w, "b", "a")
@@ -431,7 +432,7 @@ func TestWithAnEmptyLedgerTheCheckIsPendingUntilTheLastScan(t *testing.T) {
 		k.Tend(ctx, early)
 		synctest.Wait()
 		for _, a := range []Attempt{early, alone} {
-			if check, ready, _ := k.Checked(a); !ready || !checkpoint.IsPending(check) {
+			if check, ready, _ := k.Checked(a); !ready || !resumecheck.IsPending(check) {
 				t.Errorf("before the last scan, alone %t: %v, %v", a.Order.Alone, check, ready)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 	"github.com/muster-hpc/muster/sched"
 )
 
@@ -331,7 +332,7 @@ func (g *gate) looked(key workKey, w *waiting, first uint32) bool {
 	}
 	r := g.r.nodes.reported(first, key.job, w.fence).GetResume()
 	if w.newest == "" {
-		return !checkpoint.IsPending(r)
+		return !resumecheck.IsPending(r)
 	}
 	return r != nil && (r.Path == w.newest || slices.Contains(r.Torn, w.newest))
 }

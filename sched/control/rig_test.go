@@ -17,13 +17,13 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/proto/resumecheck"
 )
 
 // commitTime is how long a commit takes in the fake log.
@@ -404,7 +404,7 @@ func (a *agent) sync() {
 			actual.Steps = []*nodev1.ActualStep{{StepId: fsm.BatchStep, State: nodev1.WorkState_WORK_STATE_PREPARED, Port: 29500}}
 		}
 		if a.scanning.Load() {
-			actual.Resume = checkpoint.PendingCheck()
+			actual.Resume = resumecheck.Pending()
 		}
 		b.Actual = append(b.Actual, actual)
 	}

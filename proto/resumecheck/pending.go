@@ -1,13 +1,13 @@
-package checkpoint
+package resumecheck
 
 import logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-// PendingCheck is what the first node of a prepared attempt reports until its last scan for checkpoints is done. A finished check
+// Pending is what the first node of a prepared attempt reports until its last scan for checkpoints is done. A finished check
 // names a path or a torn entry, and is absent if there is no candidate. Older agents never report a pending check, so the leader
 // does not wait for one from them.
-func PendingCheck() *logv1.ResumeCheck { return &logv1.ResumeCheck{} }
+func Pending() *logv1.ResumeCheck { return &logv1.ResumeCheck{} }
 
-// IsPending reports whether a check is a PendingCheck.
+// IsPending reports whether a check is the one that Pending returns.
 func IsPending(check *logv1.ResumeCheck) bool {
 	return check != nil && check.GetPath() == "" && len(check.GetTorn()) == 0
 }

@@ -1,0 +1,3 @@
+// Package resumecheck defines how an agent tells the leader that its last scan for checkpoints is not done. It is used by
+// node/ledger and sched/control, and never reads files or state.
+package resumecheck
