@@ -25,7 +25,6 @@ import (
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/retention"
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/progress"
@@ -34,6 +33,7 @@ import (
 	"github.com/muster-hpc/muster/node/run/private"
 	"github.com/muster-hpc/muster/node/witness"
 	"github.com/muster-hpc/muster/ops/jobtrace"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // Controllers is how the agent calls the control plane. Implementations are safe for concurrent use.

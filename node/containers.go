@@ -14,9 +14,9 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // expiryInterval is how often idle named containers are looked for. They last for days.

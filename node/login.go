@@ -13,7 +13,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/node/internal/membership"
-	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // loginRefreshInterval is how often a login host asks for the current controllers. Replacing a majority of them takes longer.

@@ -17,8 +17,8 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // conclude finds out how a step ended that has no supervisor.

@@ -23,9 +23,9 @@ import (
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // scriptFile is the batch script's name in its step's directory; scripts that look at $0 know it.

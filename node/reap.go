@@ -9,8 +9,8 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // reap makes sure that nothing of an attempt is left, and reports it. Steps that were followed to their end have left

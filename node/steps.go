@@ -11,8 +11,8 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // step is a step as it is here. Fields are guarded by Agent.mu, except those set once.

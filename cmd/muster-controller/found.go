@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
@@ -66,8 +67,8 @@ func (c *controller) foundOrJoin(ctx context.Context) error {
 		c.log.Info("a cluster exists, so --bootstrap is ignored; joining it", "join", o.join)
 		return c.server.JoinCluster(ctx, c.peers)
 	}
-	if err := pause(ctx, listenElections*o.timing.Election); err != nil {
-		return err
+	if !wake.Sleep(ctx, listenElections*o.timing.Election) {
+		return ctx.Err()
 	}
 	if id := c.member.Predecessor(); id != "" {
 		return fmt.Errorf("refusing to bootstrap: controllers of an existing cluster are contacting their member %s at %s, whose state is not in "+
@@ -121,8 +122,8 @@ func (c *controller) awaitTurnToFound(ctx context.Context) (exists bool, _ error
 			logged = waitsFor
 			c.log.Warn("waiting to bootstrap until every controller in --join confirms that it has no cluster", "waiting", waitsFor)
 		}
-		if err := pause(ctx, askPause); err != nil {
-			return false, err
+		if !wake.Sleep(ctx, askPause) {
+			return false, ctx.Err()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write. See docs/dev/constants.md.
@@ -88,7 +89,7 @@ func (c *controller) keepMarker(ctx context.Context) error {
 		if !c.updateMarker() {
 			spacing = markerRetry
 		}
-		if pause(ctx, spacing) != nil {
+		if !wake.Sleep(ctx, spacing) {
 			return nil
 		}
 		select {
@@ -96,14 +97,5 @@ func (c *controller) keepMarker(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -164,10 +165,8 @@ func awaitBackupOutcomes(ctx context.Context, c *client.Client) (*apiv1.GetBacku
 		if err != nil || !slices.ContainsFunc(status.Outcomes, isPending) || time.Now().After(deadline) {
 			return status, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, outcomePoll) {
 			return status, nil
-		case <-time.After(outcomePoll):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -169,9 +170,7 @@ func (a *app) awaitCertificates(ctx context.Context, c *client.Client, wait time
 		if time.Now().After(deadline) {
 			return errors.Join(a.printCertificates(answer), fmt.Errorf("%s; %s", missing, remedy))
 		}
-		select {
-		case <-time.After(certsPoll):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, certsPoll) {
 			return fmt.Errorf("stopped waiting, but the controllers go on; %s", missing)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
-	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // Config describes a simulated node.

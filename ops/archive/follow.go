@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/archive/store"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -45,7 +46,7 @@ func (k *Keeper) follow(ctx context.Context) {
 			failures.warn(ctx, "the history store is not up to date; see docs/operator/history.md", err)
 			spacing = retryPause
 		}
-		if !pause(ctx, spacing, nil) || !pause(ctx, idleCheck, changed) {
+		if !wake.Sleep(ctx, spacing) || !wake.SleepOrWake(ctx, idleCheck, changed) {
 			return
 		}
 	}

@@ -195,15 +195,3 @@ func (w *warner) warn(ctx context.Context, message string, err error) {
 		w.log.Warn(message, "error", err)
 	}
 }
-
-// pause waits for a time or until early is closed, and reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-early:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}

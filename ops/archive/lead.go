@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -49,7 +50,7 @@ func (k *Keeper) lead(ctx context.Context) {
 				wait = 0
 			}
 		}
-		if !pause(ctx, wait, nil) {
+		if !wake.Sleep(ctx, wait) {
 			return
 		}
 	}
@@ -105,7 +106,7 @@ func (k *Keeper) commit(ctx context.Context, command *logv1.Command) (*fsm.View,
 		if view := k.replica.View(); fsm.CompareRevisions(view.Revision(), result.Revision) >= 0 {
 			return view, nil
 		}
-		if !pause(ctx, proposeTimeout, changed) {
+		if !wake.SleepOrWake(ctx, proposeTimeout, changed) {
 			return nil, ctx.Err()
 		}
 	}

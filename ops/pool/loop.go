@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pool/provider"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -67,7 +68,7 @@ func (l *Loop) Run(ctx context.Context) {
 			workers[pool.GetName()] = stop
 			group.Go(func() { newWorker(l, pool.GetName(), leaderSince).run(workerCtx) })
 		}
-		if !sleep(ctx, configurationPause) {
+		if !wake.Sleep(ctx, configurationPause) {
 			return
 		}
 		select {
@@ -102,14 +103,4 @@ func decisionTime(view *state.View) time.Time {
 		return stateTime
 	}
 	return now
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, duration time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(duration):
-		return true
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/pool/lifecycle"
 	"github.com/muster-hpc/muster/ops/pool/provider"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -69,7 +70,7 @@ func (w *worker) run(ctx context.Context) {
 	for {
 		changed := w.loop.Cluster.Changed()
 		pause := w.runRound(ctx)
-		if !sleep(ctx, roundPause) {
+		if !wake.Sleep(ctx, roundPause) {
 			return
 		}
 		select {

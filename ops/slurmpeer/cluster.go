@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 const (
@@ -119,9 +121,7 @@ func awaitListener(ctx context.Context, network, address string) error {
 
 func awaitCondition(ctx context.Context, holds func() bool) error {
 	for !holds() {
-		select {
-		case <-time.After(startPollInterval):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, startPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
@@ -81,7 +82,7 @@ func (s *Server) refuseWithoutCAKey() error {
 // keepCAKeys collects missing keys until ctx ends.
 func (s *Server) keepCAKeys(ctx context.Context) {
 	wait := caKeyCheck
-	for pause(ctx, wait, s.certificateChanges.next()) == nil {
+	for wake.SleepOrWake(ctx, wait, s.certificateChanges.next()) {
 		wait = caKeyCheck
 		if err := errors.Join(s.collectCAKeys(ctx), s.identity.TidyStaged(time.Now())); err != nil {
 			s.log.Warn("cannot store the CA's key: make the tls directory writable", "error", err)

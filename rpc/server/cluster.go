@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -260,7 +261,7 @@ func (s *Server) changed(ctx context.Context) *apiv1.ChangeMemberResponse {
 	defer cancel()
 	for {
 		changed := s.replica.LeaderChanged() // before Leader, so that no change is missed
-		if s.replica.Leader().ID != "" || pause(waiting, newLeaderWait, changed) != nil {
+		if s.replica.Leader().ID != "" || !wake.SleepOrWake(waiting, newLeaderWait, changed) {
 			break
 		}
 	}

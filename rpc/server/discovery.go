@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -71,7 +72,7 @@ func (s *Server) greetPeers(ctx context.Context) {
 		if s.replica.Leader().ID == "" && s.replica.Quarantined() == "" {
 			wait = greetUrgently
 		}
-		if pause(ctx, wait, nil) != nil {
+		if !wake.Sleep(ctx, wait) {
 			return
 		}
 	}
@@ -194,7 +195,7 @@ func (s *Server) announceToAgents(ctx context.Context) {
 			s.announceTo(ctx, view, agents)
 			callAll = false
 		}
-		if pause(ctx, announceEvery, changed) != nil {
+		if !wake.SleepOrWake(ctx, announceEvery, changed) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/joblog"
@@ -56,8 +57,8 @@ func (s logService) ReadLog(ctx context.Context, request *apiv1.ReadLogRequest) 
 		if hasNews || !time.Now().Before(until) {
 			return response, nil
 		}
-		if err := pause(ctx, min(poll, time.Until(until)), s.serving.Done()); err != nil {
-			return nil, err
+		if !wake.SleepOrWake(ctx, min(poll, time.Until(until)), s.serving.Done()) {
+			return nil, ctx.Err()
 		}
 		if s.serving.Err() != nil {
 			return nil, s.leaving()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -22,7 +23,7 @@ func (s *Server) announce(ctx context.Context) {
 		changed := s.replica.Changed() // before View, so that no publication is missed
 		view := s.replica.View()
 		if !s.belongs() || view.ClusterID() == "" || s.replica.Quarantined() != "" {
-			if pause(ctx, announcePause, changed) != nil {
+			if !wake.SleepOrWake(ctx, announcePause, changed) {
 				return
 			}
 			continue
@@ -34,7 +35,7 @@ func (s *Server) announce(ctx context.Context) {
 		}
 		if current := view.Member(s.replica.ID()); current != nil && proto.Equal(current, member) {
 			// Look again soon: while the log is replayed, the state may show an older announcement of this same release.
-			if pause(ctx, announcePause, nil) != nil {
+			if !wake.Sleep(ctx, announcePause) {
 				return
 			}
 			continue
@@ -42,7 +43,7 @@ func (s *Server) announce(ctx context.Context) {
 		if address := s.twin(ctx, []string{view.Member(s.replica.ID()).GetApiAddress()}); address != "" {
 			s.log.Error("not announced: another process uses this controller's id, so one of the two has a copied data directory",
 				"id", s.replica.ID(), "address", address)
-			if pause(ctx, time.Minute, nil) != nil {
+			if !wake.Sleep(ctx, time.Minute) {
 				return
 			}
 			continue
@@ -64,7 +65,7 @@ func (s *Server) announce(ctx context.Context) {
 			}
 			continue
 		}
-		if pause(ctx, announcePause, nil) != nil {
+		if !wake.Sleep(ctx, announcePause) {
 			return
 		}
 	}
@@ -89,13 +90,13 @@ func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
 		}
 		if err != nil {
 			s.log.Warn("joining the cluster failed; trying again", "error", rpc.Sentence(err))
-			if pause(ctx, joinPause, nil) != nil {
+			if !wake.Sleep(ctx, joinPause) {
 				return ctx.Err()
 			}
 			continue
 		}
 		for deadline := time.Now().Add(silenceOfLeader); !s.belongs() && time.Now().Before(deadline); {
-			if pause(ctx, catchUpCheck, s.replica.Changed()) != nil {
+			if !wake.SleepOrWake(ctx, catchUpCheck, s.replica.Changed()) {
 				return ctx.Err()
 			}
 		}

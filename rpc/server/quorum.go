@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -34,7 +35,7 @@ func (s *Server) watchQuorum(ctx context.Context) {
 		if since.IsZero() {
 			wait = time.Minute // it ends when the leader changes
 		}
-		if pause(ctx, wait, changed) != nil {
+		if !wake.SleepOrWake(ctx, wait, changed) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -112,12 +113,12 @@ func (s *Server) manageCertificates(ctx context.Context) {
 	defer group.Wait()
 	group.Go(func() { s.keepCAKeys(ctx) })
 	group.Go(func() {
-		for pause(ctx, certificateCheck, nil) == nil {
+		for wake.Sleep(ctx, certificateCheck) {
 			s.advanceRotation(ctx)
 		}
 	})
 	var seen certificateInputs
-	for pause(ctx, certificateCheck, nil) == nil {
+	for wake.Sleep(ctx, certificateCheck) {
 		if inputs := s.readCertificateInputs(s.replica.View()); inputs != seen {
 			seen = inputs
 			s.certificateChanges.wake()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -79,8 +80,8 @@ func (w *watch) follow(ctx context.Context) error {
 		if quiet {
 			continue
 		}
-		if err := pause(ctx, watchPause, w.server.serving.Done()); err != nil {
-			return err
+		if !wake.SleepOrWake(ctx, watchPause, w.server.serving.Done()) {
+			return ctx.Err()
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -65,7 +66,7 @@ func (s *Server) onLeader(ctx context.Context, what string, again func(error) bo
 		if leader.ID == "" {
 			wait = quorumCheck // it ends when there is a leader; by then it may be known that there can't be one
 		}
-		if pause(ctx, wait, changed) != nil {
+		if !wake.SleepOrWake(ctx, wait, changed) {
 			return s.noLeader(what, sent, last, err)
 		}
 	}

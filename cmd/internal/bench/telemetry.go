@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/cmd/internal/dev"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // longestTelemetryInterval is the time between scrapes and between exports: a third of the sample configuration's, so that a run of a
@@ -143,9 +144,7 @@ func submitWhileScraped(ctx context.Context, r *run, interval time.Duration) (su
 // scrapeUntil begins after half an interval, so that the scrapes see the queue at its average length.
 func scrapeUntil(ctx context.Context, address string, interval time.Duration, end time.Time) error {
 	for due := time.Now().Add(interval / 2); due.Before(end); due = due.Add(interval) {
-		select {
-		case <-time.After(time.Until(due)):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, time.Until(due)) {
 			return ctx.Err()
 		}
 		if _, err := scrape(ctx, address); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 const (
@@ -184,10 +185,8 @@ func awaitExit(ctx context.Context, pid int) bool {
 		if !slices.ContainsFunc(threads, func(thread procstat.Stat) bool { return !thread.Exited() }) {
 			return true
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, pollInterval) {
 			return false
-		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/textfile"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/backup"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -55,7 +56,7 @@ func (c *controllerHost) setUpCluster(ctx context.Context) error {
 	follower := &fileFollower{host: c}
 	follower.applyIfChanged(ctx)
 	c.background.Go(func() {
-		for pause(ctx, fileInterval) {
+		for wake.Sleep(ctx, fileInterval) {
 			follower.applyIfChanged(ctx)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/hostctl"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -76,7 +77,7 @@ func (r *runner) evictJobs(agent hostctl.Config, gracePeriod time.Duration) {
 			r.log.Info("the node has no jobs; stopping")
 			return
 		}
-		if !pause(ctx, evictionPoll) {
+		if !wake.Sleep(ctx, evictionPoll) {
 			break
 		}
 	}

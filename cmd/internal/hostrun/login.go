@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/hostctl"
 	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -90,7 +91,7 @@ func loginTokenSecret(loginSeed seed, date time.Time) []byte {
 func (c *controllerHost) keepLoginTokens(ctx context.Context, loginSeed seed) {
 	for {
 		err := c.retry(ctx, "create the join tokens of login hosts", func(ctx context.Context) error { return c.createLoginTokens(ctx, loginSeed) })
-		if err != nil || !pause(ctx, loginTokenInterval) {
+		if err != nil || !wake.Sleep(ctx, loginTokenInterval) {
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/enroll"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -48,7 +49,7 @@ func (c *controllerHost) watchController(ctx context.Context) {
 			lastAnswer = time.Now()
 		}
 		c.probes.setHealth(checkSilence(time.Since(lastAnswer)))
-		if !pause(ctx, checkInterval) {
+		if !wake.Sleep(ctx, checkInterval) {
 			return
 		}
 	}

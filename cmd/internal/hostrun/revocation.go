@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/hostsetup"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -42,7 +43,7 @@ func (c *controllerHost) watchForRevocation(ctx context.Context) {
 			c.fail(errKeyRevoked)
 			return
 		}
-		if !pause(ctx, checkInterval) {
+		if !wake.Sleep(ctx, checkInterval) {
 			return
 		}
 	}

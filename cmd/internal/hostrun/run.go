@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/hostctl"
+	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -159,19 +160,9 @@ func (r *runner) retry(ctx context.Context, goal string, attempt func(context.Co
 			logged = obstacle
 			r.log.Info("waiting to "+goal, "obstacle", obstacle)
 		}
-		if !pause(ctx, retryPause) {
+		if !wake.Sleep(ctx, retryPause) {
 			return ctx.Err()
 		}
-	}
-}
-
-// pause reports whether the time passed before ctx ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

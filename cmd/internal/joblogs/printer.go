@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -107,18 +108,9 @@ func (p *Printer) Follow(ctx context.Context, attempt uint32) error {
 		if hasMoved || len(streams) == 1 {
 			continue
 		}
-		if err := pause(ctx); err != nil {
-			return err
+		if !wake.Sleep(ctx, roundPause) {
+			return ctx.Err()
 		}
-	}
-}
-
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(roundPause):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -129,8 +121,8 @@ func (p *Printer) read(ctx context.Context, request *apiv1.ReadLogRequest) (*api
 		if !isNodeAway || !p.isFollowing {
 			return piece, err
 		}
-		if err := pause(ctx); err != nil {
-			return nil, err
+		if !wake.Sleep(ctx, roundPause) {
+			return nil, ctx.Err()
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 
 	"github.com/muster-hpc/muster/ops/nss"
+	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -115,10 +116,8 @@ func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
 		case rpc.Detail(err) != nil:
 			return errors.New(rpc.Sentence(err))
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, retryDelay) {
 			return fmt.Errorf("the node's agent did not answer at %s within %v; try again, or tell an administrator", p.Socket, p.Timeout)
-		case <-time.After(retryDelay):
 		}
 	}
 }

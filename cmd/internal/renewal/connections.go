@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // closePause spreads the reconnections after a CA is retired: 10,000 agents return over ten seconds.
@@ -71,7 +72,7 @@ func (r *Renewer) closeUntrusted(ctx context.Context, trusted []*x509.Certificat
 		}
 		_ = conn.NetConn().Close() // Conn.Close could wait for the peer
 		closed++
-		if !sleep(ctx, closePause, nil) {
+		if !wake.Sleep(ctx, closePause) {
 			return
 		}
 	}

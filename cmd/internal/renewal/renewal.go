@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -61,7 +62,7 @@ func (r *Renewer) Run(ctx context.Context) {
 func (r *Renewer) watchFiles(ctx context.Context) {
 	reloads := failureLog{log: r.Log, message: "the changed files in the tls directory are not used"}
 	renewals := failureLog{log: r.Log, message: "the controller cannot renew its own certificate"}
-	for sleep(ctx, reloadInterval, nil) {
+	for wake.Sleep(ctx, reloadInterval) {
 		reloads.note(r.Identity.Reload())
 		if r.isOverdue(time.Now()) {
 			renewals.note(RenewLocally(r.Identity, r.Log))
@@ -103,7 +104,7 @@ func (r *Renewer) Poll(ctx context.Context) {
 			r.warnOverdue(cause)
 		}
 		r.Log.Debug("the certificate could not be checked with a controller", "error", err)
-		sleep(ctx, pauseAfter(err, time.Since(began), retry), changed)
+		wake.SleepOrWake(ctx, pauseAfter(err, time.Since(began), retry), changed)
 		retry = min(2*retry, maxRetry)
 	}
 }
@@ -140,7 +141,7 @@ func (r *Renewer) syncOnce(ctx context.Context, changed <-chan struct{}) error {
 	defer group.Wait()
 	defer cancel()
 	group.Go(func() {
-		sleep(ctx, pollWait+answerTimeout, changed)
+		wake.SleepOrWake(ctx, pollWait+answerTimeout, changed)
 		cancel()
 	})
 	answer, err := r.Issuer.SyncCertificate(ctx, r.report())
@@ -206,16 +207,4 @@ func (f *failureLog) note(err error) {
 		f.last = err.Error()
 		f.log.Warn(f.message, "error", err)
 	}
-}
-
-// sleep waits for a duration, or until early is closed. It returns false if ctx ended.
-func sleep(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-early:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -124,10 +125,7 @@ func (d Driver) awaitReturn(ctx context.Context, daemon Daemon, step Step, versi
 		if waitingFor == "" {
 			waitingFor = "it has not settled and caught up yet"
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval):
-		}
+		wake.Sleep(ctx, pollInterval)
 	}
 }
 

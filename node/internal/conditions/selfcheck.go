@@ -16,7 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/node/health"
-	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // OwnerAgent owns the conditions that SelfCheck finds.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/usage"
-	"github.com/muster-hpc/muster/node/internal/wake"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // Owner owns the conditions of GPUs.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/protofile"
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/standby"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // ErrSuperseded ends an agent for which a keeper has acted.

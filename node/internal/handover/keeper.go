@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-hpc/muster/node/internal/wake"
 	"github.com/muster-hpc/muster/node/run/standby"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // keeperLinger is how long a keeper stays after the node's last work and the last read of output.

@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 const (
@@ -134,10 +135,8 @@ func (s *Server) createBucket(address string) error {
 		if err == nil || minio.ToErrorResponse(err).Code == minio.BucketAlreadyOwnedByYou {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 100*time.Millisecond) {
 			return err
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

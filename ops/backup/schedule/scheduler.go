@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -80,7 +81,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 		if current.active {
 			group.Go(func() { s.repeatRounds(whileCurrent) })
 		}
-		for sleep(ctx, pollInterval) {
+		for wake.Sleep(ctx, pollInterval) {
 			if !s.currentPolicy().equal(current) {
 				break
 			}
@@ -104,7 +105,7 @@ func (s *Scheduler) repeatRounds(ctx context.Context) {
 			retry = min(2*retry, lastRetry)
 			s.Log.Warn("the scheduled backup failed", "error", err, "retry_in", wait)
 		}
-		if !sleep(ctx, wait) {
+		if !wake.Sleep(ctx, wait) {
 			return
 		}
 	}
@@ -112,14 +113,4 @@ func (s *Scheduler) repeatRounds(ctx context.Context) {
 
 func intervalOf(schedule *apiv1.BackupSchedule) time.Duration {
 	return time.Duration(schedule.GetIntervalS()) * time.Second
-}
-
-// sleep reports whether the whole duration passed before ctx ended.
-func sleep(ctx context.Context, duration time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(duration):
-		return true
-	}
 }

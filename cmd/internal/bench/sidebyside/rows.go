@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // The units of rows.
@@ -176,8 +178,8 @@ func awaitEmptyQueue(ctx context.Context, c *cluster) error {
 		if err != nil || output == "" {
 			return err
 		}
-		if err := pause(ctx, drainPollInterval); err != nil {
-			return err
+		if !wake.Sleep(ctx, drainPollInterval) {
+			return context.Cause(ctx)
 		}
 	}
 }

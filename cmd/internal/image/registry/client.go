@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/image/credentials"
 	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/proto/imageref"
 )
 
@@ -144,9 +145,7 @@ func (c *Client) retry(ctx context.Context, request func() error) error {
 			return failure
 		}
 		// The nodes of a job fail together; the jitter spreads their next requests.
-		select {
-		case <-time.After(backoff + rand.N(backoff/2)):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, backoff+rand.N(backoff/2)) {
 			return ctx.Err()
 		}
 		backoff *= 2

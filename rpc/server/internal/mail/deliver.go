@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/proto/jobmail"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -105,7 +106,7 @@ func (d *delivery) sendAll(ctx context.Context, uid uint32) {
 			report = &logv1.ReportMail{Abandoned: []string{entry.Key}}
 		}
 		for ctx.Err() == nil && d.cluster.Report(ctx, report) != nil {
-			sleep(ctx, d.timing.poll)
+			wake.Sleep(ctx, d.timing.poll)
 		}
 	}
 }
@@ -123,7 +124,7 @@ func (d *delivery) sendWithRetries(ctx context.Context, message *logv1.Mail) (se
 			return false
 		}
 		d.log.Warn("the mail program failed; retrying", "job", message.Job.Id, "error", err)
-		sleep(ctx, d.timing.retryAfter[try])
+		wake.Sleep(ctx, d.timing.retryAfter[try])
 	}
 }
 
@@ -190,11 +191,4 @@ func Alarms(view *fsm.View, now time.Time) []string {
 		alarms = append(alarms, fmt.Sprintf("mail_program failed, and %d messages have been given up in total: see the leader's log", queue.Abandoned))
 	}
 	return alarms
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

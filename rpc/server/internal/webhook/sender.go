@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -58,7 +59,7 @@ func (s *sender) step(ctx context.Context) {
 	name := s.record.Webhook.Name
 	current := view.Webhook(name)
 	if !isSameWebhook(s.record, current) {
-		sleep(ctx, settingsPoll) // Deliver is about to stop this sender.
+		wake.Sleep(ctx, settingsPoll) // Deliver is about to stop this sender.
 		return
 	}
 	// An earlier sender's report may have been committed after this sender started.
@@ -138,7 +139,7 @@ func (s *sender) backOff(ctx context.Context, status *apiv1.WebhookStatus, failu
 		s.acknowledge(ctx, failure)
 	}
 	s.backoff = min(max(2*s.backoff, firstBackoff), maxBackoff)
-	sleep(ctx, retryDelay(s.backoff, failure))
+	wake.Sleep(ctx, retryDelay(s.backoff, failure))
 }
 
 func retryDelay(backoff time.Duration, failure error) time.Duration {
@@ -158,15 +159,8 @@ func (s *sender) acknowledge(ctx context.Context, failure error) {
 	}
 	if err := s.cluster.Acknowledge(ctx, report); err != nil {
 		s.log.Debug("webhook deliveries could not be recorded; retrying", "error", err)
-		sleep(ctx, acknowledgeAfter)
+		wake.Sleep(ctx, acknowledgeAfter)
 		return
 	}
 	s.acknowledged = s.delivered
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -30,16 +30,19 @@ func (s Signal) Wait(ctx context.Context) bool {
 	}
 }
 
-// Sleep waits for d. It returns false if ctx ended first.
-func Sleep(ctx context.Context, d time.Duration) bool {
+// Sleep waits for d. It returns false if ctx has ended.
+func Sleep(ctx context.Context, d time.Duration) bool { return SleepOrWake(ctx, d, nil) }
+
+// SleepOrWake is Sleep, but returns sooner if it can receive from early.
+func SleepOrWake(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
-	case <-ctx.Done():
-		return false
 	case <-timer.C:
-		return true
+	case <-early:
+	case <-ctx.Done():
 	}
+	return ctx.Err() == nil
 }
 
 // Jitter returns a random delay between d/2 and d, so that the nodes of a cluster do not retry in step.

@@ -1,2 +1,0 @@
-// Package wake has the ways in which the agent's goroutines wait: for a signal, for a time, and for a randomized retry delay.
-package wake
