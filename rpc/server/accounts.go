@@ -12,7 +12,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/rpc"
 )
 
 // maxPriorities bounds the lines of one answer about all waiting jobs.
@@ -55,12 +54,9 @@ func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.Chang
 	inner := proto.CloneOf(request)
 	inner.RequestId = ""
 	command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: inner}}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	response := &apiv1.ChangeAccountsResponse{Revision: result.Revision}
 	warnings := fsm.CheckUnenforcedLimits(s.replica.View().Settings(), request.Accounts, request.Qos)

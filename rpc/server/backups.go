@@ -143,12 +143,9 @@ func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeB
 	inner := proto.CloneOf(request)
 	inner.RequestId = ""
 	command.Op = &logv1.Command_ChangeBackups{ChangeBackups: &logv1.ChangeBackups{Change: &logv1.ChangeBackups_Request{Request: inner}}}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	return &apiv1.ChangeBackupsResponse{Revision: result.Revision}, nil
 }
@@ -164,12 +161,6 @@ func (s *Server) BackupView(ctx context.Context) (*fsm.View, error) {
 // ReportBackup records the outcome of a scheduled backup in the state.
 func (s *Server) ReportBackup(ctx context.Context, destination *apiv1.BackupDestination, outcome *apiv1.BackupOutcome) error {
 	report := &logv1.ChangeBackups{Change: &logv1.ChangeBackups_Outcome{Outcome: outcome}, Destination: destination}
-	result, err := s.propose(ctx, &logv1.Command{Principal: s.principal(), Op: &logv1.Command_ChangeBackups{ChangeBackups: report}}, true)
-	if err != nil {
-		return err
-	}
-	if result.Refusal != nil {
-		return rpc.FromDetail(result.Refusal)
-	}
-	return nil
+	_, err := s.commit(ctx, &logv1.Command{Principal: s.principal(), Op: &logv1.Command_ChangeBackups{ChangeBackups: report}}, true)
+	return err
 }

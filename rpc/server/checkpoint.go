@@ -101,12 +101,9 @@ func (s checkpointService) UpdateCheckpoint(ctx context.Context, request *apiv1.
 func (s *Server) enter(ctx context.Context, command *logv1.Command, job uint32, path string) (*apiv1.Checkpoint, *apiv1.Revision, error) {
 	ctx, cancel := deadline(ctx)
 	defer cancel()
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, nil, err
-	}
-	if result.Refusal != nil {
-		return nil, nil, rpc.FromDetail(result.Refusal)
 	}
 	view, err := s.viewAt(ctx, result.Revision)
 	if err != nil {

@@ -77,12 +77,9 @@ func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNo
 	inner := proto.CloneOf(request)
 	inner.RequestId = ""
 	command.Op = &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: inner}}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	return &apiv1.UpdateNodesResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
 }
@@ -323,13 +320,10 @@ func (s *Server) raiseLevel(ctx context.Context, target uint32, dryRun bool) (*a
 		return nil, err
 	}
 	if !dryRun {
-		result, err := s.propose(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx),
+		_, err := s.commit(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx),
 			Op: &logv1.Command_RaiseLevel{RaiseLevel: &logv1.RaiseLevel{Level: target}}}, true)
 		if err != nil {
 			return nil, err
-		}
-		if result.Refusal != nil {
-			return nil, rpc.FromDetail(result.Refusal)
 		}
 	}
 	response := s.changed(ctx)

@@ -47,12 +47,9 @@ func (s *Server) viewWithHosts(ctx context.Context) (*fsm.View, error) {
 func (s *Server) commitHostCommand(ctx context.Context, command *logv1.Command) (*fsm.View, error) {
 	ctx, cancel := deadline(ctx)
 	defer cancel()
-	result, err := s.propose(ctx, command, true)
+	result, err := s.commit(ctx, command, true)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	return s.viewAt(ctx, result.Revision)
 }

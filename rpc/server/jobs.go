@@ -210,12 +210,9 @@ func (s jobService) CreateStep(ctx context.Context, request *apiv1.CreateStepReq
 		}
 	}
 	command.Op = &logv1.Command_CreateStep{CreateStep: op}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	view, err := s.viewAt(ctx, result.Revision)
 	if err != nil {

@@ -91,14 +91,7 @@ func (s nodeAdminService) administer(ctx context.Context, request nodeRequest, a
 		return nil, err
 	}
 	command.Op = &logv1.Command_AdministerNodes{AdministerNodes: op}
-	result, err := s.propose(ctx, command, false)
-	if err != nil {
-		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
-	}
-	return result, nil
+	return s.commit(ctx, command, false)
 }
 
 // checkNodeAdminLevel keeps the operation from a leader of an older release, which could not name the remedy.

@@ -33,12 +33,9 @@ func (s jobService) PublishOutputs(ctx context.Context, request *apiv1.PublishOu
 		op.Json, op.JsonBlob = nil, blob.Sha256
 	}
 	command.Op = &logv1.Command_PublishOutputs{PublishOutputs: op}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	return &apiv1.PublishOutputsResponse{Revision: result.Revision}, nil
 }

@@ -68,12 +68,9 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 		return &apiv1.PowerNodesResponse{Revision: s.info(view).Revision}, nil
 	}
 	command.Op = &logv1.Command_ChangePower{ChangePower: change}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	return &apiv1.PowerNodesResponse{Refusals: result.Refusals, Revision: result.Revision}, nil
 }

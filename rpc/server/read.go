@@ -53,7 +53,7 @@ func (s *Server) viewAt(ctx context.Context, after *apiv1.Revision) (*fsm.View, 
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, s.behind(ctx.Err(), "revision "+formatRevision(after))
+			return nil, s.behind(ctx.Err(), "revision "+fsm.FormatRevision(after))
 		case <-s.serving.Done():
 			return nil, s.leaving()
 		}
@@ -71,10 +71,6 @@ func (s *Server) behind(err error, what string) error {
 func (s *Server) leaving() error {
 	return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonShuttingDown, "controller "+s.self.GetName(),
 		"controller "+s.self.GetName()+" is shutting down; try another controller")
-}
-
-func formatRevision(r *apiv1.Revision) string {
-	return fmt.Sprintf("%d.%d.%d", r.GetIncarnation(), r.GetIndex(), r.GetOrdinal())
 }
 
 // info says how fresh an answer from a view is.

@@ -235,14 +235,8 @@ func (s *Server) proposeAsController(ctx context.Context, change *logv1.ChangeCe
 
 func (s *Server) proposeCertificateChange(ctx context.Context, command *logv1.Command, change *logv1.ChangeCertificates) error {
 	command.Op = &logv1.Command_ChangeCertificates{ChangeCertificates: change}
-	result, err := s.propose(ctx, command, false)
-	if err != nil {
-		return err
-	}
-	if result.Refusal != nil {
-		return rpc.FromDetail(result.Refusal)
-	}
-	return nil
+	_, err := s.commit(ctx, command, false)
+	return err
 }
 
 // timeUntilRenewal returns when a certificate is due. ever is false if a renewal would gain nothing.

@@ -92,12 +92,9 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 		change.Nodes = nodes
 	}
 	command.Op = &logv1.Command_ChangeReservation{ChangeReservation: change}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.commit(ctx, command, false)
 	if err != nil {
 		return nil, err
-	}
-	if result.Refusal != nil {
-		return nil, rpc.FromDetail(result.Refusal)
 	}
 	response := &apiv1.ChangeReservationResponse{Revision: result.Revision}
 	if view, err := s.viewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {

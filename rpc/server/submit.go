@@ -338,13 +338,10 @@ func (s *Server) putPiece(ctx context.Context, principal *apiv1.Principal, piece
 		return 0, err
 	}
 	defer done()
-	result, err := s.propose(ctx, &logv1.Command{Principal: principal,
+	result, err := s.commit(ctx, &logv1.Command{Principal: principal,
 		Op: &logv1.Command_PutBlob{PutBlob: &logv1.PutBlob{Piece: piece}}}, true)
 	if err != nil {
 		return 0, err
-	}
-	if result.Refusal != nil {
-		return 0, rpc.FromDetail(result.Refusal)
 	}
 	return result.Stored, nil
 }

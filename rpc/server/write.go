@@ -159,6 +159,18 @@ func (s *Server) propose(ctx context.Context, command *logv1.Command, repeatable
 	return result, err
 }
 
+// commit is propose for a caller to whom the state machine's refusal is an error like any other.
+func (s *Server) commit(ctx context.Context, command *logv1.Command, repeatable bool) (*logv1.Result, error) {
+	result, err := s.propose(ctx, command, repeatable)
+	if err != nil {
+		return nil, err
+	}
+	if result.Refusal != nil {
+		return nil, rpc.FromDetail(result.Refusal)
+	}
+	return result, nil
+}
+
 // translate turns errors of the replica and of control into refusals.
 func (s *Server) translate(err error) error {
 	name := s.self.GetName()
