@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +13,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (
@@ -97,14 +98,14 @@ func stuckSince(where string) (time.Time, bool) {
 // child is a process that looks at files.
 type child struct {
 	cmd      *exec.Cmd
-	out, err limited
+	out, err subprocess.Head
 	alive    io.Closer // the child ends when this is closed
 }
 
 // start starts this program again, as the user if the caller is root.
 func (r *Request) start(o order) (*child, error) {
 	c := &child{cmd: exec.Command("/proc/self/exe", childVerb)}
-	c.out.left, c.err.left = maxAnswer, 4096
+	c.out.Limit, c.err.Limit = maxAnswer, 4096
 	c.cmd.Env, c.cmd.Dir = []string{childVariable + "=1", "GOTRACEBACK=none"}, "/"
 	c.cmd.Stdout, c.cmd.Stderr = &c.out, &c.err
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to the caller's group is not meant for it
@@ -132,7 +133,7 @@ func (r *Request) start(o order) (*child, error) {
 func (c *child) wait() error {
 	err := c.cmd.Wait()
 	_ = c.alive.Close()
-	if err != nil && c.err.Len() > 0 {
+	if err != nil && len(c.err.Bytes()) > 0 {
 		line, _, _ := strings.Cut(strings.TrimSpace(c.err.String()), "\n")
 		return fmt.Errorf("%w: %s", err, line)
 	}
@@ -148,17 +149,4 @@ func (c *child) read(where string) (*answer, error) {
 		return &a, errors.New(a.Error)
 	}
 	return &a, nil
-}
-
-// limited keeps the beginning of what is written to it.
-type limited struct {
-	bytes.Buffer
-	left int
-}
-
-func (l *limited) Write(p []byte) (int, error) {
-	keep := p[:min(len(p), l.left)]
-	l.left -= len(keep)
-	l.Buffer.Write(keep)
-	return len(p), nil
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -346,7 +347,7 @@ func equal(a, b []*apiv1.Condition) bool {
 func (c *Checks) environment() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	path := "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+	path := subprocess.SystemPath
 	if c.cfg.Commands != "" {
 		path += ":" + c.cfg.Commands
 	}

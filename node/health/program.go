@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // run is how a program ended.
@@ -24,29 +26,6 @@ type run struct {
 
 // ErrUnknown is wrapped by errors of programs that gave no verdict.
 var ErrUnknown = errors.New("unknown")
-
-// tail keeps the end of what is written to it.
-type tail struct {
-	mu   sync.Mutex
-	data []byte
-}
-
-// Write never fails.
-func (t *tail) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.data = append(t.data, p...)
-	if over := len(t.data) - maxOutput; over > maxOutput {
-		t.data = append(t.data[:0], t.data[over:]...)
-	}
-	return len(p), nil
-}
-
-func (t *tail) text() []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return append([]byte(nil), t.data[max(0, len(t.data)-maxOutput):]...)
-}
 
 // runner starts programs and knows those that could not be killed.
 type runner struct {
@@ -67,7 +46,7 @@ func (r *runner) run(ctx context.Context, name string, argv, env []string, timeo
 	}
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	out := &tail{}
+	out := &subprocess.Tail{Limit: maxOutput}
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = env, "/", out, out, drainAfter
 	// The group ends with it; and the program itself with the agent, whose next life runs it again.
@@ -98,15 +77,15 @@ func (r *runner) run(ctx context.Context, name string, argv, env []string, timeo
 		case <-time.After(leaveAfter):
 			r.leave(name, group, ended)
 			return run{why: fmt.Errorf("%w: it took longer than %v, and process %d can't be killed", ErrUnknown, timeout, group),
-				cut: ctx.Err() != nil, output: out.text(), took: time.Since(began)}
+				cut: ctx.Err() != nil, output: out.Bytes(), took: time.Since(began)}
 		}
 		if ctx.Err() != nil {
-			return run{why: fmt.Errorf("%w: it was ended: %w", ErrUnknown, ctx.Err()), cut: true, output: out.text(), took: time.Since(began)}
+			return run{why: fmt.Errorf("%w: it was ended: %w", ErrUnknown, ctx.Err()), cut: true, output: out.Bytes(), took: time.Since(began)}
 		}
-		return run{why: fmt.Errorf("%w: it took longer than %v and was killed", ErrUnknown, timeout), output: out.text(), took: time.Since(began)}
+		return run{why: fmt.Errorf("%w: it took longer than %v and was killed", ErrUnknown, timeout), output: out.Bytes(), took: time.Since(began)}
 	}
 	_ = syscall.Kill(-group, syscall.SIGKILL) // what it left behind in its group
-	return verdictOf(cmd, err, out.text(), time.Since(began))
+	return verdictOf(cmd, err, out.Bytes(), time.Since(began))
 }
 
 // guard puts a process into a group that kills it when the agent dies, or calls the function: the kernel ends only the agent's own child.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // logTailBytes is how much of a daemon's log an error quotes.
@@ -79,8 +81,7 @@ func (d *daemons) stop() error {
 func (d *daemons) quoteLogs() error {
 	var tails []error
 	for _, path := range d.logs {
-		text, _ := os.ReadFile(path)
-		tail := strings.TrimSpace(string(text[max(0, len(text)-logTailBytes):]))
+		tail := strings.TrimSpace(subprocess.ReadFileTail(path, logTailBytes))
 		if tail != "" {
 			tails = append(tails, fmt.Errorf("%s ends with:\n%s", filepath.Base(path), tail))
 		}

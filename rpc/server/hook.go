@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os/exec"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -44,11 +44,11 @@ func (s *Server) runHook(ctx context.Context, program string, question hookQuest
 	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 	defer cancel()
 	principal := question.owner
-	var stdout, stderr limitedBuffer
+	stdout, stderr := subprocess.Head{Limit: maxHookOutput}, subprocess.Head{Limit: maxHookOutput}
 	cmd := exec.CommandContext(ctx, program)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &stdout, &stderr
 	cmd.WaitDelay = time.Second // for children that keep its output open
-	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+	cmd.Env = []string{"PATH=" + subprocess.SystemPath,
 		"MUSTER_USER=" + principal.Name, fmt.Sprintf("MUSTER_UID=%d", principal.Uid), fmt.Sprintf("MUSTER_GID=%d", principal.Gid),
 		"MUSTER_ACTION=" + question.action, fmt.Sprintf("MUSTER_CALLER_UID=%d", rpc.PrincipalOf(ctx).Uid)}
 	err = cmd.Run()
@@ -71,7 +71,7 @@ func (s *Server) runHook(ctx context.Context, program string, question hookQuest
 		s.log.Error("the submit hook cannot be run", "program", program, "error", err)
 		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook cannot be run (%v); contact an operator", err))
 	}
-	if stdout.overflow {
+	if stdout.Truncated {
 		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s printed more than %d bytes; contact an operator", program, maxHookOutput))
 	}
 	if len(bytes.TrimSpace(stdout.Bytes())) == 0 {
@@ -90,25 +90,4 @@ func (s *Server) runHook(ctx context.Context, program string, question hookQuest
 
 func hookRefusal(program, sentence string) error {
 	return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonSubmitHook, "submit hook "+program, sentence)
-}
-
-// limitedBuffer keeps the first maxHookOutput bytes. It takes everything, so that the program does not block.
-type limitedBuffer struct {
-	bytes.Buffer
-	overflow bool
-}
-
-func (b *limitedBuffer) Write(p []byte) (int, error) {
-	room := maxHookOutput - b.Len()
-	if room < len(p) {
-		b.overflow = true
-		b.Buffer.Write(p[:max(room, 0)])
-		return len(p), nil
-	}
-	return b.Buffer.Write(p)
-}
-
-// ReadFrom hides that of bytes.Buffer, which knows no limit.
-func (b *limitedBuffer) ReadFrom(r io.Reader) (int64, error) {
-	return io.Copy(struct{ io.Writer }{b}, r)
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -189,30 +188,16 @@ func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *a
 
 // runPowerFence runs the site's program with the name of a node. It has ended, with its children, when this returns.
 func runPowerFence(ctx context.Context, program, node string) error {
-	cmd := exec.CommandContext(ctx, program, node)
-	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second // For what left its group and keeps its output open.
-	var output lastWords
+	cmd := subprocess.Command(ctx, program, node)
+	output := subprocess.Tail{Limit: powerOutput}
 	cmd.Stdout, cmd.Stderr = &output, &output
 	err := cmd.Run()
 	if err == nil {
 		return nil
 	}
-	said := strings.TrimSpace(strings.ToValidUTF8(string(output), "?"))
+	said := strings.TrimSpace(strings.ToValidUTF8(string(output.Bytes()), "?"))
 	if said = said[strings.LastIndexByte(said, '\n')+1:]; said == "" {
 		return fmt.Errorf("%s: %w", program, err)
 	}
 	return fmt.Errorf("%s: %w: %s", program, err, said)
-}
-
-// lastWords keeps the end of what is written to it.
-type lastWords []byte
-
-// Write never fails.
-func (w *lastWords) Write(p []byte) (int, error) {
-	*w = append(*w, p[max(0, len(p)-powerOutput):]...)
-	*w = (*w)[max(0, len(*w)-powerOutput):]
-	return len(p), nil
 }

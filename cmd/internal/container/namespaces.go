@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run/container/oci"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -151,11 +151,8 @@ const maxQuotedBytes = 2048
 
 // lastOutput returns the end of a log as one line, without runc's warnings about the cgroups that it was told not to use.
 func lastOutput(log *os.File) string {
-	size, _ := log.Seek(0, io.SeekEnd)
-	tail := make([]byte, min(size, maxQuotedBytes))
-	n, _ := log.ReadAt(tail, size-int64(len(tail)))
 	var lines []string
-	for line := range strings.Lines(string(tail[:n])) {
+	for line := range strings.Lines(subprocess.ReadTail(log, maxQuotedBytes)) {
 		if line = strings.TrimSpace(line); line != "" && !strings.Contains(line, "level=warning") {
 			lines = append(lines, runcMessage(line))
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (
@@ -31,18 +33,7 @@ func openLog(path string) (*os.File, error) {
 
 // readLogTail returns the last lines of the latest run; empty if the log cannot be read.
 func readLogTail(path string) string {
-	file, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return ""
-	}
-	tail := make([]byte, min(info.Size(), recentBytes))
-	n, _ := file.ReadAt(tail, info.Size()-int64(len(tail)))
-	runs := strings.Split(string(tail[:n]), startMark)
+	runs := strings.Split(subprocess.ReadFileTail(path, recentBytes), startMark)
 	return indentLastLines(runs[len(runs)-1])
 }
 

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -50,14 +51,8 @@ func ShellInstaller(command string) Installer {
 }
 
 func indentedTail(file *os.File) string {
-	info, err := file.Stat()
-	if err != nil {
-		return ""
-	}
-	tail := make([]byte, min(info.Size(), maxOutputBytes))
-	n, _ := file.ReadAt(tail, info.Size()-int64(len(tail))) // What could be read is shown.
 	var text strings.Builder
-	for line := range strings.Lines(string(tail[:n])) {
+	for line := range strings.Lines(subprocess.ReadTail(file, maxOutputBytes)) {
 		text.WriteString("\n    " + notation.Printable(strings.TrimRight(line, "\r\n")))
 	}
 	return text.String()

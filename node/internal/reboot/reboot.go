@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (
@@ -115,7 +116,8 @@ func (r *Runner) awaitExit(cmd *exec.Cmd, epoch uint32) {
 		return
 	}
 	failure := fmt.Sprintf("%s exited with code %d", filepath.Base(r.cfg.Program[0]), code)
-	if tail := readTail(filepath.Join(r.cfg.Dir, outputFile)); tail != "" {
+	output := subprocess.ReadFileTail(filepath.Join(r.cfg.Dir, outputFile), outputTailBytes)
+	if tail := strings.TrimSpace(output); tail != "" {
 		failure += ": " + tail
 	}
 	r.mu.Lock()
@@ -131,20 +133,4 @@ func (r *Runner) fail(why string) {
 	words := strings.FieldsFunc(why, func(c rune) bool { return unicode.IsSpace(c) || !unicode.IsPrint(c) })
 	r.failure = strings.Join(words, " ")
 	r.cfg.Log.Error("the reboot failed", "err", r.failure)
-}
-
-// readTail returns the end of a file; "" if it cannot be read.
-func readTail(path string) string {
-	f, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return ""
-	}
-	tail := make([]byte, min(info.Size(), outputTailBytes))
-	n, _ := f.ReadAt(tail, info.Size()-int64(len(tail)))
-	return strings.TrimSpace(string(tail[:n]))
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (
@@ -21,7 +23,6 @@ const (
 	maxQuotedBytes = 250
 	// leftoverAge is when the files of a program whose controller died are removed. Its tokens have long ended by then.
 	leftoverAge = 24 * time.Hour
-	systemPath  = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 )
 
 // joinToken matches a token in a program's output, as `set -x` leaves it there.
@@ -141,7 +142,7 @@ func (p *Provider) environment() []string {
 	inherited := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		return strings.HasPrefix(entry, "SLURM_") || strings.HasPrefix(entry, "NOTIFY_SOCKET=")
 	})
-	path := slices.Concat(p.Path, filepath.SplitList(os.Getenv("PATH")), []string{systemPath})
+	path := slices.Concat(p.Path, filepath.SplitList(os.Getenv("PATH")), []string{subprocess.SystemPath})
 	path = slices.DeleteFunc(path, func(dir string) bool { return !filepath.IsAbs(dir) })
 	return append(inherited, "PATH="+strings.Join(path, ":"), "SLURM_CLUSTER_NAME="+p.ClusterName, "MUSTER_POOL="+p.Pool.GetName())
 }

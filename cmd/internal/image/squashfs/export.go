@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // Export writes the directory root as a squashfs file that enroot can use too. An existing file is replaced only by a complete one.
@@ -40,7 +42,7 @@ func export(ctx context.Context, root, destination string) error {
 	defer os.Remove(temporary)
 	defer file.Close()
 
-	messages := &boundedText{}
+	messages := &subprocess.Head{Limit: maxOutputBytes}
 	// The default cache is a quarter of the node's memory, which the job may not have.
 	command := exec.CommandContext(ctx, program, root, temporary, "-noappend", "-all-root", "-no-xattrs", "-no-progress", "-exit-on-error", "-mem", "128M")
 	command.Stderr = messages

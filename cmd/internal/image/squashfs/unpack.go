@@ -16,6 +16,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/image/rootfs"
 	"github.com/muster-hpc/muster/ops/imagespec"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (
@@ -50,7 +51,7 @@ func (f *File) Unpack(ctx context.Context, root string, reserve func(total int64
 	}
 	// The default queues take 512 MiB, which would count against the job's memory.
 	command, messages := f.command(ctx, program, "-no-progress", "-no-xattrs", "-data-queue", "32", "-frag-queue", "32", "-dest", root)
-	command.Stdout = &boundedText{}
+	command.Stdout = &subprocess.Head{Limit: maxOutputBytes}
 	if err := startConfined(command, filepath.Dir(root)); err != nil {
 		return err
 	}
@@ -68,8 +69,8 @@ func (f *File) Unpack(ctx context.Context, root string, reserve func(total int64
 	return cmp.Or(ctx.Err(), f.checkUnchanged(), err)
 }
 
-func (f *File) command(ctx context.Context, program string, options ...string) (*exec.Cmd, *boundedText) {
-	messages := &boundedText{}
+func (f *File) command(ctx context.Context, program string, options ...string) (*exec.Cmd, *subprocess.Head) {
+	messages := &subprocess.Head{Limit: maxOutputBytes}
 	command := exec.CommandContext(ctx, program, append(options, inheritedImage)...)
 	command.Env = []string{"LC_ALL=C"}
 	command.ExtraFiles = []*os.File{f.file}

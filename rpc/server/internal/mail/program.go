@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // maxOutputBytes is how much of a failed program's output is logged.
@@ -17,28 +17,17 @@ const maxOutputBytes = 512
 func runProgram(ctx context.Context, program string, arguments, variables []string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program, arguments...)
+	cmd := subprocess.Command(ctx, program, arguments...)
 	cmd.Dir = "/"
-	cmd.Env = append(variables, "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second // sendmail may deliver in a child that keeps the output open
-	var output firstBytes
+	cmd.Env = append(variables, "PATH="+subprocess.SystemPath, "LANG=C.UTF-8")
+	output := subprocess.Head{Limit: maxOutputBytes}
 	cmd.Stdout, cmd.Stderr = &output, &output
-	switch err := cmd.Run(); {
-	case err == nil || errors.Is(err, exec.ErrWaitDelay):
+	switch err := subprocess.RunForStatus(cmd); {
+	case err == nil:
 		return nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("%s did not end within %s", program, timeout)
 	default:
-		return fmt.Errorf("%s: %w: %q", program, err, strings.TrimSpace(string(output)))
+		return fmt.Errorf("%s: %w: %q", program, err, strings.TrimSpace(output.String()))
 	}
-}
-
-// firstBytes keeps the beginning of an output. It takes everything, so that the program does not block.
-type firstBytes []byte
-
-func (b *firstBytes) Write(p []byte) (int, error) {
-	*b = append(*b, p[:min(len(p), maxOutputBytes-len(*b))]...)
-	return len(p), nil
 }
