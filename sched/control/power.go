@@ -186,12 +186,12 @@ func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *a
 	return nil
 }
 
-// runPowerFence runs the site's program with the name of a node. It has ended, with its children, when this returns.
+// runPowerFence runs the site's program with the name of a node. When ctx ends, the program is killed with its children.
 func runPowerFence(ctx context.Context, program, node string) error {
 	cmd := subprocess.Command(ctx, program, node)
 	output := subprocess.Tail{Limit: powerOutput}
 	cmd.Stdout, cmd.Stderr = &output, &output
-	err := cmd.Run()
+	err := subprocess.RunForStatus(cmd)
 	if err == nil {
 		return nil
 	}

@@ -298,6 +298,7 @@ func TestThePowerFencesProgramIsHeardAndBounded(t *testing.T) {
 case $1 in
 n1) exit 0 ;;
 n2) echo connecting; echo "no route to n2-bmc" >&2; exit 3 ;;
+n4) (while echo connected; do sleep 0.1; done) & ;;
 *) sleep 100 & wait ;;
 esac
 `), 0o755); err != nil {
@@ -305,6 +306,9 @@ esac
 	}
 	if err := runPowerFence(t.Context(), program, "n1"); err != nil {
 		t.Error(err)
+	}
+	if err := runPowerFence(t.Context(), program, "n4"); err != nil {
+		t.Errorf("exit status 0, with a child that keeps the output open: %v", err)
 	}
 	if err := runPowerFence(t.Context(), program, "n2"); err == nil || !strings.HasSuffix(err.Error(), "exit status 3: no route to n2-bmc") {
 		t.Errorf("%v", err)
