@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/editdistance"
 )
 
 // ErrInvalid matches the errors of Load, and those of Locate if there is a file. Starting the daemon again would not cure them.
@@ -152,32 +154,11 @@ func (o *Options) describeUnknown(name string) error {
 func (o *Options) findSimilar(name string) string {
 	similar, fewest := "", 3
 	o.flags.VisitAll(func(f *flag.Flag) {
-		if edits := countEdits(name, f.Name); edits < fewest && o.inFile[f.Name] != nil {
+		if edits := editdistance.Between(name, f.Name); edits < fewest && o.inFile[f.Name] != nil {
 			similar, fewest = f.Name, edits
 		}
 	})
 	return similar
-}
-
-// countEdits is the Levenshtein distance.
-func countEdits(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			replace := diagonal
-			if a[i] != b[j] {
-				replace++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(replace, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 var flagInMessage = regexp.MustCompile(`--([a-z][a-z0-9-]*)`)

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/muster-hpc/muster/cmd/internal/editdistance"
 )
 
 // unit is what a field's number counts, as the end of its name says.
@@ -83,7 +85,7 @@ func suggest(wrong string, known []string) string {
 		if tooLong {
 			continue
 		}
-		if distance := editDistance(folded, Fold(word)); distance < bestDistance {
+		if distance := editdistance.Between(folded, Fold(word)); distance < bestDistance {
 			best, bestDistance = word, distance
 		}
 	}
@@ -91,27 +93,6 @@ func suggest(wrong string, known []string) string {
 		return "use one of: " + strings.Join(known, ", ")
 	}
 	return fmt.Sprintf("did you mean %q?", best)
-}
-
-// editDistance is the Levenshtein distance.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			replace := diagonal
-			if a[i] != b[j] {
-				replace++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(replace, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 // enumWord returns the word for an enum value: "requeue" for PREEMPT_MODE_REQUEUE.
