@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -52,7 +51,7 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir
 		return nil, errors.New("the job has no working directory; set spec.work_dir")
 	}
 	caller := submit.Caller{
-		Command: submit.Sbatch, Dir: dir, UID: owner.Uid, UserID: ownIDOnly(owner), Now: time.Now().UTC(), Remote: true,
+		Command: submit.Sbatch, Dir: dir, UID: owner.Uid, UserID: submit.OwnIDOnly(owner), Now: time.Now().UTC(), Remote: true,
 		Warn: func(message string) { warnings = append(warnings, message) },
 	}
 	// Values that are derived from several options must follow from the request's, too.
@@ -122,15 +121,4 @@ func checkCommandOptions(options *option.Set, cluster string) (warnings []string
 		warnings = append(warnings, "#SBATCH --wrap has no effect; the script runs")
 	}
 	return warnings, nil
-}
-
-// ownIDOnly resolves the value of --uid, which may only name the caller.
-func ownIDOnly(owner *apiv1.Principal) func(string) (uint32, error) {
-	return func(name string) (uint32, error) {
-		if name == owner.Name {
-			return owner.Uid, nil
-		}
-		uid, err := strconv.ParseUint(name, 10, 32)
-		return uint32(uid), err
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -199,7 +198,7 @@ func buildSpec(components []*component, owner *apiv1.Principal, now time.Time, r
 		return nil
 	}
 	caller := submit.Caller{
-		Command: submit.Sbatch, Dir: dir, UID: owner.GetUid(), UserID: resolveOwnID(owner), Now: now, Remote: true,
+		Command: submit.Sbatch, Dir: dir, UID: owner.GetUid(), UserID: submit.OwnIDOnly(owner), Now: now, Remote: true,
 		Warn: func(message string) { result.warn(first.sourceOf(message), message) },
 	}
 	spec, err := submit.Job(first.options, caller)
@@ -240,17 +239,6 @@ func (c *component) checkMinimumCPUs(resources *apiv1.ResourceRequest, result *R
 	}
 	if err != nil {
 		result.refuse(c.source+".minimum_cpus", err)
-	}
-}
-
-// resolveOwnID reads user_id, which may only name the caller.
-func resolveOwnID(owner *apiv1.Principal) func(string) (uint32, error) {
-	return func(name string) (uint32, error) {
-		if name == owner.GetName() {
-			return owner.GetUid(), nil
-		}
-		uid, err := strconv.ParseUint(name, 10, 32)
-		return uint32(uid), err
 	}
 }
 
