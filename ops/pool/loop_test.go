@@ -14,11 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/replica/replicatest"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -29,22 +27,19 @@ const bootTimeout = 100 * time.Second
 
 // testCluster is a real state machine without Raft, with the pools a and b. Tests run in virtual time.
 type testCluster struct {
+	*replicatest.Log
 	t         *testing.T
 	providers map[string]provider.Provider
 	endTerm   func()
 	isDeposed atomic.Bool
 
-	mu      sync.Mutex
-	machine *fsm.Machine
-	index   uint64
-	view    *fsm.View
-	changed chan struct{}
-	alarms  []string
+	mu     sync.Mutex
+	alarms []string
 }
 
 func runCluster(t *testing.T, a, b provider.Provider, test func(*testing.T, *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, providers: map[string]provider.Provider{"a": a, "b": b}, machine: fsm.New(), changed: make(chan struct{})}
+		c := &testCluster{t: t, providers: map[string]provider.Provider{"a": a, "b": b}, Log: replicatest.NewLog()}
 		configuration := &apiv1.Configuration{ClusterName: "test", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}}}
 		for _, name := range []string{"a", "b"} {
 			configuration.NodePools = append(configuration.NodePools, &apiv1.NodePool{
@@ -84,39 +79,11 @@ func (c *testCluster) pass(duration time.Duration) {
 }
 
 func (c *testCluster) apply(command *logv1.Command) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	command.Level, command.ProposedAt = fsm.LevelOf(command), timestamppb.Now()
-	command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "c1"}
-	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})
+	_, err := c.Apply(command)
 	if err != nil {
-		return err
+		c.t.Errorf("refused: %v", err)
 	}
-	c.index++
-	results, err := c.machine.Apply(c.index, 1, entry)
-	if err != nil {
-		return err
-	}
-	c.view = c.machine.Publish()
-	close(c.changed)
-	c.changed = make(chan struct{})
-	if refusal := results[0].Refusal; refusal != nil {
-		c.t.Errorf("refused: %s", refusal.Sentence)
-		return errors.New(refusal.Sentence)
-	}
-	return nil
-}
-
-func (c *testCluster) View() *fsm.View {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.view
-}
-
-func (c *testCluster) Changed() <-chan struct{} {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.changed
+	return err
 }
 
 func (c *testCluster) ChangePower(_ context.Context, change *logv1.ChangePower) error {

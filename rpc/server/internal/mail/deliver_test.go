@@ -15,31 +15,26 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/replica/replicatest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // testCluster is a real state machine without Raft, whose mail program is a script that works in dir.
 type testCluster struct {
+	*replicatest.Log
 	t             *testing.T
 	dir           string
 	hasLostQuorum atomic.Bool
-
-	mu      sync.Mutex
-	machine *fsm.Machine
-	index   uint64
-	view    *fsm.View
 }
 
 // recordCall appends a call's arguments to the file "calls".
 const recordCall = `printf '%s\n' "$#|$1|$2|$3" >> calls`
 
 func newTestCluster(t *testing.T, script string) *testCluster {
-	c := &testCluster{t: t, dir: t.TempDir(), machine: fsm.New()}
+	c := &testCluster{t: t, dir: t.TempDir(), Log: replicatest.NewLog()}
 	program := filepath.Join(c.dir, "mail")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\ncd "+c.dir+"\n"+script+"\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -51,49 +46,20 @@ func newTestCluster(t *testing.T, script string) *testCluster {
 	return c
 }
 
-func (c *testCluster) apply(command *logv1.Command) (*logv1.Result, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	command.Level, command.ProposedAt = fsm.LevelOf(command), timestamppb.Now()
-	if command.Principal == nil {
-		command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "c1"}
-	}
-	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})
-	if err != nil {
-		return nil, err
-	}
-	c.index++
-	results, err := c.machine.Apply(c.index, 1, entry)
-	if err != nil {
-		return nil, err
-	}
-	c.view = c.machine.Publish()
-	if refusal := results[0].Refusal; refusal != nil {
-		return nil, errors.New(refusal.Sentence)
-	}
-	return results[0], nil
-}
-
 func (c *testCluster) mustApply(command *logv1.Command) *logv1.Result {
 	c.t.Helper()
-	result, err := c.apply(command)
+	result, err := c.Apply(command)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return result
 }
 
-func (c *testCluster) View() *fsm.View {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.view
-}
-
 func (c *testCluster) Report(_ context.Context, report *logv1.ReportMail) error {
 	if c.hasLostQuorum.Load() {
 		return errors.New("no quorum")
 	}
-	_, err := c.apply(&logv1.Command{Op: &logv1.Command_ReportMail{ReportMail: report}})
+	_, err := c.Apply(&logv1.Command{Op: &logv1.Command_ReportMail{ReportMail: report}})
 	return err
 }
 

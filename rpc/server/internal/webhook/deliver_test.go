@@ -17,10 +17,8 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/replica/replicatest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -29,67 +27,25 @@ const testSecret = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="
 
 // testCluster is a real state machine without Raft.
 type testCluster struct {
+	*replicatest.Log
 	t *testing.T
 	// hasLostQuorum makes acknowledgements fail.
 	hasLostQuorum    atomic.Bool
 	acknowledgements atomic.Int32
-
-	mu      sync.Mutex
-	machine *fsm.Machine
-	index   uint64
-	view    *fsm.View
-	changed chan struct{}
 }
 
 func newTestCluster(t *testing.T) *testCluster {
-	c := &testCluster{t: t, machine: fsm.New(), changed: make(chan struct{})}
+	c := &testCluster{t: t, Log: replicatest.NewLog()}
 	configuration := &apiv1.Configuration{ClusterName: "test", Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}}}
 	c.mustApply(&logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Configuration: configuration, Incarnation: 1, ClusterId: "c"}}})
 	return c
 }
 
-func (c *testCluster) apply(command *logv1.Command) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	command.Level, command.ProposedAt = fsm.LevelOf(command), timestamppb.Now()
-	if command.Principal == nil {
-		command.Principal = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: "c1"}
-	}
-	entry, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{command}})
-	if err != nil {
-		return err
-	}
-	c.index++
-	results, err := c.machine.Apply(c.index, 1, entry)
-	if err != nil {
-		return err
-	}
-	c.view = c.machine.Publish()
-	close(c.changed)
-	c.changed = make(chan struct{})
-	if refusal := results[0].Refusal; refusal != nil {
-		return errors.New(refusal.Sentence)
-	}
-	return nil
-}
-
 func (c *testCluster) mustApply(command *logv1.Command) {
 	c.t.Helper()
-	if err := c.apply(command); err != nil {
+	if _, err := c.Apply(command); err != nil {
 		c.t.Fatal(err)
 	}
-}
-
-func (c *testCluster) View() *fsm.View {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.view
-}
-
-func (c *testCluster) Changed() <-chan struct{} {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.changed
 }
 
 func (c *testCluster) Acknowledge(_ context.Context, report *logv1.AcknowledgeWebhook) error {
@@ -97,7 +53,8 @@ func (c *testCluster) Acknowledge(_ context.Context, report *logv1.AcknowledgeWe
 	if c.hasLostQuorum.Load() {
 		return errors.New("no quorum")
 	}
-	return c.apply(&logv1.Command{Op: &logv1.Command_AcknowledgeWebhook{AcknowledgeWebhook: report}})
+	_, err := c.Apply(&logv1.Command{Op: &logv1.Command_AcknowledgeWebhook{AcknowledgeWebhook: report}})
+	return err
 }
 
 var admin = &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Name: "root"}
