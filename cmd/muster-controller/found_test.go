@@ -10,9 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 // empty kills a controller and removes everything from its directory but tls/.
@@ -32,19 +32,10 @@ func (s *site) empty(p *process) {
 
 func (s *site) configuration() string { return filepath.Join(s.dir, "configuration.json") }
 
-func (s *site) await(what string, holds func() bool) {
-	s.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // awaitOneCluster waits until every controller's marker has the same id and both peers.
 func (s *site) awaitOneCluster() {
 	s.t.Helper()
-	s.await("all controllers are in one cluster", func() bool {
+	waketest.Eventually(s.t, "all controllers are in one cluster", func() bool {
 		ids := map[string]bool{}
 		for _, p := range s.processes {
 			m, _ := readMarker(p.dir)
@@ -94,7 +85,7 @@ func (s *site) runInProcess(p *process, args ...string) *inProcess {
 // awaitRefusal waits for a controller to end with an error that has the text.
 func (s *site) awaitRefusal(c *inProcess, text string) {
 	s.t.Helper()
-	s.await("the controller ends", func() bool {
+	waketest.Eventually(s.t, "the controller ends", func() bool {
 		if c.said("ready name=") {
 			s.t.Fatal("a second cluster was founded")
 		}
@@ -144,11 +135,11 @@ func TestAnEmptiedControllerNeverFoundsASecondCluster(t *testing.T) {
 		s.kill(p)
 	}
 	waiting := s.runInProcess(c1, "--bootstrap", s.configuration())
-	s.await("it waits for its cluster", func() bool { return waiting.said("has lost its state") })
+	waketest.Eventually(s.t, "it waits for its cluster", func() bool { return waiting.said("has lost its state") })
 	waiting.stop()
 	forgetMarker()
 	waiting = s.runInProcess(c1, "--bootstrap", s.configuration(), "--join", join)
-	s.await("it waits for answers", func() bool { return waiting.said("does not answer") })
+	waketest.Eventually(s.t, "it waits for answers", func() bool { return waiting.said("does not answer") })
 	for _, p := range others {
 		s.start(p)
 	}

@@ -6,20 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
 func newRunner(dir, script string) *Runner {
 	return New(Config{Program: []string{"/bin/sh", "-c", script, "sh", dir}, Dir: dir, Node: "n1", BootID: "b", Log: slog.New(slog.DiscardHandler)})
-}
-
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
 }
 
 func TestTheProgramRunsOncePerOrder(t *testing.T) {
@@ -31,7 +23,7 @@ func TestTheProgramRunsOncePerOrder(t *testing.T) {
 	first := newRunner(dir, `echo "$SLURM_NODE_NAME" >> "$1/runs"`)
 	first.Run(2)
 	first.Run(2)
-	await(t, "the first run", func() bool { return runs() != "" })
+	waketest.Eventually(t, "the first run", func() bool { return runs() != "" })
 
 	// A restarted agent. Its program does not exist, so a second start would fail at once.
 	restarted := New(Config{Program: []string{filepath.Join(dir, "absent")}, Dir: dir, BootID: "b", Log: slog.New(slog.DiscardHandler)})
@@ -48,7 +40,7 @@ func TestTheProgramRunsOncePerOrder(t *testing.T) {
 
 func TestAFailureIsOnePrintableLine(t *testing.T) {
 	r := newRunner(t.TempDir(), `seq 1000; printf 'no\033[0m\377 BMC\n' >&2; exit 3`)
-	await(t, "the failure", func() bool { return r.Run(2) != "" })
+	waketest.Eventually(t, "the failure", func() bool { return r.Run(2) != "" })
 	if failure := r.Run(2); !strings.HasPrefix(failure, "sh exited with code 3: ") || !strings.HasSuffix(failure, "1000 no [0m BMC") {
 		t.Errorf("got %q", failure)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -49,15 +50,6 @@ func newSite(t *testing.T, script string) site {
 func (s site) read(name string) string {
 	text, _ := os.ReadFile(filepath.Join(s.dir, name))
 	return string(text)
-}
-
-func (s site) await(what string, holds func() bool) {
-	s.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatal("timed out waiting until " + what)
-		}
-	}
 }
 
 func (s site) hasCallFiles() bool {
@@ -126,7 +118,7 @@ func TestAHungProgramIsKilledWithItsChildren(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.await("the child is dead", func() bool {
+	waketest.Eventually(s.t, "the child is dead", func() bool {
 		stat, err := procstat.Read(child)
 		return err != nil || stat.Exited()
 	})
@@ -137,7 +129,7 @@ func TestAProgramOutlivesTheLeadersTerm(t *testing.T) {
 	ctx, endTerm := context.WithCancel(t.Context())
 	returned := make(chan error)
 	go func() { returned <- s.Start(ctx, gang) }()
-	s.await("the program runs", func() bool { return s.read("began") != "" })
+	waketest.Eventually(s.t, "the program runs", func() bool { return s.read("began") != "" })
 	endTerm()
 	if err := <-returned; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
@@ -145,7 +137,7 @@ func TestAProgramOutlivesTheLeadersTerm(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(s.dir, "go"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s.await("the program's files are removed", func() bool { return !s.hasCallFiles() })
+	waketest.Eventually(s.t, "the program's files are removed", func() bool { return !s.hasCallFiles() })
 	if !strings.Contains(s.read("seen"), "SECRET") {
 		t.Error("the program did not finish with its tokens")
 	}

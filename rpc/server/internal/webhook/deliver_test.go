@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/muster-hpc/muster/fsm/replica/replicatest"
+	"github.com/muster-hpc/muster/ops/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -91,16 +92,7 @@ func (c *testCluster) status(name string) *apiv1.WebhookStatus { return c.View()
 
 func (c *testCluster) awaitDelivered(name string, count uint64) {
 	c.t.Helper()
-	eventually(c.t, "the deliveries to "+name, func() bool { return c.status(name).Delivered == count })
-}
-
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", what)
-		}
-	}
+	waketest.Eventually(c.t, "the deliveries to "+name, func() bool { return c.status(name).Delivered == count })
 }
 
 // receiver checks signatures with the library of the Standard Webhooks project, and records what it accepts.
@@ -187,7 +179,7 @@ func TestTheNextLeaderRepeatsUnacknowledgedEventsWithTheirIDs(t *testing.T) {
 	c.submit(5)
 	c.hasLostQuorum.Store(true)
 	stepDown := c.lead()
-	eventually(t, "a retried acknowledgement", func() bool { return c.acknowledgements.Load() >= 2 })
+	waketest.Eventually(t, "a retried acknowledgement", func() bool { return c.acknowledgements.Load() >= 2 })
 	stepDown()
 	first, _ := r.accepted()
 	if len(first) == 0 || len(first) > 3 {
@@ -212,7 +204,7 @@ func TestAFailingReceiverRaisesAlarmsAndCatchesUp(t *testing.T) {
 	c.setWebhook("hook", r.URL, 10)
 	c.lead()
 	c.submit(12)
-	eventually(t, "the failure", func() bool { return strings.Contains(c.status("hook").FailureMessage, "503") })
+	waketest.Eventually(t, "the failure", func() bool { return strings.Contains(c.status("hook").FailureMessage, "503") })
 	if alarms := Alarms(c.View(), time.Now().Add(2*failureAlarmAfter)); len(alarms) != 2 || !strings.Contains(alarms[0], "2 events") {
 		t.Errorf("alarms: %q", alarms)
 	}
@@ -236,7 +228,7 @@ func TestAReplacedWebhookGetsTheBacklogAtItsNewURL(t *testing.T) {
 	}).URL, 0)
 	c.submit(3)
 	c.lead()
-	eventually(t, "a delivery to the old URL", isInFlight.Load)
+	waketest.Eventually(t, "a delivery to the old URL", isInFlight.Load)
 	c.setWebhook("hook", r.URL, 0)
 	c.awaitDelivered("hook", 3)
 	if _, sequences := r.accepted(); !slices.Equal(sequences, countTo(3)) {
