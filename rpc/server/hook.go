@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
-	"time"
 
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -45,12 +44,11 @@ func (s *Server) runHook(ctx context.Context, program string, question hookQuest
 	defer cancel()
 	principal := question.owner
 	stdout, stderr := subprocess.Head{Limit: maxHookOutput}, subprocess.Head{Limit: maxHookOutput}
-	cmd := exec.CommandContext(ctx, program)
+	cmd := subprocess.Command(ctx, program)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &stdout, &stderr
-	cmd.WaitDelay = time.Second // for children that keep its output open
-	cmd.Env = []string{"PATH=" + subprocess.SystemPath,
-		"MUSTER_USER=" + principal.Name, fmt.Sprintf("MUSTER_UID=%d", principal.Uid), fmt.Sprintf("MUSTER_GID=%d", principal.Gid),
-		"MUSTER_ACTION=" + question.action, fmt.Sprintf("MUSTER_CALLER_UID=%d", rpc.PrincipalOf(ctx).Uid)}
+	cmd.Env = append(cmd.Env,
+		"MUSTER_USER="+principal.Name, fmt.Sprintf("MUSTER_UID=%d", principal.Uid), fmt.Sprintf("MUSTER_GID=%d", principal.Gid),
+		"MUSTER_ACTION="+question.action, fmt.Sprintf("MUSTER_CALLER_UID=%d", rpc.PrincipalOf(ctx).Uid))
 	err = cmd.Run()
 	var exit *exec.ExitError
 	switch {
