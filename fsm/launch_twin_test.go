@@ -252,17 +252,21 @@ func (w *twin) startStep(c *logv1.StartStep) string {
 	return ""
 }
 
-// stepUnprepared charges a node that could not prepare a step with it.
-func (w *twin) stepUnprepared(a *twinAttempt, node uint32, f *logv1.PrepareFailed) {
+// stepUnprepared charges a node that could not prepare a step with it, and restarts a job that recovers.
+func (w *twin) stepUnprepared(j *twinJob, a *twinAttempt, node uint32, f *logv1.PrepareFailed) {
 	for _, x := range a.extras {
 		if x.id != *f.StepId || x.node != node || x.running || x.ended {
 			continue
 		}
+		wasWanted := !x.ending
 		x.ending, x.ended = true, true
 		if !f.UsersFault {
 			n := w.nodes[node]
 			n.failures++
 			w.drainAt(n, n.failures >= 3)
+			if wasWanted && j.spec.AutomaticRecovery {
+				w.end(j, classHardware, node, false, false)
+			}
 		}
 	}
 }

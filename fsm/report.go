@@ -113,12 +113,16 @@ func (m *Machine) prepareFailed(node uint32, line *logv1.TaskReport, f *logv1.Pr
 	case a.State == attemptRunning && f.StepId != nil:
 		step := m.s.Step(line.JobId, a.Number, *f.StepId)
 		if step != nil && step.State == apiv1.StepState_STEP_STATE_PREPARING && slices.Contains(step.Unreported, node) {
-			// The node has nothing of the step; the others end what they prepared. The job goes on.
-			if m.s.Level() >= level.Launch && !f.UsersFault && f.StorageFault == nil {
+			// The node has nothing of the step; the others end what they prepared.
+			isNodesFault, wasWanted := !f.UsersFault && f.StorageFault == nil, !step.Ending
+			if m.s.Level() >= level.Launch && isNodesFault {
 				m.blame(node, sentence)
 			}
 			step = m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, sentence)
 			m.requeueForStorage(a, node, f.StorageFault)
+			if isNodesFault && wasWanted {
+				m.restartWithoutNode(a, node, sentence)
+			}
 			m.leaveStep(step, node)
 		}
 	case a.State == attemptRunning || a.State == attemptEnding || a.State == attemptEnded:

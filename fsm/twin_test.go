@@ -678,7 +678,7 @@ func (w *twin) report(r *logv1.ReportTasks) {
 			}
 		case *logv1.TaskReport_PrepareFailed:
 			if a != nil && a.state == attemptRunning && e.PrepareFailed.StepId != nil {
-				w.stepUnprepared(a, r.Node, e.PrepareFailed)
+				w.stepUnprepared(j, a, r.Node, e.PrepareFailed)
 			}
 			if a != nil && a.state == attemptPreparing && slices.Contains(a.nodes, r.Node) {
 				if e.PrepareFailed.UsersFault {

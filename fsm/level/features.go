@@ -154,6 +154,8 @@ const (
 	ConsoleLogins = 8
 	// NodePools adds pools, whose nodes are requested from a provider and released, and their single-use join tokens.
 	NodePools = 8
+	// StepFailureRecovery restarts a job that recovers automatically when a node cannot prepare one of its steps.
+	StepFailureRecovery = 8
 	// FreshInputs keeps the outputs that a job has from its dependencies up to date until the job starts.
 	FreshInputs = 8
 )
