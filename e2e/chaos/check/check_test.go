@@ -94,6 +94,12 @@ func preemptedBy(id uint32) mutation {
 	}
 }
 
+func failedAsUserCode(r *history.Record) { r.Jobs[0].Attempts[0].Failure = history.UserCode }
+
+func withoutFirstAttemptsLog(r *history.Record) {
+	r.Events = slices.DeleteFunc(r.Events, func(e history.Event) bool { return e.JobID == 1 && e.Attempt == 1 })
+}
+
 func both(first, second mutation) mutation {
 	return func(r *history.Record) {
 		first(r)
@@ -121,6 +127,7 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 	held := history.JobView{IsHeld: true}
 	repeatedHold := request(history.Hold, 230, 231, history.Done)
 	repeatedHold.IsRepeat = true
+	olderResume := withEvent(event(120, 1, 2, "n2", history.Started, 10))
 	lateHeartbeat := withEvent(event(122, 1, 1, "n1", history.Heartbeat, 25))
 
 	for _, c := range []struct {
@@ -149,7 +156,9 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{OneAttempt, "overlap long after waking", both(lateHeartbeat, withFaults(fault(pauseHost, 104, 110, "n1"))), "still ran"},
 		{OneAttempt, "overlap while another host is paused", both(lateHeartbeat, withFaults(fault(pauseHost, 104, 121, "n3"))), "still ran"},
 
-		{NewestResume, "older checkpoint", withEvent(event(120, 1, 2, "n2", history.Started, 10)), "had saved step 20"},
+		{NewestResume, "older checkpoint", olderResume, "had saved step 20"},
+		{NewestResume, "save of a cut-off node", both(olderResume, withFaults(fault("partition", 102, 130, "n1"), fault(upgrade, 10, 50))), "had saved"},
+		{NewestResume, "the same during the upgrade", both(olderResume, withFaults(fault("partition", 102, 130, "n1"), fault(upgrade, 10, 110))), ""},
 		{NewestResume, "no checkpoint", withEvent(event(120, 1, 2, "n2", history.Started, 0)), "resumed from step 0"},
 		{NewestResume, "save that was not logged", withEvent(event(120, 1, 2, "n2", history.Started, 25)), ""},
 		{NewestResume, "torn checkpoint", withEvent(event(121, 1, 2, "n2", history.Unreadable, 20)), "missing or torn"},
@@ -165,6 +174,8 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{RestartsCaused, "fault afterwards", withFaults(fault("kill-host", 112, 130, "n1")), "no fault explains"},
 		{RestartsCaused, "agent alone", withFaults(fault("kill-agent", 90, 130, "n1")), "no fault explains"},
 		{RestartsCaused, "controllers alone", withFaults(fault("kill-host", 90, 130, "c1"), fault("kill-host", 90, 130, "c2")), "no fault explains"},
+		{RestartsCaused, "controllers that return briefly", withFaults(fault("kill-host", 70, 92, "c1", "c2"), fault("kill-host", 97, 130, "c1", "c2")), ""},
+		{RestartsCaused, "controllers that return for long", withFaults(fault("kill-host", 60, 85, "c1", "c2"), fault("kill-host", 97, 130, "c1", "c2")), "no fault explains"},
 		{RestartsCaused, "controllers and a silent peer", withFaults(fault("kill-host", 90, 130, "c1", "c2"), fault("kill-host", 90, 130, "n3")), ""},
 		{RestartsCaused, "agent during a rollback", withFaults(fault("kill-agent", 90, 130, "n1"), fault(rollback, 80, 130)), ""},
 		{RestartsCaused, "agent of an attempt from before the upgrade", withFaults(fault("kill-agent", 90, 130, "n1"), fault(upgrade, 10, 65)), ""},
@@ -177,6 +188,10 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{RestartsCaused, "mild fault and another", withFaults(mild(fault("partition", 90, 130, "n1", "c1")), fault("kill-agent", 91, 130, "n2")), ""},
 		{RestartsCaused, "one controller and a silent peer", withFaults(fault("kill-host", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), "no fault explains"},
 		{RestartsCaused, "slow controller and a silent peer", withFaults(fault("slow-disk", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), ""},
+		{RestartsCaused, "fault blamed on the job", failedAsUserCode, "failed as user code"},
+		{RestartsCaused, "failed launch", both(failedAsUserCode, withoutFirstAttemptsLog), "failed as user code"},
+		{RestartsCaused, "failed launch at the previous level", both(both(failedAsUserCode, withoutFirstAttemptsLog),
+			withFaults(fault("full-disk", 50, 130, "n1"), fault(raiseLevel, 200, 201))), ""},
 		{RestartsCaused, "preemption by an urgent job", preemptedBy(4), ""},
 		{RestartsCaused, "preemption by an equal", preemptedBy(2), "job 2, which may not preempt"},
 

@@ -14,6 +14,7 @@ const (
 	powerFence = "power-fence"
 	upgrade    = "upgrade"
 	rollback   = "rollback-and-upgrade"
+	raiseLevel = "raise-level"
 )
 
 var (
@@ -28,7 +29,7 @@ var (
 	// releaseChanges are the periods in which members may run the previous release. They restart one controller at a time.
 	releaseChanges = []string{upgrade, rollback}
 	// harmlessFaults cost no node its lease, whichever hosts they hit.
-	harmlessFaults = []string{"backup", "renew-certificates", "clock-offset", "raise-level"}
+	harmlessFaults = []string{"backup", "renew-certificates", "clock-offset", raiseLevel}
 )
 
 func isOfKind(f history.Fault, groups ...[]string) bool {
@@ -47,4 +48,14 @@ func strikes(f history.Fault, hosts []string) bool {
 		struck = struck[:1]
 	}
 	return slices.ContainsFunc(struck, func(host string) bool { return slices.Contains(hosts, host) })
+}
+
+// metPreviousRelease reports whether a member may have run the previous release in a period.
+func metPreviousRelease(r history.Record, from, to time.Time) bool {
+	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool { return isOfKind(f, releaseChanges) && isActive(f, from, to) })
+}
+
+// isBeforeRaise reports whether the cluster still had the previous release's feature level.
+func isBeforeRaise(r history.Record, t time.Time) bool {
+	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool { return f.Kind == raiseLevel && t.Before(f.End) })
 }

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -13,6 +14,8 @@ const (
 	faultAftermath = 20 * time.Second
 	// heartbeatGap is how long after its last line a rank may still have been alive, on a busy machine.
 	heartbeatGap = 5 * time.Second
+	// briefReturn is the time in which controllers boot, elect a leader and give every node a lease.
+	briefReturn = 10 * time.Second
 )
 
 // checkRestartsCaused checks G3: an attempt fails only if a job with the right to do so preempts it, or a fault explains it.
@@ -33,13 +36,65 @@ func checkRestartsCaused(r history.Record) Result {
 				continue
 			}
 			from, to := stopPeriod(attempt, events[job.ID])
-			if !isExplained(r, attempt, from, to.Add(heartbeatGap)) {
-				result.addViolation("attempt %d of job %d on %v stopped at %s (%s: %s), and no fault explains that",
-					attempt.Number, job.ID, attempt.Nodes, clock(to), attempt.Failure, attempt.Message)
+			message := fmt.Sprintf("attempt %d of job %d on %v stopped at %s (%s: %s)",
+				attempt.Number, job.ID, attempt.Nodes, clock(to), attempt.Failure, attempt.Message)
+			to = to.Add(heartbeatGap)
+			recent := findRecentFaults(r, from, to)
+			switch {
+			case isExplained(r, attempt, recent, from, to):
+				if attempt.Failure == history.UserCode {
+					judgeFailedScript(r, job, attempt, &result)
+				}
+			case attempt.Failure != history.UserCode && hasBriefReturn(recent, r.Controllers):
+				result.Exceptions = append(result.Exceptions, message+", after the controllers had returned only briefly")
+			default:
+				result.addViolation("%s, and no fault explains that", message)
 			}
 		}
 	}
 	return result
+}
+
+// findRecentFaults returns the faults that can have had an effect in a period.
+func findRecentFaults(r history.Record, from, to time.Time) []history.Fault {
+	return slices.DeleteFunc(slices.Clone(r.Faults), func(f history.Fault) bool {
+		return !isActive(f, from.Add(-faultAftermath), to) || isOfKind(f, harmlessFaults)
+	})
+}
+
+// hasBriefReturn reports whether a fault hit a controller just as an outage of the controllers had ended. Some nodes may then have a
+// lease, so that the others self-fence.
+func hasBriefReturn(faults []history.Fault, controllers []string) bool {
+	for _, next := range faults {
+		earlier := slices.DeleteFunc(slices.Clone(faults), func(f history.Fault) bool {
+			return !f.Start.Before(next.Start) || !isActive(f, next.Start.Add(-briefReturn), next.Start)
+		})
+		hasHealed := slices.ContainsFunc(earlier, func(f history.Fault) bool {
+			return strikes(f, controllers) && !isActive(f, next.Start, next.Start)
+		})
+		if strikes(next, controllers) && hasHealed && mayStopGrants(earlier, controllers) {
+			return true
+		}
+	}
+	return false
+}
+
+// judgeFailedScript reports a fault that Muster has blamed on the job: rank.sh never fails by itself, and an ordinary job would not
+// have restarted. Below feature level 8, that is what a node's failure to launch a step does.
+func judgeFailedScript(r history.Record, job history.Job, attempt history.Attempt, result *Result) {
+	message := fmt.Sprintf("attempt %d of job %d on %v failed as user code at %s, because of a fault",
+		attempt.Number, job.ID, attempt.Nodes, clock(attempt.End))
+	ranksStarted := 0
+	for _, e := range r.Events {
+		if e.JobID == job.ID && e.Attempt == attempt.Number && e.Kind == history.Started {
+			ranksStarted++
+		}
+	}
+	if ranksStarted < len(attempt.Nodes) && isBeforeRaise(r, attempt.Start) {
+		result.Exceptions = append(result.Exceptions, message+" (a step was not launched, at the previous feature level)")
+	} else {
+		result.Violations = append(result.Violations, message)
+	}
 }
 
 func mayPreempt(r history.Record, id uint32) bool {
@@ -74,20 +129,14 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 	return from, to
 }
 
-// isExplained reports whether faults may have ended an attempt in a period. These may:
+// isExplained reports whether recent faults may have ended an attempt in a period. These may:
 //   - a loss of power, a pause, or a fault of the network or the disk on one of its nodes;
 //   - a mild one of those only together with another fault;
 //   - a fault of the agent there, if the attempt ran beside the previous release, which has no lease keeper;
 //   - an outage of the controllers while a fault silences a node, because a silent peer counts as having a lease.
 //
 // The power fence explains nothing by itself, because Muster decides to call it.
-func isExplained(r history.Record, attempt history.Attempt, from, to time.Time) bool {
-	recent := slices.DeleteFunc(slices.Clone(r.Faults), func(f history.Fault) bool {
-		return !isActive(f, from.Add(-faultAftermath), to) || isOfKind(f, harmlessFaults)
-	})
-	metPreviousRelease := slices.ContainsFunc(r.Faults, func(f history.Fault) bool {
-		return isOfKind(f, releaseChanges) && isActive(f, attempt.Start, to)
-	})
+func isExplained(r history.Record, attempt history.Attempt, recent []history.Fault, from, to time.Time) bool {
 	isNodeSilent := false
 	for _, f := range recent {
 		if strikes(f, r.Nodes) && !isOfKind(f, releaseChanges) {
@@ -104,7 +153,7 @@ func isExplained(r history.Record, attempt history.Attempt, from, to time.Time) 
 			return true
 		case isOfKind(f, pauses, networkFaults, diskFaults) && (!f.IsMild || hasCompany):
 			return true
-		case isOfKind(f, agentFaults) && metPreviousRelease:
+		case isOfKind(f, agentFaults) && metPreviousRelease(r, attempt.Start, to):
 			return true
 		}
 	}

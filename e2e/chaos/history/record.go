@@ -125,8 +125,11 @@ type Constraints struct {
 	ReservedNode string `json:",omitempty"`
 }
 
-// Preemption is the Failure of a preempted attempt.
-const Preemption = "PREEMPTION"
+// The failure classes that the checkers treat specially.
+const (
+	Preemption = "PREEMPTION"
+	UserCode   = "USER_CODE"
+)
 
 // Attempt is an attempt that Muster has started.
 type Attempt struct {

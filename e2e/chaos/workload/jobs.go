@@ -35,7 +35,11 @@ func (w *Workload) newJob(role history.Role, suffix string, nodes uint32, args .
 			Args: args, WorkDir: w.dir, Partitions: []string{lowPartition},
 			Resources: &apiv1.ResourceRequest{NodesMin: nodes, NtasksPerNode: 1},
 			Requeue:   true, AutomaticRecovery: true, KillGraceS: 2,
-			Recovery: &apiv1.RecoveryPolicy{StalledTries: 1000}, // Faults come faster than checkpoints.
+			Recovery: &apiv1.RecoveryPolicy{
+				StalledTries: 1000, // Faults come faster than checkpoints.
+				// Package check reports a failed script. The restart keeps the rest of the run busy.
+				Rules: []*apiv1.RecoveryRule{{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE}},
+			},
 		},
 	}
 }
