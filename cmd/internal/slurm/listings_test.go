@@ -101,6 +101,7 @@ func TestVariablesChangeHowValuesAreWritten(t *testing.T) {
 		"SLURM_TIME_FORMAT=%Hh scontrol show node n1":          "…BootTime=12h ",
 		"SLURM_TIME_FORMAT=%Hh scontrol show reservation":      "…EndTime=15h ",
 		"SLURM_JSON=compact squeue --json -j 6":                `…{"jobs":[{"account":`,
+		"SLURM_JSON=Compact squeue --json -j 6":                `…{"jobs":[{"account":`,
 		"SPRIO_FORMAT=%u/%i sprio":                             "USER/JOBID",
 	})
 }

@@ -90,7 +90,7 @@ func Parse(name string, script []byte, ignorePBS bool) (Options, error) {
 			if err != nil {
 				return o, err
 			}
-			if len(words) == 1 && (words[0] == "hetjob" || words[0] == "packjob") {
+			if len(words) == 1 && (strings.EqualFold(words[0], "hetjob") || strings.EqualFold(words[0], "packjob")) {
 				o.More = append(o.More, nil)
 				continue
 			}

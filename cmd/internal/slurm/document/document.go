@@ -122,7 +122,7 @@ func Print(s *session.Session, cluster string, body Object) int {
 	text, err := marshal(document)
 	if err == nil {
 		var out bytes.Buffer
-		if s.Get("SLURM_JSON") == "compact" {
+		if strings.EqualFold(s.Get("SLURM_JSON"), "compact") {
 			out.Write(text)
 		} else {
 			err = json.Indent(&out, text, "", "  ")

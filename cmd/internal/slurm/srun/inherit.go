@@ -98,7 +98,7 @@ func (r *run) inherit(line, env *option.Set) error {
 		return err
 	}
 	named := line.Has("nodelist") || line.Has("nodefile")
-	if listed := strings.HasPrefix(line.Text("distribution"), "arbitrary"); listed || !named && !line.Has("distribution") && r.s.Get("SLURM_HOSTFILE") != "" {
+	if listed := strings.HasPrefix(strings.ToLower(line.Text("distribution")), "arbitrary"); listed || !named && !line.Has("distribution") && r.s.Get("SLURM_HOSTFILE") != "" {
 		for _, name := range []string{"nodes", "ntasks", "ntasks-per-node"} {
 			env.Drop(name) // the list says all of it
 		}

@@ -30,7 +30,7 @@ func JobEnvironment(environ []string, options *option.Set, set map[string]string
 //
 // export is the value of --export: "ALL" (or empty) takes everything; "NONE" (or "NIL") takes nothing but SLURM_ and
 // SPANK_ variables; a list of NAME and NAME=value takes these too, and all others if ALL is among them. Words of the list may be
-// quoted. set are further variables, which win.
+// quoted. The three keywords may be in any case. set are further variables, which win.
 //
 // Variables that describe an enclosing job or step travel like any other: the agent knows them and drops them, and adds
 // what no program can do without (HOME, PATH).
@@ -38,7 +38,7 @@ func Environment(environ []string, export string, set map[string]string) ([]byte
 	words := exportWords(export)
 	all := len(words) == 0
 	for _, word := range words {
-		all = all || word == "ALL"
+		all = all || strings.EqualFold(word, "ALL")
 	}
 	chosen, order := map[string]string{}, []string{}
 	put := func(name, text string) {
@@ -66,7 +66,7 @@ func Environment(environ []string, export string, set map[string]string) ([]byte
 	}
 	for _, word := range words {
 		switch name, text, assigned := strings.Cut(word, "="); {
-		case word == "ALL" || word == "NONE" || word == "NIL":
+		case slices.Contains([]string{"ALL", "NONE", "NIL"}, strings.ToUpper(word)):
 		case assigned:
 			put(name, text)
 		default:
