@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/joblogs"
 	"github.com/muster-hpc/muster/cmd/internal/launch"
 	"github.com/muster-hpc/muster/cmd/internal/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/wholelines"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -220,11 +221,23 @@ func (a *app) readNode(ctx context.Context, c *client.Client, r logRequest, atte
 	}
 	defer stream.Close()
 	have := map[[2]uint32]uint64{} // by rank and stream
-	for {
+	var writeErr error
+	lines := wholelines.New(a.out, a.errOut, func(from wholelines.Source, data []byte) {
+		to := a.out
+		if from.IsStderr {
+			to = a.errOut
+		}
+		if _, err := to.Write(data); err != nil {
+			writeErr = fmt.Errorf("write the output of rank %d: %w", from.Rank, err)
+		}
+	})
+	for writeErr == nil {
 		piece, err := stream.Receive()
-		if errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
+		if err != nil {
+			lines.Flush()
+			if errors.Is(err, io.EOF) {
+				break
+			}
 			return fmt.Errorf("read the output on %s: %w", share.Node, err)
 		}
 		at := [2]uint32{piece.Rank, uint32(piece.Stream)}
@@ -232,12 +245,7 @@ func (a *app) readNode(ctx context.Context, c *client.Client, r logRequest, atte
 			fmt.Fprintf(a.errOut, "muster: task %d: %d bytes of output are missing: the spool keeps only the tail of output that was already read\n", piece.Rank, piece.Offset-have[at])
 		}
 		have[at] = max(have[at], piece.Offset+uint64(len(piece.Data)))
-		to := a.out
-		if piece.Stream == nodev1.OutputStream_OUTPUT_STREAM_STDERR {
-			to = a.errOut
-		}
-		if _, err := to.Write(piece.Data); err != nil {
-			return fmt.Errorf("write the output of rank %d: %w", piece.Rank, err)
-		}
+		lines.Write(wholelines.Source{Rank: piece.Rank, IsStderr: piece.Stream == nodev1.OutputStream_OUTPUT_STREAM_STDERR}, piece.Data)
 	}
+	return writeErr
 }

@@ -136,7 +136,7 @@ var rules = []rule{
 	{"cmd/muster-agent", []string{"proto", "node", "rpc", "ops", "cmd/internal", "checkpoint"}},
 	{"cmd/muster-controller", []string{"proto", "fsm", "sched", "rpc", "ops", "cmd/internal", "checkpoint"}},
 	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/version", "ops/nss", "ops/mounts", "ops/filepattern", "ops/stepbinding", "cmd/internal"}},
-	{"cmd/internal/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/launch"}},
+	{"cmd/internal/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/launch", "cmd/internal/wholelines"}},
 	{"cmd/internal/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
 	{"cmd/internal/container", []string{"proto/muster/api", "proto/muster/supervisor", "proto/containerspec", "node/run", "ops/nss", "cmd/internal", "ops/subprocess"}},
 	{"cmd/internal/controllermetrics", []string{"proto", "ops", "fsm", "checkpoint"}},

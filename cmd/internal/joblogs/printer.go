@@ -2,6 +2,7 @@ package joblogs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/cmd/internal/wholelines"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -52,6 +54,10 @@ type Printer struct {
 	isFollowing bool
 	// printed is how much of each output file earlier attempts have printed.
 	printed map[string]uint64
+	// lines is set while the unlabelled output of several tasks is followed.
+	lines *wholelines.Joiner
+	// writeErr is the first write that failed.
+	writeErr error
 }
 
 // stream is one stream of one task.
@@ -100,10 +106,28 @@ func (p *Printer) Follow(ctx context.Context, attempt uint32) error {
 	if len(streams) == 1 {
 		streams[0].request.WaitS = longPollS
 	}
+	hasSeveralTasks := streams[0].request.Rank != streams[len(streams)-1].request.Rank
+	if p.Label || !hasSeveralTasks {
+		return p.followStreams(ctx, streams)
+	}
+	p.lines = wholelines.New(p.Stdout, p.Stderr, p.put)
+	err = p.followStreams(ctx, streams)
+	p.lines.Flush()
+	p.lines = nil
+	return cmp.Or(err, p.writeErr)
+}
+
+func (p *Printer) followStreams(ctx context.Context, streams []*stream) error {
+	lastRound := time.Now()
 	for {
 		isOpen, hasMoved, err := p.printRound(ctx, streams)
 		if err != nil || !isOpen {
 			return err
+		}
+		if p.lines != nil {
+			// A slow round counts no more than a pause: the end of a line can be read only in the next round.
+			p.lines.Advance(min(time.Since(lastRound), roundPause))
+			lastRound = time.Now()
 		}
 		if hasMoved || len(streams) == 1 {
 			continue
@@ -208,19 +232,34 @@ func (p *Printer) printPiece(ctx context.Context, s *stream) (*apiv1.ReadLogResp
 	return piece, p.write(s, piece.Data, s.ended)
 }
 
-// write prints data. With labels it holds an incomplete line back, unless isLast is set.
+// write prints data. With labels or several tasks it holds an incomplete line back, unless isLast is set.
 func (p *Printer) write(s *stream, data []byte, isLast bool) error {
-	if p.Label {
-		data = s.label(data, isLast)
+	from := wholelines.Source{Rank: s.request.Rank, IsStderr: s.request.Stderr}
+	switch {
+	case p.Label:
+		p.put(from, s.label(data, isLast))
+	case p.lines != nil:
+		p.lines.Write(from, data)
+		if isLast {
+			p.lines.End(from)
+		}
+	default:
+		p.put(from, data)
+	}
+	return p.writeErr
+}
+
+func (p *Printer) put(from wholelines.Source, data []byte) {
+	if p.writeErr != nil {
+		return
 	}
 	to := p.Stdout
-	if s.request.Stderr {
+	if from.IsStderr {
 		to = p.Stderr
 	}
 	if _, err := to.Write(data); err != nil {
-		return fmt.Errorf("write the output of rank %d: %w", s.request.Rank, err)
+		p.writeErr = fmt.Errorf("write the output of rank %d: %w", from.Rank, err)
 	}
-	return nil
 }
 
 func (s *stream) label(data []byte, isLast bool) []byte {

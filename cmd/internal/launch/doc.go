@@ -4,6 +4,7 @@
 // Invariants:
 //   - Within one stream of one task the order of bytes is kept, and nothing is printed twice: after a broken connection
 //     reading resumes at the offset reached. With labels, every printed line belongs to one task and one stream.
+//     Without labels, package wholelines keeps the lines of several tasks apart.
 //   - Losing controllers, an agent or a connection never ends an attachment: it retries until the step's end is known
 //     from the agents (their exits) or from the controllers (the step's record), or until the context ends.
 //   - It never ends or signals a step; whoever attached decides that.

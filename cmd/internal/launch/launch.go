@@ -76,6 +76,8 @@ type Options struct {
 	Job, Attempt, Step uint32
 	// Label puts "RANK: " in front of every line.
 	Label bool
+	// Unbuffered prints unlabelled output as it arrives, so that the lines of several tasks may mix.
+	Unbuffered bool
 	// Stdin is sent to the tasks; nil sends nothing, not even its end.
 	Stdin io.Reader
 	// Stdout and Stderr take the output of tasks.
@@ -253,6 +255,9 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 	defer func() {
 		cancel()
 		a.group.Wait()
+		if a.printer != nil {
+			a.printer.flush()
+		}
 		if a.ended != nil {
 			a.ended.Stop()
 		}
@@ -270,6 +275,9 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 	a.running = map[*nodeReader]bool{}
 	a.adopt(ctx, step, shares)
 	a.spawn(func() { a.watch(ctx) })
+	if a.printer.lines != nil {
+		a.spawn(func() { a.printer.showUnfinishedLines(ctx) })
+	}
 	if a.options.Terminal != nil {
 		a.spawn(func() { a.resize(ctx) })
 	}
@@ -290,6 +298,9 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 		}
 	}
 	a.printer.flush()
+	if err := a.printer.err(); err != nil {
+		return a.outcome(), fmt.Errorf("%w: %w", ErrOutput, err)
+	}
 	if len(a.nodes) == 0 && a.step.GetStartTime() != nil {
 		a.cut = true
 		a.printer.message("error: step %d.%d has run, but its node list has been purged: its output cannot be read", a.options.Job, a.options.Step)

@@ -177,12 +177,12 @@ func (s *slow) Write(p []byte) (int, error) {
 func TestASlowReaderOfTheOutputLosesNothingAfterTheStepsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, &slurmtest.Agent{Pieces: []*nodev1.ReadOutputResponse{
-			slurmtest.Out(0, 0, "aaa"), slurmtest.Out(0, 3, "bbb"), slurmtest.Out(1, 0, "ccc"),
+			slurmtest.Out(0, 0, "aa\n"), slurmtest.Out(0, 3, "bb\n"), slurmtest.Out(1, 0, "cc\n"),
 		}, Exits: slurmtest.Ends(0, 2, 0, 0)})
 		c.StepList[0].State, c.StepList[0].StartTime = apiv1.StepState_STEP_STATE_COMPLETED, timestamppb.Now()
 		out := &slow{}
 		_, errs, outcome, err := attach(t, c, func(o *launch.Options) { o.Stdout = out })
-		if err != nil || out.String() != "aaabbbccc" || errs != "" || outcome.ExitCode != 0 || outcome.Cut {
+		if err != nil || out.String() != "aa\nbb\ncc\n" || errs != "" || outcome.ExitCode != 0 || outcome.Cut {
 			t.Errorf("out %q, stderr %q, %+v, %v", out.String(), errs, outcome, err)
 		}
 	})

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/muster-hpc/muster/cmd/internal/wholelines"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -22,6 +22,10 @@ type printer struct {
 	partial  map[source][]byte
 	failed   chan struct{} // closed at the first write that fails
 	writeErr error
+
+	// lines is nil unless Options.joinsLines. lineWaits wakes showUnfinishedLines.
+	lines     *wholelines.Joiner
+	lineWaits chan struct{}
 }
 
 func newPrinter(o Options, tasks uint32) *printer {
@@ -29,15 +33,23 @@ func newPrinter(o Options, tasks uint32) *printer {
 	if tasks > 1 {
 		width = len(strconv.FormatUint(uint64(tasks-1), 10))
 	}
-	return &printer{options: o, width: width, partial: map[source][]byte{}, failed: make(chan struct{})}
+	p := &printer{options: o, width: width, partial: map[source][]byte{}, failed: make(chan struct{})}
+	if o.joinsLines(tasks) {
+		p.lines, p.lineWaits = wholelines.New(o.Stdout, o.Stderr, p.put), make(chan struct{}, 1)
+	}
+	return p
 }
 
 // write prints data of one stream of one task.
 func (p *printer) write(at source, data []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.lines != nil {
+		p.join(at, data)
+		return
+	}
 	if !p.options.Label {
-		p.put(at, data)
+		p.put(at.forJoiner(), data)
 		return
 	}
 	rest := append(p.partial[at], data...)
@@ -56,7 +68,7 @@ func (p *printer) write(at source, data []byte) {
 		lines = p.label(lines, at.rank, line)
 	}
 	p.partial[at] = append([]byte(nil), rest...)
-	p.put(at, lines)
+	p.put(at.forJoiner(), lines)
 }
 
 // label appends one labelled line.
@@ -70,8 +82,11 @@ func (p *printer) label(to []byte, rank uint32, line []byte) []byte {
 func (p *printer) end(at source) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.lines != nil {
+		p.lines.End(at.forJoiner())
+	}
 	if rest := p.partial[at]; len(rest) > 0 {
-		p.put(at, p.label(nil, at.rank, rest))
+		p.put(at.forJoiner(), p.label(nil, at.rank, rest))
 	}
 	delete(p.partial, at)
 }
@@ -79,6 +94,9 @@ func (p *printer) end(at source) {
 // flush ends all streams, in order of ranks.
 func (p *printer) flush() {
 	p.mu.Lock()
+	if p.lines != nil {
+		p.lines.Flush()
+	}
 	var left []source
 	for at := range p.partial {
 		left = append(left, at)
@@ -96,14 +114,13 @@ func (p *printer) flush() {
 }
 
 // put writes and remembers the first failure. The caller holds mu.
-func (p *printer) put(at source, data []byte) {
+func (p *printer) put(at wholelines.Source, data []byte) {
 	var to io.Writer = p.options.Stdout
-	isStderr := at.stream == nodev1.OutputStream_OUTPUT_STREAM_STDERR
-	if isStderr {
+	if at.IsStderr {
 		to = p.options.Stderr
 	}
 	if p.options.TaskOutput != nil {
-		if own := p.options.TaskOutput(at.rank, isStderr); own != nil {
+		if own := p.options.TaskOutput(at.Rank, at.IsStderr); own != nil {
 			to = own
 		}
 	}

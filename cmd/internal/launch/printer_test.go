@@ -3,6 +3,8 @@ package launch
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -16,4 +18,26 @@ func TestMessagesHaveNoControlCharactersOfOthers(t *testing.T) {
 	if out.String() != want {
 		t.Errorf("it prints %q, want %q", out.String(), want)
 	}
+}
+
+// slowOutput takes a minute for each write.
+type slowOutput struct{ bytes.Buffer }
+
+func (s *slowOutput) Write(data []byte) (int, error) {
+	time.Sleep(time.Minute) // virtual
+	return s.Buffer.Write(data)
+}
+
+func TestASlowReaderBreaksNoLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out slowOutput
+		p := newPrinter(Options{Stdout: &out}, 2)
+		p.write(source{rank: 0}, []byte("on"))
+		go p.showUnfinishedLines(t.Context())
+		p.write(source{rank: 1}, []byte("other\n"))
+		p.write(source{rank: 0}, []byte("e\n"))
+		if out.String() != "other\none\n" {
+			t.Errorf("got %q", out.String())
+		}
+	})
 }

@@ -178,7 +178,7 @@ func (a *attach) follow(ctx context.Context, cluster session.Cluster, answer *ap
 	options := launch.Options{
 		Program: s.Program, Job: step.GetJobId(), Attempt: step.GetAttempt(), Step: step.GetId(), Label: a.options.Has("label"),
 		Stdout: s.Stdout, Stderr: s.Stderr, OnlyStdout: a.out, OnlyStderr: a.err, Quiet: a.options.Has("quiet"), StdinRank: -1,
-		Created: step, Shares: answer.GetShares(),
+		Created: step, Shares: answer.GetShares(), Unbuffered: step.GetSpec().GetTaskOptions().GetPty(),
 	}
 	if code, ok := a.streams(step, &options); !ok {
 		return code

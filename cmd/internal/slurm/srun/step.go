@@ -194,7 +194,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 		Program: r.s.Program, Job: step.GetJobId(), Attempt: step.GetAttempt(), Step: step.GetId(),
 		Label: r.spec.GetTaskOptions().GetLabel(), Stdout: f.stdout, Stderr: f.stderr, Messages: r.s.Stderr, StdinRank: r.streams.stdinRank,
 		NoStdout: r.streams.noStdout, NoStderr: r.streams.noStderr, OnlyStdout: r.streams.onlyStdout, OnlyStderr: r.streams.onlyStderr,
-		TaskOutput: f.ofTask, HideImageProgress: r.options.Has("quiet"),
+		TaskOutput: f.ofTask, Unbuffered: r.options.Has("unbuffered"), HideImageProgress: r.options.Has("quiet"),
 		Launcher: true, Created: step, Shares: shares, Trace: r.trace, Progress: &r.progress, Abandon: abandoned, Leaving: leaving,
 	}
 	if r.streams.stdin {
