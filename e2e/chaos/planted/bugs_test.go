@@ -38,10 +38,10 @@ var bugs = []bug{
 		// The first entries are synced, so that the cluster keeps its members and the run can end.
 		name: "log-synced-seldom", property: check.ExactlyOnce, duration: "80s", faults: "lost-quorum-writes",
 		replacements: []replacement{
-			{"fsm/replica/boltstore.go", "ReadOnly: readOnly, NoFreelistSync: true,", "ReadOnly: readOnly, NoSync: BUG, NoFreelistSync: true,"},
+			{"fsm/replica/boltstore.go", "raftboltdb.Options{Path: path,", "raftboltdb.Options{NoSync: BUG, Path: path,"},
 			{"fsm/replica/boltstore.go", "\tprefill prefiller\n", "\tprefill prefiller\n\tsynced time.Time\n"},
 			{"fsm/replica/boltstore.go", "\t\t\treturn f()\n", `
-				if BUG && (what != "log entries" || s.last < 64 || time.Since(s.synced) > 15*time.Second) {
+				if BUG && (what != "log entries" || s.last < 100 || time.Since(s.synced) > 25*time.Second) {
 					s.synced = time.Now()
 					return errors.Join(f(), s.db.Sync())
 				}
