@@ -118,8 +118,8 @@ chaos-effects: build ## check that the disk, network and power faults of chaos t
 	CHAOS_SEED=1 CHAOS_DURATION=1m $(TEST) -count 1 -v -run HaveTheirEffect ./e2e/chaos
 
 .PHONY: chaos-planted
-chaos-planted: build ## plant a bug for each property of chaos, and see it caught; BUGS=a,b selects bugs (needs root)
-	CHAOS_BUGS='$(or $(BUGS),all)' $(TEST) -count 1 -timeout 0 -v ./e2e/chaos/planted
+chaos-planted: build ## plant a bug for each property of chaos, and see it caught with any SEED (1); BUGS=a,b selects bugs (needs root)
+	CHAOS_SEED='$(SEED)' CHAOS_BUGS='$(or $(BUGS),all)' $(TEST) -count 1 -timeout 0 -v ./e2e/chaos/planted
 
 .PHONY: campaign
 campaign: build ## every test at full length: 50 leader kills, 2,000 simulated days, upgrades from every release (hours)
