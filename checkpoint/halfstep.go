@@ -14,29 +14,48 @@ type stepParts map[string]int
 // excludeHalfSteps excludes the newest step of a run if it lacks a part and the step before it is whole. It never goes back further: a series
 // that has ended must not hold the job at its last step.
 func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded []bool) {
-	runs := map[string]map[uint64]stepParts{}
+	runs := map[string][]int{}
 	for i, p := range positions {
-		if excluded[i] || !p.numbered() || resultName.MatchString(path.Base(p.series)) {
+		if excluded[i] || !p.numbered() || resultName.MatchString(path.Base(p.series)) || p.countsWithinEpoch() {
 			continue
 		}
 		run := p.run()
-		if runs[run] == nil {
-			runs[run] = map[uint64]stepParts{}
-		}
-		if runs[run][p.step] == nil {
-			runs[run][p.step] = stepParts{}
-		}
-		runs[run][p.step][p.series] = i
+		runs[run] = append(runs[run], i)
 	}
-	for _, byStep := range runs { // runs have no entries in common, so their order does not matter
-		var steps []stepParts
-		for _, step := range slices.Sorted(maps.Keys(byStep)) {
-			steps = append(steps, byStep[step])
+	for _, run := range runs { // runs have no entries in common, so their order does not matter
+		hasParts := slices.ContainsFunc(run, func(i int) bool { return positions[i].series != positions[run[0]].series })
+		if !hasParts {
+			continue
 		}
-		for _, i := range halfStep(ledger, steps) {
+		for _, i := range halfStep(ledger, groupByStep(run, positions)) {
 			excluded[i] = true
 		}
 	}
+}
+
+// groupByStep groups the entries of a run, earliest step first. Epochs count only if every part names one.
+func groupByStep(run []int, positions []position) []stepParts {
+	readings := make([]reading, len(run))
+	for j, i := range run {
+		readings[j] = readNumbers(positions[i].root, positions[i].step)
+	}
+	lacksEpoch := slices.ContainsFunc(readings, func(r reading) bool { return !r.hasEpoch })
+	byStep := map[progress]stepParts{}
+	for j, i := range run {
+		at := readings[j].progress
+		if lacksEpoch {
+			at.epoch = 0
+		}
+		if byStep[at] == nil {
+			byStep[at] = stepParts{}
+		}
+		byStep[at][positions[i].series] = i
+	}
+	var steps []stepParts
+	for _, at := range slices.SortedFunc(maps.Keys(byStep), progress.compare) {
+		steps = append(steps, byStep[at])
+	}
+	return steps
 }
 
 // halfStep returns the newest of the steps that has a complete part, if the job should resume from the one before it. A part is expected if

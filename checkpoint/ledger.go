@@ -18,7 +18,8 @@ const (
 func usable(c *apiv1.Checkpoint) bool { return !c.GetTorn() && !c.GetPruned() }
 
 // newestFirst orders the entries that may be resumed from: full training states before weights alone, then by step, then by the time at which
-// they were entered, then by their place in the ledger, which is oldest first. Below feature level 8 no entry is excluded or weights only.
+// they were entered, then by their place in the ledger, which is oldest first. reconcileWithTimes corrects misleading steps.
+// Below feature level 8 no entry is excluded or weights only.
 func newestFirst(ledger []*apiv1.Checkpoint, verdict apiv1.CheckpointVerdict) []*apiv1.Checkpoint {
 	var chosen []*apiv1.Checkpoint
 	for _, c := range slices.Backward(ledger) {
@@ -29,7 +30,7 @@ func newestFirst(ledger []*apiv1.Checkpoint, verdict apiv1.CheckpointVerdict) []
 	slices.SortStableFunc(chosen, func(a, b *apiv1.Checkpoint) int {
 		return cmp.Or(compareContents(b, a), cmp.Compare(b.GetStep(), a.GetStep()), compareTimes(b, a))
 	})
-	return chosen
+	return reconcileWithTimes(chosen)
 }
 
 // compareContents ranks a full training state above weights alone.
@@ -49,7 +50,8 @@ func compareTimes(a, b *apiv1.Checkpoint) int {
 }
 
 // Candidates returns the entries that an attempt may resume from, best first: complete ones by step, those of equal step by age, the
-// newest first, and weights alone after all full training states. Torn, pruned and excluded ones are no candidates.
+// newest first, and weights alone after all full training states. Where the times of the saves contradict the steps, order.go decides.
+// Torn, pruned and excluded ones are no candidates.
 // If the job accepts those of which nobody can tell whether they are complete,
 // they follow after all complete ones. The ledger is the job's, oldest entry first; o may be nil.
 func Candidates(ledger []*apiv1.Checkpoint, o *apiv1.CheckpointOptions) []*apiv1.Checkpoint {
@@ -60,7 +62,7 @@ func Candidates(ledger []*apiv1.Checkpoint, o *apiv1.CheckpointOptions) []*apiv1
 	return best
 }
 
-// Advanced tells whether the attempt entered a complete checkpoint of a higher step than any attempt before it: training got further
+// Advanced tells whether the attempt entered a complete checkpoint that is further than those of all attempts before it: training got further
 // than ever. Torn and pruned entries don't count, neither for it nor against it: what nobody can resume from is no progress, and who
 // removed checkpoints to train on from an older one is not held for being behind them. Nor do excluded ones count, nor weights beside a
 // full training state.
@@ -68,8 +70,8 @@ func Candidates(ledger []*apiv1.Checkpoint, o *apiv1.CheckpointOptions) []*apiv1
 // Where no entry has a step, as with a single file that is written again and again under one name, any complete entry of the attempt
 // counts.
 func Advanced(ledger []*apiv1.Checkpoint, attempt uint32) bool {
-	var own, before *apiv1.Checkpoint // the highest of each
-	numbered := false
+	var own, before *apiv1.Checkpoint // the best of each
+	numbered, ownLeads := false, false
 	candidates := newestFirst(ledger, complete)
 	for _, c := range candidates {
 		if compareContents(c, candidates[0]) < 0 {
@@ -77,13 +79,16 @@ func Advanced(ledger []*apiv1.Checkpoint, attempt uint32) bool {
 		}
 		numbered = numbered || c.GetStep() > 0
 		switch n := c.GetFence().GetAttempt(); {
-		case n == attempt && (own == nil || c.GetStep() > own.GetStep()):
-			own = c
-		case n < attempt && (before == nil || c.GetStep() > before.GetStep()):
+		case n == attempt && own == nil:
+			own, ownLeads = c, before == nil
+		case n < attempt && before == nil:
 			before = c
 		}
 	}
-	return own != nil && (before == nil || !numbered || own.GetStep() > before.GetStep())
+	if own == nil || before == nil || !numbered {
+		return own != nil
+	}
+	return ownLeads && (own.GetStep() != before.GetStep() || isFurtherAtSameStep(own, before))
 }
 
 // Point returns what an attempt that begins from the entry remembers of it.

@@ -185,10 +185,18 @@ func startedBy(a *apiv1.Attempt, t time.Time) bool {
 }
 
 // Excluded returns, for each entry of a job's ledger, whether the job must not resume from it: its series is, or may be, another job's, or
-// its step lacks a part.
+// its step lacks a part. It takes the writers of foreign entries for the job's predecessors; see ExcludedBeside.
 func Excluded(job *apiv1.Job, ledger []*apiv1.Checkpoint) []bool {
+	return ExcludedBeside(job, ledger, func(*apiv1.Checkpoint) bool { return false })
+}
+
+// ExcludedBeside is Excluded for a caller that knows whether the other job of a foreign entry ran at the same time as this job.
+func ExcludedBeside(job *apiv1.Job, ledger []*apiv1.Checkpoint, ranBeside func(*apiv1.Checkpoint) bool) []bool {
 	positions := locate(ledger)
 	excluded := ofOtherJobs(job, ledger, positions)
+	for i, isConcurrent := range ofConcurrentJobs(job, ledger, positions, ranBeside) {
+		excluded[i] = excluded[i] || isConcurrent
+	}
 	excludeHalfSteps(ledger, positions, excluded)
 	return excluded
 }
@@ -196,10 +204,7 @@ func Excluded(job *apiv1.Job, ledger []*apiv1.Checkpoint) []bool {
 // ofOtherJobs returns, for each entry, whether its series is, or may be, another job's. Entries whose origin was never determined are not.
 func ofOtherJobs(job *apiv1.Job, ledger []*apiv1.Checkpoint, positions []position) []bool {
 	excluded := make([]bool, len(ledger))
-	inDoubt := func(c *apiv1.Checkpoint) bool {
-		return originOf(c) == originUncertain || c.GetOrigin() == originForeign
-	}
-	if !slices.ContainsFunc(ledger, inDoubt) {
+	if !slices.ContainsFunc(ledger, isInDoubt) {
 		return excluded
 	}
 	elements := elementsOf(job, ledger, positions)
@@ -226,7 +231,7 @@ func ofOtherJobs(job *apiv1.Job, ledger []*apiv1.Checkpoint, positions []positio
 			isMeant = false // elements that run side by side each have a series of their own
 		}
 		switch {
-		case !inDoubt(c) || own[p.series]:
+		case !isInDoubt(c) || own[p.series]:
 		case elements[i] == otherElement, isElement(job) && !mayContinue(job, p):
 			excluded[i] = true
 		case isAdopted && isElement(job) && !isPrivate:

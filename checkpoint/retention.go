@@ -74,6 +74,8 @@ type save struct {
 	entry *apiv1.Checkpoint
 	// index is the entry's place in the ledger.
 	index int
+	// epoch is the epoch in its path, or 0.
+	epoch uint64
 	// own is set if the job wrote it, or has adopted it.
 	own bool
 	// kept is why it stays; replaced is why it need not.
@@ -87,6 +89,7 @@ func locateSaves(ledger []*apiv1.Checkpoint, job *apiv1.Job) []*save {
 	saves := make([]*save, len(live))
 	for i, c := range live {
 		saves[i] = &save{position: positions[i], entry: c, index: i, own: isOwn(job, c, elements[i])}
+		saves[i].epoch = readNumbers(c.GetPath(), c.GetStep()).epoch
 	}
 	return saves
 }
@@ -169,7 +172,7 @@ func stepsByRun(saves []*save) [][][]*save {
 func (s *save) replaces(older *save) bool {
 	newer, old := s.entry, older.entry
 	switch {
-	case s.series != older.series:
+	case s.series != older.series || !s.follows(older):
 		return false
 	case newer.GetVerdict() != complete && old.GetVerdict() == complete:
 		return false
@@ -177,6 +180,13 @@ func (s *save) replaces(older *save) bool {
 		return false
 	}
 	return newer.GetBytes() >= old.GetBytes()/3*2
+}
+
+// follows reports whether a save of a higher step is also later by its files' times and by its epoch. Otherwise the order is in doubt.
+func (s *save) follows(older *save) bool {
+	saved, olderSaved := s.entry.GetModifyTime(), older.entry.GetModifyTime()
+	isEarlier := saved != nil && olderSaved != nil && saved.AsTime().Before(olderSaved.AsTime())
+	return !isEarlier && s.epoch >= older.epoch
 }
 
 // replacing counts the newer steps that replace all of the parts.
@@ -211,10 +221,12 @@ func keepUnlessReplaced(parts []*save, newer [][]*save, keep uint32) {
 
 func (s *save) whyNotReplaced(newer [][]*save, keep uint32) string {
 	var steps, full uint32
+	isOutOfOrder := false
 	for _, step := range newer {
 		i := slices.IndexFunc(step, func(n *save) bool { return n.series == s.series && n.entry.GetVerdict() == complete })
 		if i >= 0 {
 			steps++
+			isOutOfOrder = isOutOfOrder || !step[i].follows(s)
 		}
 		if i >= 0 && !step[i].entry.GetWeightsOnly() {
 			full++
@@ -223,6 +235,8 @@ func (s *save) whyNotReplaced(newer [][]*save, keep uint32) string {
 	switch {
 	case steps == 0:
 		return "it is the newest of its series"
+	case isOutOfOrder:
+		return "it may be newer than checkpoints of higher steps"
 	case steps < keep:
 		return fmt.Sprintf("it is among the newest %d of its series", keep)
 	case full < keep && !s.entry.GetWeightsOnly():

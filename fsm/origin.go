@@ -119,7 +119,7 @@ func (m *Machine) attribute(e *apiv1.Checkpoint, committed bool) {
 func (m *Machine) enterAttributed(ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint, *apiv1.Checkpoint) {
 	job := m.s.Job(e.JobId)
 	// A full ledger never forgets the entry to resume from, so it must be known now whether that is the new one.
-	e.Excluded = checkpoint.Excluded(job, append(slices.Clone(ledger), e))[len(ledger)]
+	e.Excluded = m.exclusions(job, append(slices.Clone(ledger), e))[len(ledger)]
 	next, entered := recovery.Enter(ledger, e)
 	isCommitted := e.Origin == originCommitted && entered.Origin != originCommitted
 	isConfirmed := e.Origin == originOwn && entered.Origin == originUncertain
@@ -141,7 +141,7 @@ func inheritOrigin(e, before *apiv1.Checkpoint, isNamed bool) {
 	if e.Origin != originCommitted && !isConfirmed {
 		e.Origin = before.Origin
 	}
-	e.Shared = e.Shared || before.Shared
+	e.Shared, e.Excluded = e.Shared || before.Shared, before.Excluded
 	if before.Origin == originOwn && !e.Shared {
 		e.OtherJobId = 0 // another job beside an own entry would mean that only the name speaks for it
 	}
@@ -176,9 +176,21 @@ func (m *Machine) putChangedLedger(job *apiv1.Job, ledger []*apiv1.Checkpoint) {
 	m.putLedger(job.Id, ledger)
 }
 
+// exclusions returns, for each entry, whether the job must not resume from it.
+func (m *Machine) exclusions(job *apiv1.Job, ledger []*apiv1.Checkpoint) []bool {
+	v := &m.s.View
+	return checkpoint.ExcludedBeside(job, ledger, func(c *apiv1.Checkpoint) bool {
+		other := v.Job(c.OtherJobId)
+		if other == nil {
+			return c.Excluded // what was decided while the other job was in the state stands
+		}
+		return writerOfJob(v, job).RanBeside(writerOfJob(v, other))
+	})
+}
+
 // withExclusions returns the ledger with exactly those entries excluded that the job must not resume from.
 func (m *Machine) withExclusions(job *apiv1.Job, ledger []*apiv1.Checkpoint) []*apiv1.Checkpoint {
-	for i, excluded := range checkpoint.Excluded(job, ledger) {
+	for i, excluded := range m.exclusions(job, ledger) {
 		if ledger[i].Excluded != excluded {
 			ledger = recovery.Change(ledger, i, func(c *apiv1.Checkpoint) { c.Excluded, c.Revision = excluded, m.rev })
 		}

@@ -220,12 +220,9 @@ func (b *book) changes(found []*apiv1.Checkpoint, now time.Time, last bool) []*a
 		}
 	}
 	b.before, b.looked = seen, true
-	slices.SortStableFunc(changed, byStep)
-	if over := len(changed) - maxTold; over > 0 { // what is older is worth nothing to a job that has so many
-		for _, c := range changed[:over] {
-			b.know(c)
-		}
-		changed = changed[over:]
+	changed, older := splitNewest(changed)
+	for _, c := range older { // what is older is worth nothing to a job that has so many
+		b.know(c)
 	}
 	for p, k := range b.known {
 		if _, there := seen[p]; !there && k.GetVerdict() != 0 && populated[path.Dir(p)] {

@@ -139,8 +139,7 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 			b.know(c)
 		}
 	}
-	slices.SortStableFunc(better, byStep)
-	better = better[max(0, len(better)-maxTold):]
+	better, _ = splitNewest(better)
 	if err := b.tell(ctx, a, slices.Concat(parts[max(0, len(parts)-maxTold):], better)); err != nil || len(better) == 0 {
 		return err
 	}
@@ -162,7 +161,39 @@ func untold(c *apiv1.Checkpoint, a Attempt) bool {
 			highest = max(highest, o.GetStep())
 		}
 	}
-	return c.GetStep() >= highest
+	return c.GetStep() >= highest || isSavedAfterOffer(c, a)
+}
+
+// isSavedAfterOffer reports whether a checkpoint's files are newer than those of the best candidate. Its lower step may then mislead, which
+// controllers consider from feature level 8.
+func isSavedAfterOffer(c *apiv1.Checkpoint, a Attempt) bool {
+	offered := a.Order.GetResumeCandidates()
+	if len(offered) == 0 || !a.Order.GetRetention().GetReportWeightsOnly() {
+		return false
+	}
+	best := offered[0]
+	isOutranked := c.GetWeightsOnly() && !best.GetWeightsOnly()
+	return !isOutranked && best.GetModifyTime() != nil && c.GetModifyTime().AsTime().After(best.GetModifyTime().AsTime())
+}
+
+// splitNewest returns the checkpoints that are among the maxTold newest by step or by time, lowest step first, and the others.
+func splitNewest(found []*apiv1.Checkpoint) (newest, older []*apiv1.Checkpoint) {
+	slices.SortStableFunc(found, byStep)
+	over := len(found) - maxTold
+	if over <= 0 {
+		return found, nil
+	}
+	byTime := slices.SortedStableFunc(slices.Values(found), func(x, y *apiv1.Checkpoint) int {
+		return x.GetModifyTime().AsTime().Compare(y.GetModifyTime().AsTime())
+	})
+	for i, c := range found {
+		if i >= over || slices.Contains(byTime[over:], c) {
+			newest = append(newest, c)
+		} else {
+			older = append(older, c)
+		}
+	}
+	return newest, older
 }
 
 // settle waits until the controllers offer a checkpoint that was just told. Some never are: then what they offer is good enough.

@@ -1,0 +1,60 @@
+package checkpoint
+
+import (
+	"slices"
+	"testing"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// resumesOf returns what each job resumes from after all have scanned the files. Each file was saved at the second of its step.
+func resumesOf(files string, jobs []Writer) []string {
+	var resumes []string
+	for i := range jobs {
+		self := &jobs[i]
+		others := slices.Delete(slices.Clone(jobs), i, i+1)
+		self.scan(files, others...)
+		for _, c := range self.Ledger {
+			c.Format = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_TORCH_SAVE
+		}
+		ranBeside := func(c *apiv1.Checkpoint) bool {
+			return slices.ContainsFunc(others, func(o Writer) bool { return o.Job.Id == c.OtherJobId && self.RanBeside(o) })
+		}
+		for j, excluded := range ExcludedBeside(self.Job, self.Ledger, ranBeside) {
+			self.Ledger[j].Excluded = excluded
+		}
+		best := Candidates(self.Ledger, nil)
+		resumes = append(resumes, namesOf(best[:min(1, len(best))]))
+	}
+	return resumes
+}
+
+func TestOnlyJobsThatRunOneAfterAnotherShareASeries(t *testing.T) {
+	const indexed, stepped = "ckpt_10.pt@10 ckpt_20.pt@20", "step10.pt@10 step20.pt@20"
+	for _, c := range []struct {
+		name, array, files string
+		// The first job starts at second 5, and the second job at 15.
+		firstHasEnded bool
+		want          []string
+	}{
+		{name: "elements, by index", array: "10,20", files: indexed, want: []string{"ckpt_10.pt", ""}},
+		{name: "a throttle that was raised", array: "10,20%1", files: indexed, want: []string{"ckpt_10.pt", ""}},
+		{name: "elements, the same steps", array: "10,20", files: stepped, want: []string{"step10.pt", ""}},
+		{name: "elements that had to wait", array: "10,20", files: "ckpt_10.pt@10", firstHasEnded: true, want: []string{"ckpt_10.pt", ""}},
+		{name: "a chain of elements", array: "10,20%1", files: "ckpt_10.pt@10", firstHasEnded: true, want: []string{"ckpt_10.pt", "ckpt_10.pt"}},
+		{name: "jobs, by seed", files: indexed, want: []string{"ckpt_10.pt", ""}},
+		{name: "a trainer and an evaluator", files: stepped, want: []string{"step20.pt", ""}},
+		{name: "a chain of jobs", files: "ckpt_10.pt@10", firstHasEnded: true, want: []string{"ckpt_10.pt", "ckpt_10.pt"}},
+	} {
+		jobs := []Writer{elementOf(c.array, 10, 5, false), elementOf(c.array, 20, 15, false)}
+		if c.array == "" {
+			jobs[0].Job.Status, jobs[1].Job.Status = nil, nil
+		}
+		if c.firstHasEnded {
+			jobs[0].Attempts[0].State, jobs[0].Attempts[0].EndTime = apiv1.AttemptState_ATTEMPT_STATE_ENDED, second(15)
+		}
+		if got := resumesOf(c.files, jobs); !slices.Equal(got, c.want) {
+			t.Errorf("%s: the jobs resume from %q, want %q", c.name, got, c.want)
+		}
+	}
+}

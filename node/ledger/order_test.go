@@ -1,0 +1,39 @@
+package ledger
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+func TestALaterSaveOfALowerStepIsFoundBeforeTheJobRestarts(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		w.save("/ckpt/epoch1_step500", 500, complete, "1")
+		a := offer(w, "epoch1_step500")
+		a.Order.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: true}
+		pass(time.Minute)
+		w.save("/ckpt/epoch2_step100", 100, complete, "2")
+		w.keeper().Tend(ctx, a)
+		pass(time.Minute)
+		w.expect("epoch2_step100@100")
+	})
+}
+
+func TestTheLastSaveIsReportedAmongTooManyOfHigherSteps(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		for step := range uint64(maxTold) {
+			w.save(fmt.Sprint("/ckpt/epoch1_step", 2+step), 2+step, complete, "1")
+		}
+		pass(time.Minute)
+		w.save("/ckpt/epoch2_step1", 1, complete, "2")
+		w.keeper().Tend(ctx, attempt(1, true, nil))
+		pass(time.Minute)
+		if !strings.Contains(w.told(), "epoch2_step1@1") {
+			t.Errorf("told %s", w.told())
+		}
+	})
+}
