@@ -124,7 +124,13 @@ func TestEveryCheckerFailsIfItHadNothingToCheck(t *testing.T) {
 }
 
 func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
-	held := history.JobView{IsHeld: true}
+	held, cancelled := history.JobView{IsHeld: true}, history.JobView{IsCancelled: true}
+	unknownHold, unknownUpdate := request(history.Hold, 202, 203, history.Unknown), request(history.Update, 202, 203, history.Unknown)
+	unknownUpdate.Comment = "x"
+	var outage []history.Request
+	for second := 100; second < 200; second++ {
+		outage = append(outage, request(history.Release, second, second+4, history.Unknown))
+	}
 	repeatedHold := request(history.Hold, 230, 231, history.Done)
 	repeatedHold.IsRepeat = true
 	olderResume := withEvent(event(120, 1, 2, "n2", history.Started, 10))
@@ -143,6 +149,14 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{Linearizable, "repeat that takes effect", withRequests(repeatedHold, read(232, held)), "IsHeld:true"},
 		{Linearizable, "unknown outcome that takes effect late", withRequests(request(history.Hold, 202, 203, history.Unknown), read(230, held)), ""},
 		{Linearizable, "unknown outcome without effect", withRequests(request(history.Cancel, 202, 203, history.Unknown)), ""},
+		{Linearizable, "unknown outcome that takes effect twice", withRequests(unknownHold, read(204, held), read(230, held)), "IsHeld:true"},
+		{Linearizable, "unknown outcome that takes effect early", withRequests(read(224, held), request(history.Hold, 230, 231, history.Unknown)), "IsHeld:true"},
+		{Linearizable, "unknown cancellation that takes effect", func(r *history.Record) {
+			r.Requests = append(r.Requests[:5], request(history.Cancel, 202, 203, history.Unknown), read(230, cancelled))
+		}, ""},
+		{Linearizable, "unknown update that is seen", withRequests(unknownUpdate, read(230, history.JobView{Comment: "x"})), ""},
+		{Linearizable, "unknown update that is lost again", withRequests(unknownUpdate, read(204, history.JobView{Comment: "x"})), "read of job 5"},
+		{Linearizable, "stale read after a long outage", both(withRequests(outage...), withRequests(read(400, held))), "IsHeld:true"},
 		{Linearizable, "change of a cancelled job", withRequests(request(history.Update, 250, 251, history.Done)), "update of job 5"},
 
 		{ExactlyOnce, "lost submission", func(r *history.Record) { r.Jobs = r.Jobs[:4] }, "job 5 (target) does not exist"},

@@ -12,13 +12,16 @@ import (
 	"github.com/muster-hpc/muster/e2e/chaos/history"
 )
 
-// searchLimit bounds the search for an order of one job's requests, which is exponential in the unknown outcomes.
+// searchLimit bounds the search for an order of one job's requests.
 const searchLimit = time.Minute
 
 // jobState is the sequential model of one job that never starts.
 type jobState struct {
 	exists bool
 	history.JobView
+	// These count requests that got no answer and may still take effect. The model spends one only when an answer needs it. Searching
+	// for the place of each would take time exponential in their number.
+	lateHolds, lateReleases, lateCancels int
 }
 
 var jobModel = porcupine.Model{
@@ -28,6 +31,20 @@ var jobModel = porcupine.Model{
 
 // apply reports whether the request can have had its outcome in this state, and returns the next state.
 func (s jobState) apply(request history.Request) (bool, jobState) {
+	if request.Outcome == history.Unknown {
+		switch request.Verb {
+		case history.Hold:
+			s.lateHolds++
+			return true, s
+		case history.Release:
+			s.lateReleases++
+			return true, s
+		case history.Cancel:
+			s.lateCancels++
+			return true, s
+		}
+	}
+	s = s.applyLateRequests(request)
 	next, outcome := s, history.Done
 	switch {
 	case request.Verb == history.Submit:
@@ -48,19 +65,60 @@ func (s jobState) apply(request history.Request) (bool, jobState) {
 	return request.Outcome == outcome || request.Outcome == history.Unknown, next
 }
 
+// applyLateRequests lets an unanswered request take effect if the answer shows such a change.
+func (s jobState) applyLateRequests(answered history.Request) jobState {
+	showsCancellation := answered.Seen.IsCancelled || answered.Outcome == history.JobEnded
+	switch {
+	case s.IsCancelled:
+	case showsCancellation && s.lateCancels > 0:
+		s.IsCancelled, s.IsHeld = true, false
+	case answered.Verb != history.Read:
+	case answered.Seen.IsHeld && !s.IsHeld && s.lateHolds > 0:
+		s.IsHeld = true
+		s.lateHolds--
+	case !answered.Seen.IsHeld && s.IsHeld && s.lateReleases > 0:
+		s.IsHeld = false
+		s.lateReleases--
+	}
+	return s
+}
+
+// findFirstSightings returns, for each comment, when the first read that saw it returned.
+func findFirstSightings(requests []history.Request) map[string]time.Time {
+	sightings := map[string]time.Time{}
+	for _, request := range requests {
+		first, isKnown := sightings[request.Seen.Comment]
+		if !isKnown || request.Return.Before(first) {
+			sightings[request.Seen.Comment] = request.Return
+		}
+	}
+	return sightings
+}
+
 // checkLinearizable looks for an order of each job's requests that explains every answer. Repeats are left out of the model, so a
 // repeat that takes effect makes a later read inexplicable.
 func checkLinearizable(r history.Record) Result {
 	result := Result{Property: Linearizable, Unit: "answered reads"}
 	byName := map[string][]porcupine.Operation{}
+	sightings := findFirstSightings(r.Requests)
 	for _, request := range r.Requests {
 		isUnknown := request.Outcome == history.Unknown
 		if request.IsRepeat || (request.Verb == history.Read && isUnknown) {
 			continue
 		}
 		operation := porcupine.Operation{Input: request, Call: request.Call.UnixNano(), Return: request.Return.UnixNano()}
-		if isUnknown {
+		switch {
+		case !isUnknown:
+		case request.Verb == history.Submit:
 			operation.Return = math.MaxInt64 // Taking effect after everything else is the same as never.
+		case request.Verb == history.Update:
+			sighting, wasSeen := sightings[request.Comment]
+			if !wasSeen {
+				continue // It explains no answer.
+			}
+			operation.Return = max(operation.Call, sighting.UnixNano())
+		default:
+			operation.Return = operation.Call // From now on the model counts it as late.
 		}
 		if request.Verb == history.Read {
 			result.Checked++
