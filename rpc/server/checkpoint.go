@@ -41,8 +41,9 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 	}
 	ledger := fsm.AttributedLedger(view, job)
 	response := &apiv1.ListCheckpointsResponse{Checkpoints: ledger, Info: s.info(view)}
-	if best := checkpoint.Candidates(ledger, job.Spec.GetCheckpoint()); len(best) > 0 {
-		response.Resume = best[0]
+	stored := view.Ledger(job.Id) // origins that are not stored do not change what Apply chooses
+	if best := checkpoint.Candidates(stored, job.Spec.GetCheckpoint()); len(best) > 0 {
+		response.Resume = ledger[slices.Index(stored, best[0])]
 	}
 	return response, nil
 }
