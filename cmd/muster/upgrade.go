@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/upgrade"
+	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -257,6 +258,9 @@ func (a *app) upgradeFinalizeCommand() *cobra.Command {
 
 func (a *app) finalizeUpgrade(ctx context.Context, api apiv1connect.ClusterServiceClient, cluster upgrade.Cluster, dryRun bool) error {
 	if err := cluster.CheckFinalize(); err != nil {
+		return err
+	}
+	if err := cluster.CheckLevelLeft(fsm.MaxLevel); err != nil {
 		return err
 	}
 	level := cluster.SupportedLevel()

@@ -166,6 +166,16 @@ func (c Cluster) CheckRollback(version string) error {
 		"cannot open its state. If %s supports level %d too, pass --same-level", c.Level, version, c.Level)
 }
 
+// CheckLevelLeft returns an error if the level cannot be raised only because the controllers are older than the command, whose release
+// supports commandLevel.
+func (c Cluster) CheckLevelLeft(commandLevel uint32) error {
+	if c.SupportedLevel() > c.Level || c.Level >= commandLevel {
+		return nil
+	}
+	return fmt.Errorf("the controllers support only feature level %d, and this command's release has level %d; upgrade the controllers first. "+
+		"`muster cluster upgrade` shows the next step", c.SupportedLevel(), commandLevel)
+}
+
 // CheckFinalize returns an error unless all controllers are healthy and every member that is up runs the same release.
 func (c Cluster) CheckFinalize() error {
 	var version string
