@@ -55,6 +55,7 @@ func (m *Machine) reportHealth(r *logv1.ReportHealth) *logv1.Result {
 	for _, c := range found {
 		m.endByCondition(n, c, before)
 	}
+	m.takeBackLaunches(n)
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 

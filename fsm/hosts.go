@@ -144,6 +144,9 @@ func (m *Machine) registerHost(r *logv1.RegisterHost) *logv1.Result {
 	if refusal := checkHostForm(r.Host); refusal != nil {
 		return refused(refusal)
 	}
+	if r.Host.TokenId == "" && r.Host.Role == roleNode && r.Host.JoinTime != nil && LastRestore(&m.s.View) != nil {
+		return m.repeatLostEnrolment(r.Host)
+	}
 	if r.Host.TokenId == "" {
 		return m.registerOwnHost(r)
 	}
@@ -395,7 +398,8 @@ func (m *Machine) revokeHost(name string) {
 	if known := findHost(&m.s.View, name); known != nil {
 		host = proto.CloneOf(known)
 	}
-	if host.RemoveTime != nil {
+	// The new time of a repeated removal keeps out a machine whose enrolment a restore has lost.
+	if host.RemoveTime != nil && !isPoolHostFromBeforeRestore(&m.s.View, host) {
 		return
 	}
 	host.Trusted = false

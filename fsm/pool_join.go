@@ -145,7 +145,11 @@ func (m *Machine) admitPoolMachine(n *apiv1.Node, j *logv1.JoinNode) (*apiv1.Nod
 		}
 	}
 	n = m.changeNode(n, func(n *apiv1.Node) {
+		isFromLostRequest := n.Power.State == pools.Down && LastRestore(&m.s.View) != nil
 		m.enterPowerState(n, pools.Up, cause)
+		if isFromLostRequest { // Under the number of an earlier request, a provider's listing would show the machine as gone.
+			n.Power.Request = 0
+		}
 		if shortfall == "" {
 			clearUndersized(n)
 		}

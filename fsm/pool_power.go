@@ -120,6 +120,9 @@ func (o *openPools) of(n *apiv1.Node) *pools.Pool {
 func (m *Machine) enterPowerState(n *apiv1.Node, power apiv1.PowerState, cause apiv1.PowerCause) {
 	old := n.Power
 	m.dropPoolToken(old)
+	if isDrainedForLostMachine(n) {
+		undrain(n)
+	}
 	n.Power = &apiv1.NodePower{
 		Pool: old.Pool, State: power, Since: m.now(), Request: old.Request, Cause: cause, JobId: old.JobId, Undersized: old.Undersized,
 	}

@@ -282,21 +282,3 @@ func TestAMachineThatVanishesEndsItsJobs(t *testing.T) {
 		t.Errorf("the attempt is %v, the node %v", a, r.node(1))
 	}
 }
-
-func TestARestoreSuspendsMachinesThatTheBackupDoesNotKnow(t *testing.T) {
-	lost := newPoolRig(t)
-	lost.bringUp(1)
-	histories := &twoHistories{lost: lost.rig}
-	histories.takeBackup()
-	lost.bringUp(2)
-	r := poolRig{nodeRig{histories.restore()}}
-	r.wantRefusal(r.do(member, requestOf(causeJob, 2)), "RESTORE_OPEN")
-	r.wantRefusal(r.do(member, releaseOf(causeIdle, 1)), "RESTORE_OPEN")
-	r.finishRestore(true)
-	r.wantPower("USSSSS")
-	r.must(member, r.finishOf(false, 2, 3, 4, 5, 6))
-	r.request(causeJob, 2)
-	if r.machineOf(2) == lost.machineOf(2) {
-		t.Error("a request number is used again")
-	}
-}

@@ -39,6 +39,9 @@ func (m *Machine) releasePoolNode(pool *pools.Pool, n *apiv1.Node, r *logv1.Rele
 	now := m.s.StateTime()
 	obstacle := pool.ReleaseObstacle(n, r.Cause, m.reservations(), now)
 	switch {
+	case m.maySuspendLostMachine(n, r.Cause):
+		m.stopNodeOf(pool, n, r.Cause)
+		return nil
 	case obstacle == pools.AlreadyReleased && r.Cause == causeOperator:
 		return nil
 	case r.WhenIdle && obstacle != pools.AlreadyReleased && obstacle != pools.Reserved && len(n.Owners) > 0:
@@ -62,6 +65,8 @@ func (m *Machine) refuseRelease(pool *pools.Pool, n *apiv1.Node, obstacle pools.
 	switch obstacle {
 	case pools.RestoreOpen:
 		return refuse("RESTORE_OPEN", subject, "node %s is not released before every node has reported after the restore or is fenced", name)
+	case pools.AwaitsAdoption:
+		return refuse("NODE_BUSY", subject, "node %s may run jobs from before the restore that are not adopted yet; see `muster nodes show %[1]s`", name)
 	case pools.Busy:
 		return refuse("NODE_BUSY", subject, "node %s is allocated to %s; wait, or add --when-idle", name, nameOwnerJobs(n))
 	case pools.Reserved:
@@ -247,17 +252,4 @@ func (m *Machine) resumePoolNode(n *apiv1.Node) *apiv1.Node {
 		power.ReleaseWhenIdle = power.ReleaseWhenIdle && !isWaiting
 		power.Undersized = false
 	})
-}
-
-// sweepPools runs when a restore is settled. Machines that were requested after the backup belong to nodes that are powered down
-// here. A site's programs cannot list machines, so each such node is suspended once more.
-func (m *Machine) sweepPools() {
-	for _, config := range m.s.Configuration().GetNodePools() {
-		for _, n := range slices.Collect(m.s.PoolNodes(config.Name)) {
-			m.noteDueForRelease(n)
-			if config.GetPrograms() != nil && n.Power.State == pools.Down {
-				m.stopNode(n, causeIdle)
-			}
-		}
-	}
 }

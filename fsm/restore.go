@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -55,6 +56,7 @@ func (m *Machine) beginRestore() {
 			m.stopKeeping(a)
 		}
 	}
+	m.forgetTransitions(pools.Stopping)
 }
 
 // checkRestoreSettled refuses a placement while nodes may run work that the state does not know.
@@ -67,14 +69,20 @@ func (m *Machine) checkRestoreSettled(job uint32) *apiv1.ErrorDetail {
 
 // settleRestore applies one step of the leader's reconciliation.
 func (m *Machine) settleRestore(c *logv1.SettleRestore) *logv1.Result {
-	restore := OpenRestore(&m.s.View)
-	if m.s.Level() < level.Restores || restore == nil || restore.Incarnation != c.Incarnation {
+	restore := LastRestore(&m.s.View)
+	isSettled := restore.GetSettleTime() != nil
+	isTooLate := isSettled && c.GetAdopt() == nil && c.GetHold() == nil
+	if m.s.Level() < level.Restores || restore == nil || restore.Incarnation != c.Incarnation || isTooLate {
 		return refused(refuse("RESTORE_SETTLED", "cluster", "no restore of incarnation %d waits for nodes", c.Incarnation))
 	}
 	var refusal *apiv1.ErrorDetail
 	switch step := c.Step.(type) {
 	case *logv1.SettleRestore_Adopt:
-		refusal = m.adoptAttempt(restore, step.Adopt)
+		if isSettled {
+			refusal = m.adoptLate(restore, step.Adopt)
+		} else {
+			refusal = m.adoptAttempt(restore, step.Adopt)
+		}
 	case *logv1.SettleRestore_End:
 		refusal = m.endVanishedAttempt(restore, step.End)
 	case *logv1.SettleRestore_Hold:
@@ -227,7 +235,7 @@ func showRestoreHold(s *apiv1.JobStatus) {
 	}
 }
 
-// finishRestore lets placement and checkpoint retention resume. From here on agents end the work that was not adopted.
+// finishRestore lets placement and checkpoint retention resume. Work that is not adopted yet is left to adopt_late.go.
 func (m *Machine) finishRestore(restore *logv1.Restore, finish *logv1.FinishRestore) {
 	gapMessage := fmt.Sprintf("held after a restore: it may have run, because %.500s%s", finish.GetGapMessage(), releaseAdvice)
 	for _, job := range slices.Collect(m.s.ActiveJobs()) {
@@ -246,7 +254,7 @@ func (m *Machine) finishRestore(restore *logv1.Restore, finish *logv1.FinishRest
 	settled := proto.CloneOf(m.s.Rollback())
 	settled.Restore.SettleTime = m.now()
 	m.s.SetRollback(settled)
-	m.sweepPools()
+	m.settlePools()
 	for n := range m.s.Nodes() {
 		m.s.Touch(n.Number)
 	}

@@ -42,6 +42,7 @@ func (h *twoHistories) restore() *rig {
 	r.ms = h.lost.ms + 60_000
 	old := r.check()
 	restore := &logv1.Restore{Incarnation: restoredIncarnation, Time: r.stamp(), StateRevision: old.Revision(), LastJobId: old.NextJobID() - 1}
+	restore.StateTime = old.Now()
 	r.must(member, &logv1.Bootstrap{Incarnation: restoredIncarnation, JobIdsAbove: 1000, Rollback: &logv1.Rollback{Time: r.stamp(), Restore: restore}})
 	r.ms += 1000
 	r.check()
@@ -355,7 +356,6 @@ func TestARefusedAdoptionChangesNothing(t *testing.T) {
 		"another job's id":    func(r *rig, c *logv1.AdoptAttempt) { c.Job.Id = r.submit(bob, batchSpec()) },
 		"a bad array element": func(_ *rig, c *logv1.AdoptAttempt) { c.Job.Status.ArrayJobId = 1 },
 		"this incarnation":    func(_ *rig, c *logv1.AdoptAttempt) { c.Fence.Incarnation = restoredIncarnation },
-		"a settled restore":   func(r *rig, _ *logv1.AdoptAttempt) { r.finishRestore(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newTwoHistories(t)

@@ -131,6 +131,9 @@ func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 	if job.Status.Held == 0 && job.Status.NotBefore == nil {
 		return nil
 	}
+	if refusal := m.checkNotAwaitingAdoption(job); refusal != nil {
+		return refusal
+	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.Held, s.Sentence = 0, ""
 		s.NotBefore, s.LaunchFailures, s.StalledRestarts, s.EligibleTime = nil, 0, 0, m.now()

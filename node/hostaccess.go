@@ -3,9 +3,11 @@ package node
 import (
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/ops/nss"
@@ -26,6 +28,8 @@ type hostAccess struct {
 	path    string
 	log     *slog.Logger
 	current atomic.Pointer[apiv1.HostAccess]
+	// asOf is when the controllers sent current, by their clock. The file has it as its modification time.
+	asOf atomic.Pointer[time.Time]
 }
 
 func loadHostAccess(dir string, log *slog.Logger) *hostAccess {
@@ -34,24 +38,37 @@ func loadHostAccess(dir string, log *slog.Logger) *hostAccess {
 	if protofile.Read(h.path, saved) == nil { // otherwise the first Sync brings it
 		h.current.Store(saved)
 	}
+	asOf := time.Now()
+	if info, err := os.Stat(h.path); err == nil {
+		asOf = info.ModTime()
+	}
+	h.asOf.Store(&asOf)
 	return h
 }
 
 func (h *hostAccess) version() uint64 { return h.current.Load().GetVersion() }
 
 // update takes the rules from a Sync's response, if it has any. Agent.mu is held.
-func (h *hostAccess) update(access *apiv1.HostAccess) {
+func (h *hostAccess) update(access *apiv1.HostAccess, asOf time.Time) {
 	if access == nil || access.Version == h.version() {
 		return
 	}
+	h.asOf.Store(&asOf)
 	h.current.Store(access)
-	if err := protofile.Write(h.path, access); err != nil {
+	err := protofile.Write(h.path, access)
+	if err == nil {
+		err = os.Chtimes(h.path, asOf, asOf)
+	}
+	if err != nil {
 		h.log.Warn("cannot save which hosts are trusted or removed; a restarted agent would use the previous list until its first Sync", "err", err)
 	}
 }
 
 // HostAccess returns which hosts are trusted or removed; nil if the controllers have named none. The caller must not change it.
 func (a *Agent) HostAccess() *apiv1.HostAccess { return a.hostAccess.current.Load() }
+
+// HostAccessTime returns when the controllers sent the rules of HostAccess.
+func (a *Agent) HostAccessTime() time.Time { return *a.hostAccess.asOf.Load() }
 
 // JobHasNode reports whether this node knows the named node as one of a job's, in the latest attempt that was here.
 func (a *Agent) JobHasNode(job uint32, node string) bool {

@@ -2,7 +2,9 @@ package node
 
 import (
 	"log/slog"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -14,8 +16,12 @@ func TestARestartedAgentRemembersWhichHostsItBelieves(t *testing.T) {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	access := &apiv1.HostAccess{Version: 7, RequireTrust: true, RevokedHosts: []*apiv1.RevokedHost{{Name: "n2"}}}
 	first := loadHostAccess(dir, log)
-	first.update(access)
-	first.update(nil) // a response without news
+	sent := time.Unix(1_000_000, 0)
+	first.update(access, sent)
+	first.update(nil, time.Now()) // a response without news
+	if asOf := loadHostAccess(filepath.Dir(first.path), first.log).asOf.Load(); !asOf.Equal(sent) {
+		t.Errorf("after a restart the rules are of %v, want %v", asOf, sent)
+	}
 	if got := loadHostAccess(dir, log).current.Load(); !proto.Equal(got, access) {
 		t.Errorf("got %v, want %v", got, access)
 	}

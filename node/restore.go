@@ -21,7 +21,7 @@ import (
 )
 
 // After a restore the controllers ask every node what it runs and has run, and adopt the running work. Until they have settled the
-// restore, the agent ends nothing for being unknown and starts nothing that the restored state was launching. Then rollback.go applies.
+// restore, the agent ends nothing for being unknown and starts nothing that the restored state was launching. Then restore_late.go applies.
 
 // Bounds of an inventory; see docs/dev/constants.md.
 const (
@@ -46,6 +46,11 @@ type restoreState struct {
 	lastJobID uint32
 	// retell is set until the checkpoints of running attempts have been reported again.
 	retell bool
+	// incarnation is that of the last restore according to the orders.
+	incarnation uint64
+	// kept are the attempts that await adoption after the restore is settled, by job. They are ended at deadline.
+	kept     []attemptKey
+	deadline time.Time
 }
 
 // noteRestore notices a restore that the node had not seen, and reports whether there is one. a.mu is held.
@@ -54,12 +59,14 @@ func (a *Agent) noteRestore(before, now *logv1.Position) bool {
 		return false
 	}
 	a.log.Warn("the controllers' state was restored; reporting what this node runs and has run", "incarnation", now.RestoredIncarnation)
-	a.restore = restoreState{noticed: a.boot(), lastJobID: before.GetLastJobId(), retell: true}
+	a.keepForAdoption(nil)
+	a.restore = restoreState{incarnation: now.RestoredIncarnation, noticed: a.boot(), lastJobID: before.GetLastJobId(), retell: true}
 	return true
 }
 
 // followRestore takes in whether a restore is open, together with the orders of the same response. a.mu is held.
-func (a *Agent) followRestore(open *logv1.Restore) {
+func (a *Agent) followRestore(open *logv1.Restore, position *logv1.Position) {
+	a.restore.incarnation = position.GetRestoredIncarnation()
 	if open != nil && a.restore.open == nil {
 		a.restore.reported, a.restore.retell = 0, true
 		a.news.Notify()
@@ -100,10 +107,14 @@ func (a *Agent) ordersDuringRestore(desired []*nodev1.DesiredAttempt) []*nodev1.
 // inventoryIfDue returns the inventory for a Sync, or nil. a.mu is held.
 func (a *Agent) inventoryIfDue() *logv1.Inventory {
 	restore, now := a.restore.open, a.boot()
-	if restore == nil || (a.restore.reported != 0 && now-a.restore.reported < inventoryInterval) {
+	isWanted := restore != nil || len(a.restore.kept) > 0
+	if !isWanted || (a.restore.reported != 0 && now-a.restore.reported < inventoryInterval) {
 		return nil
 	}
 	a.restore.reported = now
+	if restore == nil {
+		return a.lateInventory()
+	}
 	log := runlog.At(a.cfg.Dir).Read()
 	inventory := &logv1.Inventory{
 		Incarnation: restore.Incarnation, KnownSince: log.Since, KnownSinceFirstJoin: log.FirstJoin,
@@ -198,7 +209,7 @@ func (a *Agent) describeLive(at *attempt, blobRoom *int) *logv1.LiveAttempt {
 			live.Steps = append(live.Steps, step)
 		}
 	}
-	if spec := order.GetJob().GetSpec(); order.GetNodeIndex() == 0 && live.Attempt.JobId > a.restore.open.LastJobId {
+	if spec := order.GetJob().GetSpec(); order.GetNodeIndex() == 0 && live.Attempt.JobId > a.restore.open.GetLastJobId() {
 		for _, hash := range []string{spec.GetScriptBlob(), spec.GetEnvironmentBlob()} {
 			if data, cached := a.blobs.Cache.Peek(hash); cached && len(data) <= min(maxBlobBytes, *blobRoom) {
 				live.Blobs, *blobRoom = append(live.Blobs, data), *blobRoom-len(data)

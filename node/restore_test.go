@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -125,7 +126,7 @@ func TestAfterARestoreANodeReportsAJobThatItHasForgottenAndDoesNotRunItAgain(t *
 	}
 }
 
-func TestUnknownWorkRunsOnUntilARestoreIsSettled(t *testing.T) {
+func TestUnknownWorkRunsOnAndIsReportedUntilTheWaitForAdoptionIsOver(t *testing.T) {
 	r := newRestorable(t)
 	l := r.begin(t.TempDir())
 	r.start(60, t.TempDir(), "#!/bin/sh\nsleep 600\n")
@@ -142,7 +143,18 @@ func TestUnknownWorkRunsOnUntilARestoreIsSettled(t *testing.T) {
 	if !slices.ContainsFunc(l.a.Status().Actual, func(a *nodev1.ActualAttempt) bool { return a.JobId == 60 && a.State == running }) {
 		t.Fatal("the job was ended before it could be adopted")
 	}
-	r.update(func() { r.open = nil })
+	r.update(func() { r.open, r.inventory = nil, nil })
+	r.eventually("the node reports the job after the restore is settled", func() bool {
+		return r.reaped(60) || (len(r.inventory.GetLive()) == 1 && r.inventory.KnownSince == nil)
+	})
+	l.a.mu.Lock()
+	kept := len(l.a.restore.kept)
+	l.a.restore.deadline = time.Now()
+	l.a.mu.Unlock()
+	if kept != 1 {
+		t.Fatal("the job was ended when the restore was settled")
+	}
+	l.a.work.Notify()
 	r.eventually("the job that was not adopted is ended", func() bool { return r.reaped(60) })
 }
 

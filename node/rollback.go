@@ -20,7 +20,7 @@ import (
 // When the controllers find that their state went back in time, they begin a new incarnation. Work of an earlier incarnation that
 // the complete set of orders does not name was placed in the lost part of the history: the controllers count its devices as free and
 // nobody can cancel it. The agent ends such work, and admits nothing new until it is gone. The rule needs no memory, so it also holds
-// across a restart of the agent.
+// across a restart of the agent. After a restore such work may still be adopted; see restore_late.go.
 
 const (
 	ownerHistory = "history"
@@ -93,11 +93,14 @@ func (a *Agent) orders() []*nodev1.DesiredAttempt {
 	}
 	var orders []*nodev1.DesiredAttempt
 	var lost []uint32
+	var kept []attemptKey
 	for key, at := range a.attempts {
 		if !a.isBeforeRollback(key) || at.record.GetReaped() || a.ofEarlierBoot(at) {
 			continue
 		}
 		switch order := ordered[key]; {
+		case order == nil && a.mayBeAdoptedLate(key, at):
+			kept = append(kept, key)
 		case order == nil:
 			orders = append(orders, at.endOrder())
 			lost = append(lost, key.job)
@@ -110,12 +113,14 @@ func (a *Agent) orders() []*nodev1.DesiredAttempt {
 		at := a.attempts[key]
 		switch {
 		case at == nil && len(lost) > 0: // its devices may still be in use
+		case at == nil && len(kept) > 0 && order.GetWant() != nodev1.WorkState_WORK_STATE_ENDED:
 		case at != nil && a.isBeforeRollback(key):
 			orders = append(orders, at.withLostStepsEnded(order))
 		default:
 			orders = append(orders, order)
 		}
 	}
+	a.keepForAdoption(kept)
 	a.reportRollback(lost)
 	return orders
 }

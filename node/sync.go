@@ -170,12 +170,12 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 		return false
 	}
 	c.seen = revision
-	a.hostAccess.update(res.GetHostAccess())
+	a.hostAccess.update(res.GetHostAccess(), res.GetControllerTime().AsTime())
 	if a.imageHolds != nil {
 		a.imageHolds.Release(res.GetEndedImageJobs())
 	}
 	if !wasOvertaken(res) {
-		a.followRestore(res.GetRestore())
+		a.followRestore(res.GetRestore(), res.GetPosition())
 		a.health.retest.SetWanted(res.GetTestWanted())
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended
 			a.health.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())

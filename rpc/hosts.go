@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
+	"time"
 
 	"connectrpc.com/connect/v2"
 
@@ -25,6 +26,8 @@ type Credential struct {
 	Role Role
 	// Key is the certificate's KeyFingerprint.
 	Key string
+	// NotBefore is the certificate's.
+	NotBefore time.Time
 }
 
 // CredentialOf returns the credential for a certificate that has been verified.
@@ -33,7 +36,7 @@ func CredentialOf(cert *x509.Certificate) (Credential, error) {
 	if err != nil {
 		return Credential{}, err
 	}
-	return Credential{Name: name, Role: role, Key: KeyFingerprint(cert)}, nil
+	return Credential{Name: name, Role: role, Key: KeyFingerprint(cert), NotBefore: cert.NotBefore}, nil
 }
 
 // KeyFingerprint returns the SHA-256 of a certificate's public key in lower-case hexadecimal. It identifies a host across renewals.

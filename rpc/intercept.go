@@ -143,7 +143,8 @@ func (g *Guard) authenticate(ctx context.Context, procedure string) (*apiv1.Prin
 			if role == RoleController {
 				kind = member
 			}
-			credential := Credential{Name: name, Role: role, Key: KeyFingerprint(info.TLS().PeerCertificates[0])}
+			cert := info.TLS().PeerCertificates[0]
+			credential := Credential{Name: name, Role: role, Key: KeyFingerprint(cert), NotBefore: cert.NotBefore}
 			return &apiv1.Principal{Kind: kind, Name: name}, credential, nil
 		}
 	}

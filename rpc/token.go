@@ -146,7 +146,7 @@ func verifySignature(encoded string, roots *x509.CertPool, now time.Time) (*node
 	if err := checkUser(token.User); err != nil {
 		return nil, Credential{}, err
 	}
-	return token, Credential{Name: name, Role: role, Key: KeyFingerprint(cert)}, nil
+	return token, Credential{Name: name, Role: role, Key: KeyFingerprint(cert), NotBefore: cert.NotBefore}, nil
 }
 
 // checkUser refuses login names that would write over other columns, or control the terminal, where they are shown.

@@ -79,6 +79,7 @@ var rules = []rule{
 	{"proto/containerspec", []string{"proto/muster/api", "proto/imageref"}},
 	{"proto/advisory", []string{"proto/muster/api"}},
 	{"proto/jobmail", []string{"proto/muster/api"}},
+	{"proto/adoption", []string{"proto/muster/api", "proto/outage"}},
 	{"proto/outage", []string{"proto/muster/api"}},
 	{"proto/nodestatus", []string{"proto/muster", "proto/notation", "proto/outage"}},
 	{"proto/jobmemory", []string{"proto/muster/api"}},

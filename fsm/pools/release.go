@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/reserve"
+	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -18,6 +19,8 @@ const (
 	AlreadyReleased
 	// RestoreOpen: the state was restored, and the node may run jobs that it has not reported yet.
 	RestoreOpen
+	// AwaitsAdoption: the node runs jobs that a restore has lost, or has only just joined and may.
+	AwaitsAdoption
 	// Busy: the node runs a job, is a spare, is kept for a restart, or has not confirmed cleanup.
 	Busy
 	// Reserved: the node is in an advance reservation now or soon.
@@ -44,6 +47,8 @@ func (p *Pool) ReleaseObstacle(n *apiv1.Node, cause apiv1.PowerCause, book *rese
 		return AlreadyReleased
 	case restore != nil && restore.SettleTime == nil:
 		return RestoreOpen
+	case restore != nil && !mayFence && (adoption.Find(n) != nil || (isUnneeded && hasJustJoinedUnasked(n, now))):
+		return AwaitsAdoption
 	case len(n.Owners) > 0 && !mayFence:
 		return Busy
 	case !isUnusable && p.UpcomingReservation(n, book, now) != nil:
@@ -56,6 +61,13 @@ func (p *Pool) ReleaseObstacle(n *apiv1.Node, cause apiv1.PowerCause, book *rese
 		return ReplacementsExhausted
 	}
 	return NoObstacle
+}
+
+// firstReportTime is ample for a machine to report its work after its join, which takes two Syncs.
+const firstReportTime = time.Minute
+
+func hasJustJoinedUnasked(n *apiv1.Node, now time.Time) bool {
+	return n.Power.State == Up && n.Power.Request == 0 && now.Before(n.Power.Since.AsTime().Add(firstReportTime))
 }
 
 // isNeededForMinimum reports whether the minimum forbids a release. In a pool with more names than machines, the leader may release

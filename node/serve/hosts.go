@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect/v2"
 
@@ -13,10 +14,15 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
+// certificateBackdate is how long before its issue a certificate is valid. It mirrors pki.IssueTime, which the agent may not import.
+const certificateBackdate = 5 * time.Minute
+
 // HostDirectory is implemented by a Host that knows which other hosts are trusted or removed. Without it every host is believed.
 type HostDirectory interface {
 	// HostAccess returns the rules, with their lists sorted by name; nil if there are none.
 	HostAccess() *apiv1.HostAccess
+	// HostAccessTime returns when the controllers sent the rules.
+	HostAccessTime() time.Time
 	// JobHasNode reports whether the named node is one of a job's.
 	JobHasNode(job uint32, node string) bool
 }
@@ -39,11 +45,18 @@ func (r hostRules) CheckCredential(_ context.Context, credential rpc.Credential)
 	if !listed || revoked[i].AgentKey == credential.Key {
 		return nil
 	}
-	if credential.Role == rpc.RoleController && revoked[i].AgentKey != "" {
+	if credential.Role == rpc.RoleController && (revoked[i].AgentKey != "" || r.isNewerThanRules(credential)) {
 		return nil // controllers' keys are not listed, and the one that has the name now must be able to announce itself
 	}
 	return rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonHostRemoved, "host "+credential.Name, fmt.Sprintf(
 		"host %s was removed from the cluster and its certificate is revoked; to add it again, run `muster join` on it with a new token", credential.Name))
+}
+
+// isNewerThanRules reports whether a certificate was issued after the agent was told of the removals, as a restored controller's is.
+// A removed host cannot renew its own.
+func (r hostRules) isNewerThanRules(credential rpc.Credential) bool {
+	directory, ok := r.host.(HostDirectory)
+	return ok && credential.NotBefore.Add(certificateBackdate).After(directory.HostAccessTime())
 }
 
 func (r hostRules) isRevoked(ctx context.Context, certificate *x509.Certificate) bool {

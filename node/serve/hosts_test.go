@@ -29,6 +29,7 @@ type informedHost struct {
 }
 
 func (h informedHost) HostAccess() *apiv1.HostAccess { return h.access }
+func (h informedHost) HostAccessTime() time.Time     { return time.Now().Add(-time.Minute) }
 func (h informedHost) JobHasNode(job uint32, node string) bool {
 	return job == 1 && slices.Contains([]string{"n1", "n2"}, node)
 }
@@ -146,6 +147,23 @@ func TestRemovedHostsAreRefusedByOtherAgents(t *testing.T) {
 		peer := nodev1connect.NewPeerServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: transport}, url)))
 		if _, err := peer.Lease(t.Context(), &nodev1.LeaseRequest{}); rpc.Reason(err) != want {
 			t.Errorf("the agent of %s gets %v, want [%s]", host.Name(), err, want)
+		}
+	}
+}
+
+func TestARemovedNameIsAcceptedOnlyForAControllerWithACertificateFromAfterTheRemoval(t *testing.T) {
+	rules := hostRules{informedHost{&stand{}, &apiv1.HostAccess{RevokedHosts: []*apiv1.RevokedHost{{Name: "c1"}}}}}
+	fresh := newHostSite(t).issue("c1").Certificate.Leaf.NotBefore
+	if !pki.IssueTime(fresh).Equal(fresh.Add(certificateBackdate)) {
+		t.Fatal("certificateBackdate is not what pki uses")
+	}
+	for credential, want := range map[rpc.Credential]string{
+		{Name: "c1", Key: "k", Role: rpc.RoleController, NotBefore: fresh}:                 "",
+		{Name: "c1", Key: "k", Role: rpc.RoleController, NotBefore: fresh.Add(-time.Hour)}: rpc.ReasonHostRemoved,
+		{Name: "c1", Key: "k", Role: rpc.RoleNode, NotBefore: fresh}:                       rpc.ReasonHostRemoved,
+	} {
+		if err := rules.CheckCredential(t.Context(), credential); rpc.Reason(err) != want {
+			t.Errorf("%v gets %v, want [%s]", credential, err, want)
 		}
 	}
 }

@@ -27,6 +27,9 @@ func LifetimeOf(cert *x509.Certificate) time.Duration {
 	return validity
 }
 
+// IssueTime returns when the certificate with this NotBefore was issued, rounded down to a second.
+func IssueTime(notBefore time.Time) time.Time { return notBefore.Add(backdate) }
+
 // RenewalTime returns when a certificate is due. The jitter comes from the serial number, so all controllers agree.
 func RenewalTime(cert *x509.Certificate) time.Time {
 	jitter := float64(sha256.Sum256(cert.SerialNumber.Bytes())[0]) / 255

@@ -39,7 +39,10 @@ func (s *Server) certificateWarnings(view *fsm.View, now time.Time) []string {
 	}
 	rotation := fsm.Rotation(view)
 	if fsm.IsRotating(rotation) {
-		if began := rotation.PhaseTime.AsTime(); now.Sub(began) > stalledRotation {
+		if hasLostRotationKey(view) {
+			warnings = append(warnings, "the rotation of the CA cannot finish, because the restored state lacks the new CA's key: "+
+				"run `muster certs rotate-ca --abort`, and rotate again")
+		} else if began := rotation.PhaseTime.AsTime(); now.Sub(began) > stalledRotation {
 			warnings = append(warnings, "the rotation of the CA has waited since "+began.Format(time.RFC3339)+": `muster certs` names the hosts that lag")
 		}
 		return warnings

@@ -150,7 +150,7 @@ func (s jobService) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*
 	if view, err = s.viewWithJob(ctx, view, request.JobId); err != nil {
 		return nil, err
 	}
-	if err := s.awaitJobAdoption(view, request.JobId); err != nil {
+	if err := s.awaitJobAdoption(ctx, view, request.JobId); err != nil {
 		return nil, err
 	}
 	job := visibleJob(ctx, view, request.JobId)
@@ -191,7 +191,7 @@ func (s jobService) CreateStep(ctx context.Context, request *apiv1.CreateStepReq
 	if err != nil {
 		return nil, err
 	}
-	if err := s.awaitAttemptAdoption(s.replica.View(), request.JobId, request.Attempt); err != nil {
+	if err := s.awaitAttemptAdoption(ctx, s.replica.View(), request.JobId, request.Attempt); err != nil {
 		return nil, err
 	}
 	op := &logv1.CreateStep{JobId: request.JobId, Spec: proto.CloneOf(request.Spec), Attempt: request.Attempt}
@@ -259,7 +259,7 @@ func (s jobService) GetStep(ctx context.Context, request *apiv1.GetStepRequest) 
 	if view, err = s.viewWithJob(ctx, view, request.JobId); err != nil {
 		return nil, err
 	}
-	if err := s.awaitStepAdoption(view, request); err != nil {
+	if err := s.awaitStepAdoption(ctx, view, request); err != nil {
 		return nil, err
 	}
 	find := func(view *fsm.View) (*apiv1.Step, error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -43,14 +44,14 @@ func (s peerService) ReportInventory(ctx context.Context, request *peerv1.Report
 	return &peerv1.ReportInventoryResponse{}, nil
 }
 
-// passInventory gives the leader the inventory in a Sync, while a restore waits for it.
+// passInventory gives the leader the inventory in a Sync.
 func (s *Server) passInventory(ctx context.Context, view *fsm.View, sync *nodev1.SyncRequest) {
-	restore := fsm.OpenRestore(view)
+	restore := fsm.LastRestore(view)
 	if restore == nil {
 		return
 	}
 	request := &peerv1.ReportInventoryRequest{Node: sync.Node, Inventory: sync.Inventory}
-	if sync.Position == nil {
+	if sync.Position == nil && restore.SettleTime == nil {
 		request.Inventory = inventoryOfOldAgent(restore, sync.Actual)
 	}
 	if request.Inventory == nil {
@@ -86,35 +87,47 @@ func inventoryOfOldAgent(restore *logv1.Restore, actual []*nodev1.ActualAttempt)
 // The functions below tell an srun to ask again whose job or step may yet be adopted. A refusal would end it.
 
 // awaitJobAdoption refuses for now a question about a job that nodes may run though the state says otherwise.
-func (s *Server) awaitJobAdoption(view *fsm.View, id uint32) error {
-	restore := fsm.OpenRestore(view)
+func (s *Server) awaitJobAdoption(ctx context.Context, view *fsm.View, id uint32) error {
+	restore := fsm.LastRestore(view)
 	if restore == nil {
 		return nil
 	}
+	if restore.SettleTime != nil {
+		if s.mayBeAdoptedLate(ctx, view, id) {
+			return notAdoptedYet(id)
+		}
+		return nil
+	}
 	job := view.Job(id)
-	mayBeLost := job == nil && id > restore.LastJobId && id < view.Rollback().NextJobId
 	isRestored := job != nil && job.Status.SubmitTime.AsTime().Before(restore.Time.AsTime())
 	mayBeStale := isRestored && job.Status.State == apiv1.JobState_JOB_STATE_PENDING && time.Since(s.began) < adoptionGrace
-	if mayBeLost || mayBeStale {
+	if isLostJob(view, id) || mayBeStale {
 		return notAdoptedYet(id)
 	}
 	return nil
 }
 
 // awaitAttemptAdoption is awaitJobAdoption for a call from within an attempt.
-func (s *Server) awaitAttemptAdoption(view *fsm.View, job, attempt uint32) error {
-	if err := s.awaitJobAdoption(view, job); err != nil {
+func (s *Server) awaitAttemptAdoption(ctx context.Context, view *fsm.View, job, attempt uint32) error {
+	if err := s.awaitJobAdoption(ctx, view, job); err != nil {
 		return err
 	}
-	if fsm.OpenRestore(view) != nil && attempt != 0 && view.Job(job) != nil && view.Attempt(job, attempt).GetStartTime() == nil {
+	restore := fsm.LastRestore(view)
+	if restore == nil || attempt == 0 || view.Attempt(job, attempt).GetStartTime() != nil {
+		return nil
+	}
+	// The srun may be on a login host, and its job on nodes that have yet to be pointed to the controllers.
+	isInDoubt := isLostJob(view, job) || view.Job(job).GetStatus().GetRestoreHold() != apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED
+	expectsLateNodes := isInDoubt && time.Since(restore.SettleTime.AsTime()) < adoption.Wait
+	if expectsLateNodes || (restore.SettleTime == nil && view.Job(job) != nil) {
 		return notAdoptedYet(job)
 	}
 	return nil
 }
 
 // awaitStepAdoption is awaitJobAdoption for a question about a step.
-func (s *Server) awaitStepAdoption(view *fsm.View, request *apiv1.GetStepRequest) error {
-	if err := s.awaitAttemptAdoption(view, request.JobId, request.Attempt); err != nil || fsm.OpenRestore(view) == nil {
+func (s *Server) awaitStepAdoption(ctx context.Context, view *fsm.View, request *apiv1.GetStepRequest) error {
+	if err := s.awaitAttemptAdoption(ctx, view, request.JobId, request.Attempt); err != nil || fsm.OpenRestore(view) == nil {
 		return err
 	}
 	runs := view.Job(request.JobId).GetStatus().GetState() == apiv1.JobState_JOB_STATE_RUNNING

@@ -171,6 +171,8 @@ type Server struct {
 	// serving ends with Drain.
 	serving context.Context
 	drain   context.CancelFunc
+
+	lostJobQuestions lostJobQuestions
 }
 
 // New makes a server. Nothing runs until Run.

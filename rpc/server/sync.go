@@ -106,6 +106,9 @@ func (s agentService) Sync(ctx context.Context, request *nodev1.SyncRequest) (*n
 		}
 		return h.answer(view), nil
 	}
+	if len(h.endsOfLateWork(view)) > 0 {
+		return h.answer(view), nil
+	}
 	return h.wait(ctx)
 }
 
@@ -324,8 +327,8 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	settings := view.Settings()
 	if orders := h.ordersEndingLostWork(view); orders != nil {
 		response.Desired, response.Settings = orders, settings
-	} else if h.news(view) {
-		response.Desired = desired(view, h.request.Node, h.server.gangs)
+	} else if ends := h.endsOfLateWork(view); len(ends) > 0 || h.news(view) || h.confirmsEndOfLateWork(view) {
+		response.Desired = append(desired(view, h.request.Node, h.server.gangs), ends...)
 		response.Settings = settings
 	} else {
 		response.Unchanged = true

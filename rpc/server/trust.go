@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -38,6 +39,11 @@ func (s hostRules) CheckCredential(ctx context.Context, credential rpc.Credentia
 	view, err := s.view(ctx, nil)
 	if err != nil {
 		return err
+	}
+	if credential.Role == rpc.RoleNode && fsm.IsLostEnrolment(view, credential.Name, credential.Key, pki.IssueTime(credential.NotBefore)) {
+		if view, err = s.repeatLostEnrolment(ctx, credential); err != nil {
+			return err
+		}
 	}
 	refusal, _ = s.findRevocation(view, credential)
 	return rpc.FromDetail(refusal)

@@ -37,7 +37,7 @@ func (s waitService) WaitJob(ctx context.Context, request *apiv1.WaitJobRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.awaitJobAdoption(view, request.JobId); err != nil {
+	if err := s.awaitJobAdoption(ctx, view, request.JobId); err != nil {
 		return nil, err
 	}
 	for time.Now().Before(until) {

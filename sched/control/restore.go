@@ -68,17 +68,21 @@ func (i *inventories) clear() {
 	i.byNode = nil
 }
 
-// ReportInventory takes in what a node runs and has run. It is ignored unless a restore waits for it. Errors: ErrNotLeading.
+// ReportInventory takes in what a node runs and has run. Once the restore is settled, only what runs counts. Errors: ErrNotLeading.
 func (c *Control) ReportInventory(_ context.Context, request *peerv1.ReportInventoryRequest) error {
 	r, err := c.current()
 	if err != nil {
 		return err
 	}
 	v := c.cfg.Replica.View()
-	restore := fsm.OpenRestore(v)
-	if restore != nil && restore.Incarnation == request.GetInventory().GetIncarnation() && v.Node(request.Node) != nil {
-		r.history.inventories.put(request.Node, request.Inventory)
+	restore, inventory := fsm.LastRestore(v), request.GetInventory()
+	if restore == nil || restore.Incarnation != inventory.GetIncarnation() || v.Node(request.Node) == nil {
+		return nil
 	}
+	if restore.SettleTime != nil {
+		inventory = &logv1.Inventory{Incarnation: inventory.Incarnation, Live: inventory.Live}
+	}
+	r.history.inventories.put(request.Node, inventory)
 	return nil
 }
 
@@ -98,12 +102,19 @@ type refusedAdoption struct {
 	message string
 }
 
-// followRestore is the control loop of a restored cluster. It returns when the restore has left nothing to do or to show.
+// followRestore is the control loop of a restored cluster.
 func (r *reign) followRestore(ctx context.Context) error {
-	if fsm.LastRestore(r.cfg.Replica.View()) != nil {
-		r.settleRestore(ctx)
-		r.watchHeldJobs(ctx)
+	if fsm.LastRestore(r.cfg.Replica.View()) == nil {
+		return nil
 	}
+	r.settleRestore(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { r.watchHeldJobs(ctx) })
+	r.followLateNodes(ctx)
 	return nil
 }
 
@@ -161,11 +172,7 @@ func (s *settlement) withoutRecentRefusals(adoptions []*logv1.SettleRestore) []*
 
 // finish holds what may have run and closes the restore. If a command fails, the next round repeats it.
 func (s *settlement) finish(ctx context.Context, f *findings, notAdopted []*logv1.SettleRestore) {
-	var holds []*logv1.SettleRestore
-	for attempts := range slices.Chunk(f.startsToHold(), fsm.MaxHoldsPerCommand) {
-		holds = append(holds, &logv1.SettleRestore{Step: &logv1.SettleRestore_Hold{Hold: &logv1.HoldStarted{Attempts: attempts}}})
-	}
-	if !s.proposeAll(ctx, f.restore, holds) {
+	if !s.proposeAll(ctx, f.restore, holdSteps(f.startsToHold())) {
 		return
 	}
 	gap := f.describeGaps()
@@ -175,9 +182,17 @@ func (s *settlement) finish(ctx context.Context, f *findings, notAdopted []*logv
 	}
 	for _, step := range notAdopted {
 		id := step.GetAdopt().Job.Id
-		s.log.Error("work of a job could not be adopted after the restore, and its nodes end it", "job", id, "why", s.refused[id].message)
+		s.log.Error("work of a job is not adopted when the restore is settled", "job", id, "why", s.refused[id].message)
 	}
 	s.log.Info("every node has reported or is fenced; placement resumes", "nodes", len(f.reports), "gaps", gap)
+}
+
+func holdSteps(starts []*logv1.PastAttempt) []*logv1.SettleRestore {
+	var holds []*logv1.SettleRestore
+	for attempts := range slices.Chunk(starts, fsm.MaxHoldsPerCommand) {
+		holds = append(holds, &logv1.SettleRestore{Step: &logv1.SettleRestore_Hold{Hold: &logv1.HoldStarted{Attempts: attempts}}})
+	}
+	return holds
 }
 
 // proposeAll proposes steps side by side, waits until their outcome is visible, and reports whether all were accepted.
@@ -244,7 +259,7 @@ func describeHeldJobs(v *fsm.View) string {
 	return fmt.Sprintf("jobs that may have run before the restore are held (%d); see `muster cluster held`", held)
 }
 
-// watchHeldJobs keeps that alarm until no job is held: only an open restore holds jobs.
+// watchHeldJobs keeps that alarm until no job is held. A job that a late node runs is in the alarm of followLateNodes.
 func (r *reign) watchHeldJobs(ctx context.Context) {
 	for {
 		v, began := r.cfg.Replica.View(), time.Now()

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/proto/adoption"
 )
 
 // Outcome is the result of a restore or recovery.
@@ -64,11 +65,27 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 		slices.Sort(replaced)
 		fmt.Fprintf(w, "Replaced:   controllers %s, whose state is refused from now on\n", strings.Join(replaced, ", "))
 	}
+	writeLateNodes(w, state)
 	if fsm.HasLiveTokens(state) {
 		fmt.Fprintln(w, "Tokens:     suspended, because revocations may be lost; repeat those, then run `muster token reinstate --all`")
 	}
 	if RaisesLevel(state) {
 		fmt.Fprintf(w, "Level:      raised from %d to %d; controllers of an earlier release cannot join\n", state.Level(), level.Restores)
+	}
+}
+
+// writeLateNodes says what becomes of the nodes and machines that the state does not know.
+func writeLateNodes(w io.Writer, state *fsm.View) {
+	settings, minutes := state.Settings(), int(adoption.Wait.Minutes())
+	selfFence := time.Duration(settings.GetLeaseMs()+settings.GetFenceWindowMs()) * time.Millisecond
+	fmt.Fprintf(w, "Late nodes: nodes that joined after that entry are not told of a new address; set `controllers` in their agent.yaml and run\n"+
+		"            `muster host restart`. Their jobs are adopted then, but jobs with --requeue stop about %v after this controller\n"+
+		"            starts, and jobs that also run on other nodes after %d minutes\n", selfFence, minutes)
+	for _, pool := range state.Configuration().GetNodePools() {
+		if pool.GetPrograms() != nil {
+			fmt.Fprintf(w, "Pool:       %s requests no powered-down node for %d minutes, and then suspends those that have not reported;\n"+
+				"            `muster pools down NODES` ends the wait for nodes that run no job\n", pool.Name, minutes)
+		}
 	}
 }
 

@@ -232,16 +232,15 @@ func (s *setup) describeController(ctx context.Context, state *fsm.View) (*apiv1
 	return &apiv1.Member{Name: s.settings.Name, ApiAddress: api, RaftAddress: raft, Version: version.Version}, nil
 }
 
-// installCertificates keeps the certificates that the host has from the CA, so that an agent with running jobs is not disturbed.
+// installCertificates keeps the agent's certificate if it is from the CA, so that an agent with running jobs is not disturbed. The
+// controller's is always new: if the host's name was once removed, agents accept only a certificate from after that.
 func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
-	if !s.hasCertificateFrom(s.controller, ca) {
-		controller, err := s.issueIdentity(ca, pki.RoleController, s.certificateHosts())
-		if err != nil {
-			return err
-		}
-		if err := controller.Save(s.controller.TLSDir()); err != nil {
-			return err
-		}
+	controller, err := s.issueIdentity(ca, pki.RoleController, s.certificateHosts())
+	if err != nil {
+		return err
+	}
+	if err := controller.Save(s.controller.TLSDir()); err != nil {
+		return err
 	}
 	if err := ca.Save(s.controller.TLSDir()); err != nil {
 		return err
@@ -333,7 +332,7 @@ func (s *setup) reportSettling(ctx context.Context, api *client.Client) {
 		scheduler = cluster.GetScheduler()
 	}
 	if scheduler.GetPasses() > 0 {
-		s.say("Every node has reported, and jobs start again.")
+		s.say("Every known node has reported, and jobs start again.")
 	}
 	for _, alarm := range scheduler.GetAlarms() {
 		s.say("Warning: %s.", alarm)

@@ -1,0 +1,106 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/proto/adoption"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// A machine that was requested after the restored state belongs to a node that is not up here, and may run jobs. A site's programs
+// cannot list machines, and know them only by name. So such a name is neither requested nor suspended until its machine has had
+// adoption.Wait to report, or an operator decides.
+
+const lostMachineReason = "a machine may have started after the restored state; see `muster cluster status`"
+
+// LostMachineDeadline is when the machines that have not reported after a settled restore are suspended.
+func LostMachineDeadline(v *View) time.Time {
+	return LastRestore(v).GetSettleTime().AsTime().Add(adoption.Wait)
+}
+
+// MayHaveLostMachine reports whether a node of a programs pool has been powered down ever since the last restore was settled.
+func MayHaveLostMachine(v *View, n *apiv1.Node) bool {
+	settled := LastRestore(v).GetSettleTime()
+	if settled == nil || n.GetPower().GetState() != pools.Down || n.Power.Since.AsTime().After(settled.AsTime()) {
+		return false
+	}
+	return pools.Configured(v, n.Power.Pool).GetPrograms() != nil
+}
+
+// forgetTransitions powers down, without a call, the nodes of programs pools that the restored state has in a passing power state.
+// The names may have other machines by now.
+func (m *Machine) forgetTransitions(power apiv1.PowerState) {
+	for _, config := range m.s.Configuration().GetNodePools() {
+		if config.GetPrograms() == nil {
+			continue
+		}
+		names := pools.NameSet(config)
+		for _, n := range slices.Collect(m.s.PoolNodes(config.Name)) {
+			if n.Power.State == power && len(n.Owners) == 0 && names[n.Spec.Name] {
+				m.powerDown(n, config)
+			}
+		}
+	}
+}
+
+// settlePools runs when a restore is settled. It drains the names that may have a machine, so that no job requests them.
+func (m *Machine) settlePools() {
+	m.forgetTransitions(pools.Starting)
+	for _, config := range m.s.Configuration().GetNodePools() {
+		for _, n := range slices.Collect(m.s.PoolNodes(config.Name)) {
+			m.noteDueForRelease(n)
+			if MayHaveLostMachine(&m.s.View, n) && !n.Drain {
+				m.changeNode(n, func(n *apiv1.Node) {
+					n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, lostMachineReason, poolSubject(config.Name), m.now()
+				})
+			}
+		}
+	}
+}
+
+// isDrainedForLostMachine reports whether a node has the drain of settlePools.
+func isDrainedForLostMachine(n *apiv1.Node) bool {
+	return n.Power.State == pools.Down && n.Drain && n.ReasonBy == poolSubject(n.Power.Pool)
+}
+
+// maySuspendLostMachine reports whether a release stops the machine that a node may have from before the restore.
+func (m *Machine) maySuspendLostMachine(n *apiv1.Node, cause apiv1.PowerCause) bool {
+	v := &m.s.View
+	return MayHaveLostMachine(v, n) && (cause == causeOperator || !m.s.StateTime().Before(LostMachineDeadline(v)))
+}
+
+// isPoolHostFromBeforeRestore reports whether the record of a pool's node is still that of the restored state.
+func isPoolHostFromBeforeRestore(v *View, record *apiv1.Host) bool {
+	restore := LastRestore(v)
+	if restore == nil || record == nil || v.NodeByName(record.Name).GetPower() == nil {
+		return false
+	}
+	restored := restore.Time.AsTime()
+	return record.JoinTime.AsTime().Before(restored) && record.RemoveTime.AsTime().Before(restored)
+}
+
+// IsLostEnrolment reports whether a certificate shows that a pool's machine enrolled in the history that the last restore lost. The
+// record of its name then describes a predecessor. A revoked key gets no certificate, so no predecessor has one from that time.
+func IsLostEnrolment(v *View, name, key string, issued time.Time) bool {
+	record := HostRecord(v, name)
+	if !isPoolHostFromBeforeRestore(v, record) || record.AgentKey == key || isControllerName(v, name) {
+		return false
+	}
+	restore := LastRestore(v)
+	return !issued.Before(restore.StateTime.AsTime().Truncate(time.Second)) && issued.Before(restore.Time.AsTime())
+}
+
+// repeatLostEnrolment registers a pool's machine again. asked.JoinTime is when its certificate was issued.
+func (m *Machine) repeatLostEnrolment(asked *apiv1.Host) *logv1.Result {
+	if isSameHost(HostRecord(&m.s.View, asked.Name), asked) {
+		return &logv1.Result{}
+	}
+	if !IsLostEnrolment(&m.s.View, asked.Name, asked.AgentKey, asked.JoinTime.AsTime()) {
+		return refused(refuseRemovedHost(asked.Name))
+	}
+	m.putHost(m.newHostRecord(asked, false))
+	return &logv1.Result{}
+}
