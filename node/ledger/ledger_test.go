@@ -50,6 +50,13 @@ func (w *world) save(path string, step uint64, verdict apiv1.CheckpointVerdict, 
 	w.files[path] = &checkpoint.Found{Path: path, Step: step, Verdict: verdict, Manifest: hash, Last: time.Now()}
 }
 
+// change edits the file system while a scan may be running.
+func (w *world) change(edit func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	edit()
+}
+
 func (w *world) Scan(ctx context.Context, _ store.Request) ([]checkpoint.Found, error) {
 	w.mu.Lock()
 	w.looks++
@@ -271,7 +278,7 @@ func TestAFileSystemThatHangsDelaysTheEndByItsTimeOnly(t *testing.T) {
 		k := w.keeper()
 		a := attempt(1, true, nil)
 		k.Tend(ctx, a)
-		w.hangs = true
+		w.change(func() { w.hangs = true })
 		pass(31 * time.Second) // a look is under way
 		began := time.Now()
 		if !k.Last(ctx, a) || time.Since(began) != lastTimeout {
@@ -288,11 +295,11 @@ func TestAbsenceProvesARemovalOnlyBesideOthers(t *testing.T) {
 		w.save("/ckpt/b", 20, complete, "2")
 		pass(31 * time.Second)
 		mounted := w.files
-		w.files = map[string]*checkpoint.Found{} // not mounted for a while
+		w.change(func() { w.files = map[string]*checkpoint.Found{} }) // not mounted for a while
 		pass(time.Minute)
 		w.expect("a@10 b@20")
-		w.files = mounted
-		delete(w.files, "/ckpt/a")
+		delete(mounted, "/ckpt/a")
+		w.change(func() { w.files = mounted })
 		pass(time.Minute)
 		w.expect("a@10 b@20 -a")
 	})

@@ -79,6 +79,12 @@ func TestJoinThroughAFollower(t *testing.T) {
 	}
 }
 
+// longHoldMs is almost the longest hold, which is a third of the tests' lease.
+const longHoldMs = 990
+
+// wasHeldOut reports whether a Sync with longHoldMs has waited for the end of its hold.
+func wasHeldOut(began time.Time) bool { return time.Since(began) >= longHoldMs*time.Millisecond }
+
 func TestFirstSyncBringsEverythingAndTheLeaseFollowsAtOnce(t *testing.T) {
 	for i, name := range []string{"leader", "follower"} {
 		t.Run(name, func(t *testing.T) {
@@ -89,9 +95,12 @@ func TestFirstSyncBringsEverythingAndTheLeaseFollowsAtOnce(t *testing.T) {
 				t.Errorf("first: %v", first)
 			}
 			began := time.Now()
-			a.settle()
-			if took := time.Since(began); took > 500*time.Millisecond {
-				t.Errorf("the lease came after %s", took)
+			// On a busy machine the first answer already has the lease, and a further Sync is rightly held.
+			if a.granted == 0 {
+				a.send(a.request(longHoldMs))
+			}
+			if a.granted == 0 || wasHeldOut(began) {
+				t.Errorf("grant %d came after %s", a.granted, time.Since(began))
 			}
 			if second := a.send(a.request(10)); len(second.Members) != 0 {
 				t.Error("the controllers are told again although nothing changed")
@@ -156,7 +165,7 @@ func TestOlderSyncIsAnsweredEmptyAndNewerOneEndsTheHold(t *testing.T) {
 	c := newCluster(t, 1)
 	a := c.syncer("n1", c.members[0])
 	a.settle()
-	old := a.request(900)
+	old, began := a.request(longHoldMs), time.Now()
 	held := make(chan *nodev1.SyncResponse)
 	go func() {
 		answer, err := a.service.Sync(context.Background(), old)
@@ -175,16 +184,15 @@ func TestOlderSyncIsAnsweredEmptyAndNewerOneEndsTheHold(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	began := time.Now()
 	newer := a.request(200)
 	go a.service.Sync(context.Background(), newer)
-	if answer := <-held; !answer.Unchanged || time.Since(began) > 150*time.Millisecond {
+	if answer := <-held; !answer.Unchanged || wasHeldOut(began) {
 		t.Errorf("the older hold ended after %s with %v", time.Since(began), answer)
 	}
 	old.Holds = nil // it would bring everything if it counted
 	began = time.Now()
 	answer, err := a.service.Sync(t.Context(), old)
-	if err != nil || !answer.Unchanged || len(answer.Desired) != 0 || answer.Grant != nil || time.Since(began) > 150*time.Millisecond {
+	if err != nil || !answer.Unchanged || len(answer.Desired) != 0 || answer.Grant != nil || wasHeldOut(began) {
 		t.Errorf("an older Sync: %v, %v, after %s", answer, err, time.Since(began))
 	}
 }
@@ -199,11 +207,11 @@ func TestStrangersMustJoinAgain(t *testing.T) {
 		"unknown node": func(r *nodev1.SyncRequest) { r.Node = 99 },
 		"no instance":  func(r *nodev1.SyncRequest) { r.Instance = nil },
 	} {
-		request := a.request(500)
+		request := a.request(longHoldMs)
 		change(request)
 		began := time.Now()
 		answer, err := a.service.Sync(t.Context(), request)
-		if err != nil || !answer.Rejoin || len(answer.Desired) != 0 || answer.Grant != nil || time.Since(began) > 300*time.Millisecond {
+		if err != nil || !answer.Rejoin || len(answer.Desired) != 0 || answer.Grant != nil || wasHeldOut(began) {
 			t.Errorf("%s: %v, %v", name, answer, err)
 		}
 	}
@@ -377,8 +385,8 @@ func TestDrainingEndsHolds(t *testing.T) {
 	a.settle()
 	time.AfterFunc(50*time.Millisecond, c.members[0].server.Drain)
 	began := time.Now()
-	_, err := a.service.Sync(t.Context(), a.request(900))
-	if rpc.Reason(err) != rpc.ReasonShuttingDown || time.Since(began) > 500*time.Millisecond {
+	_, err := a.service.Sync(t.Context(), a.request(longHoldMs))
+	if rpc.Reason(err) != rpc.ReasonShuttingDown || wasHeldOut(began) {
 		t.Errorf("%v after %s", err, time.Since(began))
 	}
 }
