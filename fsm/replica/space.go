@@ -74,7 +74,10 @@ func (s *space) markFull(why string) {
 // check looks at the free space; called once in a while. When there is enough of it again the ballast is made anew and the
 // member takes commands again.
 func (s *space) check() {
-	free, err := s.free()
+	s.mu.Lock()
+	measure := s.free
+	s.mu.Unlock()
+	free, err := measure()
 	if err != nil {
 		s.log.Error("could not determine the free disk space", "err", err)
 		return

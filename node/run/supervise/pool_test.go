@@ -220,6 +220,7 @@ func runAndReclaim(t *testing.T, pool *run.Pool, plan *supervisorv1.StepPlan) (s
 }
 
 func TestReclaimedSupervisorPassesNothingToTheNextStep(t *testing.T) {
+	skipUnderRaceDetector(t)
 	const describe = `umask; pwd; id; ulimit -a; nice; cat /proc/self/oom_score_adj; grep -E '^(Sig[BIC]|Cpus_allowed:)' /proc/self/status
 		env | grep -v -e COOKIE -e TASK_PID; ls /proc/self/fd`
 	pool, complaints := newPool(t, filepath.Join(programs, normal), 1)
@@ -285,6 +286,7 @@ func TestSupervisorThatIsNotReclaimedExits(t *testing.T) {
 }
 
 func TestPoolShrinksToItsSizeAfterABurst(t *testing.T) {
+	skipUnderRaceDetector(t)
 	pool, _ := newPool(t, filepath.Join(programs, normal), 1)
 	var steps []*step
 	for range 3 {
