@@ -40,6 +40,7 @@ func Plan(ledger []*apiv1.Checkpoint, policy Policy) []*apiv1.RetentionDecision 
 			keepTogether(parts)
 		}
 	}
+	keepNested(saves, resumed)
 	decisions := make([]*apiv1.RetentionDecision, len(saves))
 	for i, s := range saves {
 		decisions[i] = &apiv1.RetentionDecision{Checkpoint: s.entry, Remove: s.kept == "", Message: cmp.Or(s.kept, s.replaced)}

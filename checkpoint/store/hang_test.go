@@ -38,9 +38,10 @@ func deadMount(t *testing.T, dir string) (revive func()) {
 	if _, err := syscall.Write(int(fuse.Fd()), append(answer, body...)); err != nil {
 		t.Fatal(err)
 	}
+	descriptor := int(fuse.Fd())
 	go func() { // takes requests and answers none
 		for {
-			if _, err := syscall.Read(int(fuse.Fd()), request); err != nil {
+			if _, err := syscall.Read(descriptor, request); err != nil {
 				return
 			}
 		}

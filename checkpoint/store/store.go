@@ -144,7 +144,7 @@ func Remove(ctx context.Context, r Request, entries []*apiv1.Checkpoint) error {
 		return removeReviewed(ctx, r, entries)
 	}
 	o := order{Verb: verbRemove, Declared: r.declared()}
-	for _, e := range entries {
+	for _, e := range checkpoint.InRemovalOrder(entries) {
 		path := filepath.Clean(e.GetPath())
 		if checkpoint.Holds(path, o.Declared) {
 			return fmt.Errorf("%s is not removed: it is, or contains, a --checkpoint-dir of the job; name a checkpoint inside it", path)

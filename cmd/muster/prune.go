@@ -138,6 +138,9 @@ func (a *app) pruneNamed(ctx context.Context, api *client.Client, of *chosen, na
 	if entry.Pinned {
 		return fmt.Errorf("%s is pinned: run `muster checkpoint unpin %d %s` first", entry.Path, of.job.Id, name)
 	}
+	if err := checkpoint.CheckNesting(of.ledger, entry, of.neededEntry()); err != nil {
+		return err
+	}
 	decision := &apiv1.RetentionDecision{Checkpoint: entry, Remove: true, Message: "named on the command line"}
 	if entry.OtherJobId != 0 {
 		decision.Remove = false
@@ -151,7 +154,22 @@ func (a *app) pruneNamed(ctx context.Context, api *client.Client, of *chosen, na
 			return err
 		}
 	}
-	return a.carryOutPrune(ctx, api, of, []*apiv1.RetentionDecision{decision}, dry)
+	decisions := []*apiv1.RetentionDecision{decision}
+	for _, part := range of.ledger {
+		if decision.Remove && part != entry && !part.Pruned && checkpoint.Within(part.Path, entry.Path) {
+			decisions = append(decisions, &apiv1.RetentionDecision{Checkpoint: part, Remove: true, Message: "it is part of " + entry.Path})
+		}
+	}
+	return a.carryOutPrune(ctx, api, of, decisions, dry)
+}
+
+// neededEntry returns the checkpoint that an unfinished job would resume from, or nil.
+func (c *chosen) neededEntry() *apiv1.Checkpoint {
+	candidates := checkpoint.Candidates(c.ledger, nil)
+	if ended(c.job) || len(candidates) == 0 {
+		return nil
+	}
+	return candidates[0]
 }
 
 func updateCheckpoint(ctx context.Context, api *client.Client, request *apiv1.UpdateCheckpointRequest) error {
@@ -162,8 +180,14 @@ func updateCheckpoint(ctx context.Context, api *client.Client, request *apiv1.Up
 
 // carryOutPrune removes checkpoints, first from the choice and then their files, and lists every decision.
 func (a *app) carryOutPrune(ctx context.Context, api *client.Client, of *chosen, decisions []*apiv1.RetentionDecision, dry bool) error {
+	var entries []*apiv1.Checkpoint
+	decisionOf := map[*apiv1.Checkpoint]*apiv1.RetentionDecision{}
 	for _, d := range decisions {
-		entry := d.Checkpoint
+		entries = append(entries, d.Checkpoint)
+		decisionOf[d.Checkpoint] = d
+	}
+	for _, entry := range checkpoint.InRemovalOrder(entries) {
+		d := decisionOf[entry]
 		if d.Remove && !dry {
 			err := updateCheckpoint(ctx, api, &apiv1.UpdateCheckpointRequest{
 				JobId: of.job.Id, Path: entry.Path, Change: &apiv1.UpdateCheckpointRequest_Pruned{Pruned: true}, Reason: "removed by muster checkpoint prune",
