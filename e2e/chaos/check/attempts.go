@@ -37,7 +37,7 @@ func checkOneAttempt(r history.Record) Result {
 			message := fmt.Sprintf("job %d: rank %d of attempt %d still ran on %s at %s, but attempt %d had started on %s at %s",
 				job.ID, e.Rank, e.Attempt, e.Node, clock(e.Time), newest.Attempt, newest.Node, clock(newest.Time))
 			if isExcused {
-				result.Exceptions = append(result.Exceptions, message+" (the whole host was paused)")
+				result.Exceptions = append(result.Exceptions, message+" (the whole host was paused, and its power fence failed)")
 			} else {
 				result.Violations = append(result.Violations, message)
 			}
@@ -47,9 +47,10 @@ func checkOneAttempt(r history.Record) Result {
 }
 
 // wasPausedAcross reports whether an event comes from a host that has just woken from a pause during which the next attempt started.
+// Only a pause with a broken power fence counts: a working one must prevent the overlap.
 func wasPausedAcross(r history.Record, e history.Event, restart time.Time) bool {
 	return slices.ContainsFunc(r.Faults, func(f history.Fault) bool {
-		isPause := isOfKind(f, pauses) && slices.Contains(f.Hosts, e.Node)
+		isPause := f.Kind == lateWakeUp && slices.Contains(f.Hosts, e.Node)
 		return isPause && f.Start.Before(restart) && isActive(f, e.Time.Add(-wakeUpGrace), e.Time)
 	})
 }

@@ -166,9 +166,10 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{ExactlyOnce, "rank started twice", withEvent(event(2, 2, 1, "n3", history.Started, 0)), "and again on n3"},
 
 		{OneAttempt, "overlap", lateHeartbeat, "attempt 1 still ran on n1"},
-		{OneAttempt, "overlap on waking", both(lateHeartbeat, withFaults(fault(pauseHost, 104, 121, "n1"))), ""},
-		{OneAttempt, "overlap long after waking", both(lateHeartbeat, withFaults(fault(pauseHost, 104, 110, "n1"))), "still ran"},
-		{OneAttempt, "overlap while another host is paused", both(lateHeartbeat, withFaults(fault(pauseHost, 104, 121, "n3"))), "still ran"},
+		{OneAttempt, "overlap on waking", both(lateHeartbeat, withFaults(fault(lateWakeUp, 104, 121, "n1"))), ""},
+		{OneAttempt, "overlap despite a power fence", both(lateHeartbeat, withFaults(fault(pauseHost, 104, 121, "n1"))), "still ran"},
+		{OneAttempt, "overlap long after waking", both(lateHeartbeat, withFaults(fault(lateWakeUp, 104, 110, "n1"))), "still ran"},
+		{OneAttempt, "overlap while another host is paused", both(lateHeartbeat, withFaults(fault(lateWakeUp, 104, 121, "n3"))), "still ran"},
 
 		{NewestResume, "older checkpoint", olderResume, "had saved step 20"},
 		{NewestResume, "save of a cut-off node", both(olderResume, withFaults(fault("partition", 102, 130, "n1"), fault(upgrade, 10, 50))), "had saved"},
