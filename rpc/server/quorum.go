@@ -75,7 +75,9 @@ func (s *Server) missing(ctx context.Context) string {
 		}
 		voters++
 		if server.ID == s.replica.ID() {
+			mu.Lock()
 			answering++
+			mu.Unlock()
 			continue
 		}
 		group.Go(func() {
