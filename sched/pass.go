@@ -58,13 +58,15 @@ func newPass(v *View, now Time, limits Limits) *pass {
 		suspender: &suspender{inventory: &v.inventory, ledger: ledger, timeline: timeline, fitter: fitter, quotas: quotas,
 			victims: victims, starter: starter, decisions: decisions},
 		restarter: &restarter{now: now, waiting: sortedByPosition(v.keeping), inventory: &v.inventory, loose: &v.loose, fitter: fitter,
-			starter: starter, provisioner: provider, backfill: backfill, preemptor: preemptor, explainer: explainer, decisions: decisions},
+			starter: starter, provisioner: provider, backfill: backfill, preemptor: preemptor, explainer: explainer, decisions: decisions,
+			quotas: restartQuotas{holds: quotas}},
 	}
 }
 
 // run makes the decisions of the pass.
 func (p *pass) run() *Decisions {
 	p.restorer.restore(p.limits.Policy)
+	p.restarter.secureQuotas()
 	p.restarter.restartPreemptors()
 	if !p.limits.OnlyKeepers {
 		p.decisions.Complete = p.walkQueue()

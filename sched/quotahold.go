@@ -107,12 +107,15 @@ func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) Reason {
 // charge counts a job that starts now against its quotas. The caller has checked them.
 func (h *quotaHolds) charge(q *query, partition string, use Use) {
 	for _, d := range h.table.drawsOf(q.class, partition) {
-		use.Units = d.units
-		d.charged.add(&use)
-		u := usage{q.place.id, q.endAt(h.now), use.concurrent(d.units)}
-		d.started = append(d.started, u)
-		d.addToHolds(&u, h.now)
+		h.chargeOne(q, d.quota, use.withUnits(d.units))
 	}
+}
+
+func (h *quotaHolds) chargeOne(q *query, to *quota, use Use) {
+	to.charged.add(&use)
+	u := usage{q.place.id, q.endAt(h.now), use.concurrent(use.Units)}
+	to.started = append(to.started, u)
+	to.addToHolds(&u, h.now)
 }
 
 // throttleReached reports whether this many further elements would reach the throttle of a class's array.
@@ -144,14 +147,21 @@ func (h *quotaHolds) holdForReservation(q *query, r *backfillReservation) {
 func (h *quotaHolds) holdForWaiter(q *query, short *shortfall) {
 	c := q.class
 	mayGetNodes := slices.ContainsFunc(c.shapes, func(s classShape) bool { return s.never.Code == None && !s.neverHasNodes })
-	if short.quota.hasMaxWaiters() || !mayGetNodes {
+	if mayGetNodes {
+		h.addWaiter(q, short, c.element > c.placed)
+	}
+}
+
+// addWaiter is holdForWaiter for a job that is known to be able to get nodes.
+func (h *quotaHolds) addWaiter(q *query, short *shortfall, laterElement bool) {
+	if short.quota.hasMaxWaiters() {
 		return
 	}
 	start, ever := h.earliestStartOn(q, short.draws, &short.need, h.now)
 	if !ever {
 		return
 	}
-	short.quota.waiters = append(short.quota.waiters, waiter{job: q.place.id, start: start, laterElement: c.element > c.placed})
+	short.quota.waiters = append(short.quota.waiters, waiter{job: q.place.id, start: start, laterElement: laterElement})
 	for _, d := range short.draws {
 		// Without a start time nothing is held of the job's other quotas: the hold might last for ever.
 		if start != Never || !h.hasCapacityAt(q, d, &short.need, start) {

@@ -27,13 +27,16 @@ type Keep struct {
 	Fault NodeID
 	// Until is when the nodes are released.
 	Until Time
+	// Counted is what Quota.Used still includes of that attempt, without licence units. It is zero once the attempt
+	// is cleaned up on all nodes.
+	Counted Use
 }
 
 func sameKeep(a, b *Keep) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Partition == b.Partition && a.Proven == b.Proven && a.Fault == b.Fault && a.Until == b.Until &&
+	return a.Partition == b.Partition && a.Proven == b.Proven && a.Fault == b.Fault && a.Until == b.Until && a.Counted == b.Counted &&
 		slices.Equal(a.Kept, b.Kept) && slices.Equal(a.Ending, b.Ending) &&
 		slices.EqualFunc(a.Groups, b.Groups, sameGroup) && slices.EqualFunc(a.Spares, b.Spares, sameGroup)
 }
@@ -52,8 +55,17 @@ type restarter struct {
 	preemptor *preemptor
 	explainer *explainer
 	decisions *Decisions
+	quotas    restartQuotas
 	// provisioner is nil if there are no cold nodes.
 	provisioner *provisioner
+}
+
+// secureQuotas runs before any job has its turn: like the kept nodes, a restarting job's share of its quotas goes to no
+// other job, whatever its priority.
+func (r *restarter) secureQuotas() {
+	for _, j := range r.waiting {
+		r.quotas.secureLastShare(j)
+	}
 }
 
 // restartPreemptors runs before the queue is walked, up to the last restarting job that has preempted others. Its turn
@@ -111,6 +123,13 @@ func (r *restarter) restart(q *query) Reason {
 	shares, gaps, cleaning := rep.sortOutSurvivors(keep)
 	rep.constrainBySurvivors(shares, gaps)
 	kept := len(shares) - len(gaps) + len(rep.spares)
+	if short := r.quotas.secure(q, keep.Groups, nil); short != nil { // Such a job takes, requests and preempts for no node.
+		needsLostNode := slices.ContainsFunc(gaps, func(i int) bool { return rep.isRequired(&shares[i]) })
+		if kept == 0 || needsLostNode {
+			return r.release(j)
+		}
+		return r.quotas.await(q, short, kept)
+	}
 	var lost []Group
 	for _, i := range gaps {
 		g, ok := rep.replace(&shares[i])
@@ -129,11 +148,17 @@ func (r *restarter) restart(q *query) Reason {
 	if len(lost) > 0 {
 		return r.awaitReplacements(q, rep, lost, kept)
 	}
+	if short := r.quotas.secure(q, shares, nil); short != nil { // A replacement may count for more than the lost node.
+		return r.quotas.await(q, short, kept)
+	}
 	unconfirmed := cleaning || (keep.Proven && len(keep.Ending) > 0)
 	if unconfirmed || max(j.deferred, j.RetryAt, j.BeginAt) > r.now {
 		return j.shownOr(Cleaning)
 	}
 	rep.refillSpares(shares)
+	for len(rep.spares) > 0 && r.quotas.secure(q, shares, rep.spares) != nil { // No restart waits for spares.
+		rep.spares = rep.spares[:len(rep.spares)-1]
+	}
 	placement := rep.placement(shares)
 	if q.within != nil {
 		placement.Window = q.within.Name

@@ -2,6 +2,7 @@ package control
 
 import (
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/tally"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
 )
@@ -16,6 +17,9 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 		return nil
 	}
 	k := &sched.Keep{Partition: j.Status.Partition, Until: millis(a.KeepUntil), Proven: !j.Spec.AutomaticRecovery}
+	if tally.Holds(j) {
+		k.Counted = useOf(tally.UseOf(a))
+	}
 	inPlace := map[uint32]bool{}
 	for _, g := range a.Placement.GetGroups() {
 		k.Groups = append(k.Groups, groupOf(g, nil))
