@@ -50,7 +50,7 @@ func compareTimes(a, b *apiv1.Checkpoint) int {
 }
 
 // Candidates returns the entries that an attempt may resume from, best first: complete ones by step, those of equal step by age, the
-// newest first, and weights alone after all full training states. Where the times of the saves contradict the steps, order.go decides.
+// newest first, and weights alone after all full training states. From feature level 8 the last save comes first; see order.go.
 // Torn, pruned and excluded ones are no candidates.
 // If the job accepts those of which nobody can tell whether they are complete,
 // they follow after all complete ones. The ledger is the job's, oldest entry first; o may be nil.

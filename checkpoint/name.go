@@ -19,6 +19,12 @@ var (
 	epochLabel = regexp.MustCompile(`(?i)(?:epoch|(?:^|[^a-z])ep)[-_=]?$`)
 	// counterLabel is a word that says that the number after it counts training.
 	counterLabel = regexp.MustCompile(`(?i)(?:step|iter|iteration|epoch|update|(?:^|[^a-z])ep)s?[-_=]?\d`)
+	// copyWord marks a checkpoint that is derived from another one, or that training begins with.
+	copyWord = regexp.MustCompile(`(?i)(?:^|[^a-z])(?:best|ema|export|backup|copy|init|initial|pretrained)(?:[^a-z]|$)`)
+	// thousands is a step that goes on after a separator, as in step2_400. Ranks are rarely that high.
+	thousands = regexp.MustCompile(stepMark + `[_,][1-9]\d\d(?:\D|$)`)
+	// plainCounter is the name of a file that has no word for what its number counts.
+	plainCounter = regexp.MustCompile(`^(?:model[-_])?\d+\.pth?$`)
 )
 
 // progress is how far training had come at a save.
@@ -37,7 +43,7 @@ func (p progress) compare(q progress) int {
 type reading struct {
 	progress
 	hasEpoch bool
-	// family is the path without its numbers. Unlike a series, it does not depend on which number is the step.
+	// family is the path without the numbers from the epoch or step onwards. Numbers before them name a run or a phase.
 	family string
 	// counters are the whole numbers from left to right, without measurements.
 	counters []uint64
@@ -49,13 +55,16 @@ type reading struct {
 func readNumbers(p string, step uint64) reading {
 	p = maskMeasurements(p)
 	r := reading{progress: progress{step: step}}
-	var family strings.Builder
-	end := 0
+	first, end := len(p), 0 // first is where the counters begin
+	isLabelled := false
 	for _, at := range quantity.FindAllStringSubmatchIndex(p, -1) {
 		before, whole, fraction, unit := p[end:at[0]], submatch(p, at, 1), submatch(p, at, 2), submatch(p, at, 3)
 		end = max(at[3], at[5], at[7])
-		family.WriteString(before + stepMark)
 		number, err := strconv.ParseUint(whole, 10, 64)
+		isEpoch := epochLabel.MatchString(before)
+		if !isLabelled && (isEpoch || number == step) {
+			first, isLabelled = at[0], counterLabel.MatchString(before+whole)
+		}
 		if err != nil || (fraction != "" && unit == "") {
 			continue
 		}
@@ -64,13 +73,32 @@ func readNumbers(p string, step uint64) reading {
 		if number == step {
 			r.step, r.hasStep = value, true
 		}
-		if epochLabel.MatchString(before) {
+		if isEpoch {
 			r.epoch, r.hasEpoch = value, true
 		}
 	}
-	r.family = family.String() + p[end:]
+	r.family = p[:first] + quantity.ReplaceAllStringFunc(p[first:], maskQuantity)
 	return r
 }
+
+func maskQuantity(match string) string {
+	if strings.HasSuffix(match, "_") {
+		return stepMark + "_"
+	}
+	return stepMark
+}
+
+func hasNumber(name string, number uint64) bool {
+	return slices.ContainsFunc(digits.FindAllString(name, -1), func(text string) bool {
+		n, err := strconv.ParseUint(text, 10, 64)
+		return err == nil && n == number
+	})
+}
+
+func countCopyWords(p string) int { return len(copyWord.FindAllStringIndex(p, -1)) }
+
+// IsPlainCounter reports whether a file's name is a number without a word such as "step": model_2400.pt, 0002400.pt.
+func IsPlainCounter(name string) bool { return plainCounter.MatchString(name) }
 
 func submatch(text string, at []int, group int) string {
 	if at[2*group] < 0 {
@@ -106,16 +134,19 @@ func isNamedFreely(c *apiv1.Checkpoint) bool {
 // hasCounterLabel reports whether the last name in a path calls a number a step or an epoch.
 func hasCounterLabel(p string) bool { return counterLabel.MatchString(path.Base(p)) }
 
-// countsWithinEpoch reports whether the series' step is an epoch, and a further number counts the saves of that epoch, as in
-// epoch_2_batch_300.pt. Such series are not parts of one save. Parts are numbered by a word such as "rank", or by one digit.
-func (p position) countsWithinEpoch() bool {
+// countsWithinStep reports whether a further number counts the saves of what is read as one step, as in epoch_2_batch_300.pt, epoch1.5.pt
+// and step2_400.pt. Such series are not parts of one save. Parts are numbered by a word such as "rank", or by one digit.
+func (p position) countsWithinStep() bool {
 	name := path.Base(p.series)
+	if thousands.MatchString(name) {
+		return true
+	}
 	before, after, _ := strings.Cut(name, stepMark)
 	if !epochLabel.MatchString(before) {
 		return false
 	}
 	return slices.ContainsFunc(digits.FindAllStringIndex(after, -1), func(at []int) bool {
 		label := after[:at[0]]
-		return strings.Contains(label, "batch") || (at[1]-at[0] > 1 && !runLabel.MatchString(label))
+		return label == "." || strings.Contains(label, "batch") || (at[1]-at[0] > 1 && !runLabel.MatchString(label))
 	})
 }

@@ -2,14 +2,16 @@ package checkpoint
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Neither steps nor times alone order checkpoints. The number that is read as the step may restart, wrap or be no step at all, and copying
-// or touching an old checkpoint makes its files new. Where the two disagree, the rules in this file decide.
+// The checkpoint that was saved last is the newest, unless there is evidence that it is not further in training: copying or touching an
+// old checkpoint makes its files new too. Numbers are such evidence only where they are values of one counter. supersedes decides within a
+// family, and isBehind between families.
 
 const (
 	// maxSlots bounds the numbers that are taken for slots which a job overwrites in turn: ckpt_0, ckpt_1, ckpt_0.
@@ -23,6 +25,42 @@ type dated struct {
 	reading
 	entry *apiv1.Checkpoint
 	saved time.Time
+	// place is the entry's place in the order by step.
+	place int
+	// copyWords counts the words such as "best" in the path.
+	copyWords int
+	// directory contains the checkpoint.
+	directory string
+	// hasStatedStep is set if the step comes from the contents or from a commit, and not from the name.
+	hasStatedStep bool
+}
+
+func newDated(c *apiv1.Checkpoint, place int) dated {
+	return dated{
+		reading: readNumbers(c.GetPath(), c.GetStep()), entry: c, saved: c.GetModifyTime().AsTime(), place: place,
+		copyWords: countCopyWords(c.GetPath()), directory: path.Dir(c.GetPath()),
+		hasStatedStep: c.GetStep() > 0 && !hasNumber(path.Base(c.GetPath()), c.GetStep()),
+	}
+}
+
+// family has the saves whose paths differ only in the values of their counters.
+type family struct {
+	// ranked are the saves that are not merged yet, best first.
+	ranked []dated
+	// began is the time of the first save.
+	began time.Time
+	steps map[progress]bool
+}
+
+func newFamily(byStep []dated) *family {
+	f := &family{ranked: rankFamily(byStep), began: byStep[0].saved, steps: map[progress]bool{}}
+	for _, d := range byStep {
+		f.steps[d.progress] = true
+		if d.saved.Before(f.began) {
+			f.began = d.saved
+		}
+	}
+	return f
 }
 
 func hasOrigin(c *apiv1.Checkpoint) bool {
@@ -45,28 +83,25 @@ func reconcileWithTimes(byStep []*apiv1.Checkpoint) []*apiv1.Checkpoint {
 
 // reorder is reconcileWithTimes for entries of the same contents.
 func reorder(byStep []*apiv1.Checkpoint) []*apiv1.Checkpoint {
-	if stepsRiseWithTime(byStep) {
+	if len(byStep) < 2 {
 		return byStep
 	}
-	var families [][]dated
-	places := map[string]int{}
-	for _, c := range byStep {
-		d := dated{reading: readNumbers(c.GetPath(), c.GetStep()), entry: c, saved: c.GetModifyTime().AsTime()}
-		if _, known := places[d.family]; !known {
-			places[d.family] = len(families)
-			families = append(families, nil)
+	mayLeadAsCopy := byStep[0].GetStep() == byStep[1].GetStep() && countCopyWords(byStep[0].GetPath()) > 0
+	if stepsRiseWithTime(byStep) && !mayLeadAsCopy {
+		return byStep
+	}
+	var names []string
+	members := map[string][]dated{}
+	for i, c := range byStep {
+		d := newDated(c, i)
+		if members[d.family] == nil {
+			names = append(names, d.family)
 		}
-		families[places[d.family]] = append(families[places[d.family]], d)
+		members[d.family] = append(members[d.family], d)
 	}
-	stepsMislead := false
-	for i, family := range families {
-		families[i] = rankFamily(family)
-		stepsMislead = stepsMislead || !slices.IsSortedFunc(families[i], func(a, b dated) int {
-			return cmp.Compare(b.entry.GetStep(), a.entry.GetStep())
-		})
-	}
-	if !stepsMislead {
-		return byStep
+	families := make([]*family, len(names))
+	for i, name := range names {
+		families[i] = newFamily(members[name])
 	}
 	return mergeByTime(families)
 }
@@ -152,32 +187,52 @@ func wentOnFromLowerStep(saves []dated) bool {
 	return !slices.IsSortedFunc(saves, func(a, b dated) int { return cmp.Compare(a.entry.GetPath(), b.entry.GetPath()) })
 }
 
-// mergeByTime merges ranked families whose steps cannot be compared.
-func mergeByTime(families [][]dated) []*apiv1.Checkpoint {
+// mergeByTime merges ranked families. The next entry is always the latest of their best saves that is behind no earlier one.
+func mergeByTime(families []*family) []*apiv1.Checkpoint {
 	var merged []*apiv1.Checkpoint
 	for len(families) > 0 {
-		latest := 0
-		for i, family := range families {
-			if family[0].saved.After(families[latest][0].saved) {
-				latest = i
-			}
+		slices.SortFunc(families, func(f, g *family) int {
+			return cmp.Or(g.ranked[0].saved.Compare(f.ranked[0].saved), cmp.Compare(f.ranked[0].place, g.ranked[0].place))
+		})
+		next := 0
+		for slices.ContainsFunc(families[next+1:], families[next].isBehind) {
+			next++
 		}
-		merged = append(merged, families[latest][0].entry)
-		families[latest] = families[latest][1:]
-		if len(families[latest]) == 0 {
-			families = slices.Delete(families, latest, latest+1)
+		f := families[next]
+		merged = append(merged, f.ranked[0].entry)
+		f.ranked = f.ranked[1:]
+		if len(f.ranked) == 0 {
+			families = slices.Delete(families, next, next+1)
 		}
 	}
 	return merged
 }
 
-// isFurtherAtSameStep reports whether another number in its name puts a checkpoint after one of the same step, as in epoch_2_step_500
-// after epoch_1_step_500.
+// isBehind reports whether there is evidence that the family's best save is not further in training than that of another family, although
+// its files are newer.
+func (f *family) isBehind(other *family) bool {
+	later, earlier := f.ranked[0], other.ranked[0]
+	if later.copyWords != earlier.copyWords && later.step == earlier.step {
+		return later.copyWords > earlier.copyWords
+	}
+	if later.step >= earlier.step {
+		return false
+	}
+	isCopy := later.copyWords > earlier.copyWords
+	isSimultaneous := later.saved.Sub(earlier.saved) < minSaveGap
+	statesLowerStep := later.hasStatedStep && later.directory == earlier.directory
+	isOtherJobs := later.entry.GetOrigin() == originForeign && earlier.entry.GetOrigin() != originForeign
+	// The parts of a state are saved in turns. The phases of a run follow one another.
+	isLatePart := later.step > 0 && later.epoch <= earlier.epoch && other.steps[later.progress] && f.began.Before(earlier.saved)
+	return isCopy || isSimultaneous || statesLowerStep || isOtherJobs || isLatePart
+}
+
+// isFurtherAtSameStep reports whether a checkpoint that ranks above one of the same step is further in training: its step is unknown, or
+// another number in its name has moved on, as in epoch_2_step_500 after epoch_1_step_500.
 func isFurtherAtSameStep(c, earlier *apiv1.Checkpoint) bool {
 	if !hasOrigin(c) {
 		return false
 	}
 	a, b := readNumbers(c.GetPath(), c.GetStep()), readNumbers(earlier.GetPath(), earlier.GetStep())
-	isLaterInEpoch := a.hasEpoch && a.epoch == c.GetStep() && slices.Compare(a.counters, b.counters) > 0
-	return a.family == b.family && (a.compare(b.progress) > 0 || isLaterInEpoch)
+	return c.GetStep() == 0 || (a.family == b.family && maskMeasurements(c.GetPath()) != maskMeasurements(earlier.GetPath()))
 }

@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -29,6 +30,9 @@ func Plan(ledger []*apiv1.Checkpoint, policy Policy) []*apiv1.RetentionDecision 
 		s.kept = s.protection(policy)
 		if s.kept == "" && len(resumed) > 0 && s.entry == resumed[0] {
 			s.kept = "the job would resume from it"
+		}
+		if s.kept == "" && len(resumed) > 0 {
+			s.kept = doubtAbout(s.entry, resumed[0])
 		}
 	}
 	for _, steps := range stepsByRun(saves) {
@@ -130,6 +134,22 @@ func (s *save) protection(policy Policy) string {
 		return policy.Hold[c.GetPath()]
 	case policy.Keep == 0:
 		return "--checkpoint-keep is not set"
+	}
+	return ""
+}
+
+// doubtAbout returns why an entry stays although its step may be low; "" if there is no doubt. resumed is the job's resume point.
+func doubtAbout(c, resumed *apiv1.Checkpoint) string {
+	if !hasOrigin(resumed) {
+		return ""
+	}
+	isSavedLater := resumed.GetModifyTime() != nil && c.GetModifyTime().AsTime().After(resumed.GetModifyTime().AsTime())
+	isRound := c.GetStep()%10 == 0
+	switch {
+	case isSavedLater && compareContents(c, resumed) >= 0:
+		return "it was saved after the checkpoint that the job would resume from"
+	case !isRound && isNamedFreely(c) && IsPlainCounter(path.Base(c.GetPath())):
+		return "its number may be a seed; put \"step\" before it"
 	}
 	return ""
 }

@@ -196,6 +196,9 @@ func (l *look) add(c *candidate) {
 
 // keep returns what was found to the caller, unless it is none of the job's.
 func (l *look) keep(f checkpoint.Found) {
+	if l.isMistakenCounter(f) {
+		return
+	}
 	if l.expected(f.Format) && len(l.found) < maxFound && (l.o.Since.IsZero() || f.Unread || !f.Last.Before(l.o.Since)) {
 		l.found = append(l.found, f)
 	}

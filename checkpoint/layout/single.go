@@ -27,11 +27,16 @@ var (
 
 // singles finds checkpoints that are one file each. Not every file is one: a model without a step is where training begins, or its result.
 func (l *look) singles(d *dir) {
+	counters := d.plainCounters()
 	for _, e := range d.entries {
 		if e.dir || !singleFile.MatchString(e.name) || strings.HasPrefix(e.name, ".") || e.link && l.alias(d, e) || d.fetched(e.name+".metadata") {
 			continue
 		}
-		if y := l.singleLayout(d, e.name); y != nil {
+		y := l.singleLayout(d, e.name)
+		if y == nil && mayCountSteps(e.name, counters) {
+			y = torchFile
+		}
+		if y != nil {
 			c := &candidate{look: l, path: path.Join(d.path, e.name), name: e.name, parent: d, layout: y}
 			if !l.again(c) {
 				l.add(c)

@@ -49,7 +49,8 @@ func (a *app) listCheckpoints(ctx context.Context, api *client.Client, job uint3
 		return a.printJSON(answer)
 	}
 	if len(answer.Checkpoints) == 0 {
-		fmt.Fprintf(a.errOut, "muster: job %d has no recorded checkpoints; see docs/user/checkpoints.md for how they are detected\n", job)
+		fmt.Fprintf(a.errOut, "muster: job %d has no recorded checkpoints; files count only below --checkpoint-dir, if saved since submission and "+
+			"named like ckpt_step100.pt or last.pt; see docs/user/checkpoints.md\n", job)
 		return nil
 	}
 	t := table{header: []string{"STEP", "STATE", "SIZE", "SAVED", "TOOK", "ATTEMPT", "FORMAT", "PATH"}, right: map[int]bool{0: true, 2: true, 4: true, 5: true}}

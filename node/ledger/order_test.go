@@ -37,3 +37,14 @@ func TestTheLastSaveIsReportedAmongTooManyOfHigherSteps(t *testing.T) {
 		}
 	})
 }
+
+func TestAJobThatStartsOverReportsTheCheckpointsItCannotUse(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		w.save("/ckpt/step_400", 400, unknown, "1")
+		w.keeper().Tend(ctx, attempt(2, false, nil))
+		pass(time.Minute)
+		if !strings.Contains(w.told(), "step_400@400") {
+			t.Errorf("told %q", w.told())
+		}
+	})
+}

@@ -135,6 +135,8 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 			better = append(better, c)
 		case c.GetVerdict() == unknown && untoldSteps[c.GetStep()]:
 			parts = append(parts, c) // without it, its step would seem to lack a part
+		case c.GetVerdict() == unknown && len(a.Order.GetResumeCandidates()) == 0:
+			parts = append(parts, c) // its reason tells the user why the job starts over
 		default:
 			b.know(c)
 		}
