@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -29,6 +30,9 @@ var ErrNotAdmitted = errors.New("the node was not admitted")
 
 // ErrRemoved is wrapped, beside ErrNotAdmitted, when the node's certificate is revoked.
 var ErrRemoved = errors.New("the agent stops")
+
+// errRedirected ends a call to a controller after an announcement has selected another.
+var errRedirected = errors.New("other controllers were announced")
 
 // Applicant describes the agent that joins.
 type Applicant struct {
@@ -81,7 +85,11 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 			req.Position = c.cfg.Members.Position()
 		}
 		req.RebootFailure = j.rebootFailure
-		res, err := c.callJoin(ctx, address, req)
+		res, err := c.callJoinUnlessRedirected(ctx, address, req)
+		if errors.Is(err, errRedirected) {
+			delay = joinRetryMin
+			continue
+		}
 		if res.GetReboot() {
 			j.followRebootOrder(res.GetEpoch())
 			if !wake.Sleep(ctx, wake.Jitter(delay)) {
@@ -128,8 +136,12 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 			return Admission{}, err
 		}
 		c.cfg.Members.Rotate()
-		if !wake.Sleep(ctx, wake.Jitter(delay)) {
+		select {
+		case <-ctx.Done():
 			return Admission{}, ctx.Err()
+		case <-c.cfg.Members.Redirected():
+			delay = joinRetryMin
+		case <-time.After(wake.Jitter(delay)):
 		}
 	}
 }
@@ -143,6 +155,26 @@ func (c *Client) checkNotSuperseded(address string, res *nodev1.JoinResponse) er
 	return err
 }
 
+// callJoinUnlessRedirected is callJoin, but fails with errRedirected as soon as an announcement selects another controller.
+func (c *Client) callJoinUnlessRedirected(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		select {
+		case <-c.cfg.Members.Redirected():
+			cancel(errRedirected)
+		case <-ctx.Done():
+		}
+	})
+	res, err := c.callJoin(ctx, address, req)
+	if err != nil && errors.Is(context.Cause(ctx), errRedirected) {
+		return nil, errRedirected
+	}
+	return res, err
+}
+
 // callJoin calls one controller, directly and then, if that may help, through the relay.
 func (c *Client) callJoin(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	call := func(route Route) (*nodev1.JoinResponse, error) {
@@ -151,7 +183,7 @@ func (c *Client) callJoin(ctx context.Context, address string, req *nodev1.JoinR
 		return route.Join(ctx, address, req)
 	}
 	res, err := call(c.cfg.Direct)
-	if c.relayMayHelp(err) {
+	if ctx.Err() == nil && c.relayMayHelp(err) {
 		return call(c.cfg.Relay)
 	}
 	return res, err

@@ -35,8 +35,9 @@ func (l *syncLoop) seekGrantIfStarved(ctx context.Context, answered *call) {
 	}
 }
 
-// retryAtOnce follows the end of an outage. The peers no longer extend the fencing deadline, which may come before the back-off or
-// an unanswered Sync is over. Two controllers are asked, because one may still be down.
+// retryAtOnce follows the end of an outage, or an announcement of other addresses. The peers no longer extend the fencing
+// deadline, which may come before the back-off or an unanswered Sync is over. Two controllers are asked, because one
+// may still be down.
 func (l *syncLoop) retryAtOnce(ctx context.Context) {
 	l.failures = 0
 	l.sendNext(ctx)

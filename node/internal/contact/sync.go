@@ -123,6 +123,8 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 		case <-progress:
 		case <-hooks.OutageEnded:
 			l.retryAtOnce(ctx)
+		case <-c.cfg.Members.Redirected():
+			l.retryAtOnce(ctx)
 		case <-hooks.News:
 			l.want(l.newest.sentAt + batchDelay - l.cfg.Now())
 		case r := <-l.results:
@@ -278,6 +280,9 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.hooks.OutageEnded:
+			l.retryAtOnce(ctx)
+			return nil
+		case <-l.cfg.Members.Redirected():
 			l.retryAtOnce(ctx)
 			return nil
 		case <-backOff.C:

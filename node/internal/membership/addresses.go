@@ -14,11 +14,17 @@ func (m *Membership) SetAddresses(members []*apiv1.Member) {
 	m.setAddresses(members)
 }
 
-// Select returns the controller for Join and Sync. It stays the same until Rotate, or until it leaves the cluster.
+// Select returns the controller for Join and Sync. It stays the same until Rotate or an announcement, or until it leaves the cluster.
 func (m *Membership) Select() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.selectController()
+	select {
+	case <-m.redirected:
+	default:
+	}
+	m.called = m.selectController()
+	m.untried = without(m.untried, m.called)
+	return m.called
 }
 
 // InUse returns the controller that was selected last; empty if none was.
@@ -35,11 +41,13 @@ func (m *Membership) Standby() string {
 	return m.nextController()
 }
 
-// Rotate selects the next controller. It returns its address and the number of controllers.
+// Rotate selects the next controller, unless an announcement has just done so. It returns its address and the number of controllers.
 func (m *Membership) Rotate() (address string, count int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.inUse = m.nextController()
+	if !slices.Contains(m.untried, m.inUse) {
+		m.inUse = m.nextController()
+	}
 	return m.inUse, len(m.addresses)
 }
 
@@ -62,7 +70,7 @@ func (m *Membership) setAddresses(members []*apiv1.Member) {
 	}
 	if len(addresses) > 0 {
 		slices.Sort(addresses)
-		m.addresses = slices.Compact(addresses)
+		m.addresses, m.untried = slices.Compact(addresses), nil
 	}
 }
 
@@ -79,8 +87,8 @@ func (m *Membership) selectController() string {
 	return m.inUse
 }
 
-// rotationOrder lists the controllers from the selected one on. Half of the nodes go through the addresses backwards, so that the
-// nodes of a failed controller do not all turn to the same one.
+// rotationOrder lists the controllers from the selected one on, with the untried ones next. Half of the nodes go through the
+// addresses backwards, so that the nodes of a failed controller do not all turn to the same one.
 func (m *Membership) rotationOrder() []string {
 	if len(m.addresses) == 0 {
 		return nil
@@ -90,7 +98,7 @@ func (m *Membership) rotationOrder() []string {
 	if backwards := m.nameHash()/uint32(len(order))%2 == 1; backwards {
 		slices.Reverse(order[1:])
 	}
-	return order
+	return slices.Concat(order[:1], without(m.untried, m.inUse), without(order[1:], m.untried...))
 }
 
 func (m *Membership) nextController() string {

@@ -68,7 +68,7 @@ func Load(cfg Config) (*Membership, error) {
 		}
 	}
 	return &Membership{
-		cfg: cfg, dirty: wake.NewSignal(), saved: savedState{record: record, position: position},
+		cfg: cfg, dirty: wake.NewSignal(), redirected: wake.NewSignal(), saved: savedState{record: record, position: position},
 		record: record, position: position, addresses: addresses, foreign: map[string]bool{}, legacy: map[string]bool{},
 	}, nil
 }

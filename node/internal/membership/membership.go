@@ -35,6 +35,8 @@ type Membership struct {
 	cfg Config
 	// dirty wakes Run.
 	dirty wake.Signal
+	// redirected is notified by AddAddresses and cleared by Select, both under mu.
+	redirected wake.Signal
 	// saved.mu is taken before mu.
 	saved savedState
 
@@ -44,6 +46,10 @@ type Membership struct {
 	position  *logv1.Position
 	addresses []string
 	inUse     string
+	// called is what Select returned last.
+	called string
+	// untried are the announced addresses that Select has not returned since, in the order to try them. All are in addresses.
+	untried []string
 	// foreign are the addresses at which another cluster answered last.
 	foreign map[string]bool
 	// legacy are the addresses of controllers that would refuse a request with a position.

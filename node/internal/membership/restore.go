@@ -30,10 +30,36 @@ func (m *Membership) MarkSuperseded(address string, cause error) {
 	m.publishControllers()
 }
 
-// AddAddresses adds controllers to try, and selects one of those that are new.
-func (m *Membership) AddAddresses(addresses []string) {
+// AddAddresses takes in the addresses that a leader has announced. Each is tried before any other address, the new ones first. The
+// node is redirected if an address is new, or if it is not calling one of them. The other addresses are kept until a
+// controller lists the members, because the leader may have been deposed.
+func (m *Membership) AddAddresses(announced []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	known := slices.DeleteFunc(m.rotationOrder(), func(address string) bool { return !slices.Contains(announced, address) })
+	added := m.addUnknownAddresses(announced)
+	isCallingAnnounced := m.inUse == m.called && slices.Contains(known, m.inUse)
+	if len(added) == 0 && (len(known) == 0 || isCallingAnnounced) {
+		m.untried = without(known, m.inUse)
+		return
+	}
+	if len(added) > 0 {
+		m.cfg.Log.Info("a controller has announced new addresses", "controllers", added)
+		first := m.nameHash() % uint32(len(added)) // spreads the nodes
+		added = slices.Concat(added[first:], added[:first])
+	}
+	m.untried = slices.Concat(added, known)
+	m.inUse = m.untried[0]
+	m.publishControllers()
+	m.redirected.Notify()
+}
+
+// Redirected receives when an announcement has selected a controller that Select has not returned yet. A call to the previous one
+// is then not worth waiting for.
+func (m *Membership) Redirected() <-chan struct{} { return m.redirected }
+
+// addUnknownAddresses returns the addresses that it has added. m.mu is held.
+func (m *Membership) addUnknownAddresses(addresses []string) []string {
 	all := slices.Clone(m.addresses)
 	for _, address := range addresses {
 		_, _, err := net.SplitHostPort(address)
@@ -41,9 +67,11 @@ func (m *Membership) AddAddresses(addresses []string) {
 			all = append(all, address)
 		}
 	}
-	if added := all[len(m.addresses):]; len(added) > 0 {
-		m.cfg.Log.Info("a controller has announced new addresses", "controllers", added)
-		m.addresses, m.inUse = all, added[0]
-		m.publishControllers()
-	}
+	added := all[len(m.addresses):]
+	m.addresses = all
+	return added
+}
+
+func without(addresses []string, unwanted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return slices.Contains(unwanted, address) })
 }
