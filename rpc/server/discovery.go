@@ -214,7 +214,7 @@ func (c *silentCalls) takeTurn(addresses []string) []string {
 	return slices.Concat(addresses[first:], addresses[:first])[:maxSilentCalls]
 }
 
-// agentsToCall returns the addresses of all agents, or of the silent ones.
+// agentsToCall returns the addresses of all agents, or of the silent ones, and those of their lease keepers.
 func (s *Server) agentsToCall(view *fsm.View, all, alsoDown bool) []string {
 	silent := map[uint32]bool{}
 	for _, node := range s.control.Silent() {
@@ -226,11 +226,21 @@ func (s *Server) agentsToCall(view *fsm.View, all, alsoDown bool) []string {
 			continue // Another machine may have its last address by now.
 		}
 		isDown := n.State != apiv1.NodeState_NODE_STATE_UP
-		if address := n.Spec.GetAgentAddress(); address != "" && (all || silent[n.Number] || (alsoDown && isDown)) {
-			addresses = append(addresses, address)
+		if all || silent[n.Number] || (alsoDown && isDown) {
+			addresses = append(addresses, announcementAddresses(n)...)
 		}
 	}
 	return addresses
+}
+
+// announcementAddresses returns where a node takes announcements: at its agent, or at its lease keeper while the agent is away.
+// A node that is down and has no job has no keeper.
+func announcementAddresses(n *apiv1.Node) []string {
+	addresses := []string{n.Spec.GetAgentAddress()}
+	if n.State == apiv1.NodeState_NODE_STATE_UP || len(n.Owners) > 0 {
+		addresses = append(addresses, n.Spec.GetKeeperAddress())
+	}
+	return slices.DeleteFunc(addresses, func(address string) bool { return address == "" })
 }
 
 func (s *Server) announceTo(ctx context.Context, view *fsm.View, agents []string) {
