@@ -243,7 +243,9 @@ func (m *Machine) evictNode(n *apiv1.Node, reason string) *apiv1.Node {
 }
 
 // resumePoolNode withdraws an operator's release that waits, and lets a name be requested whose last machine was too small.
+// It also ends the wait for a machine after a restore.
 func (m *Machine) resumePoolNode(n *apiv1.Node) *apiv1.Node {
+	n = m.ruleOutLostMachine(n)
 	isWaiting := n.GetPower().GetReleaseWhenIdle() && n.Power.Cause == causeOperator
 	if !isWaiting && !n.GetPower().GetUndersized() {
 		return n

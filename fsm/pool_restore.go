@@ -30,6 +30,21 @@ func MayHaveLostMachine(v *View, n *apiv1.Node) bool {
 	return pools.Configured(v, n.Power.Pool).GetPrograms() != nil
 }
 
+// AwaitsMachineReport reports whether a node is powered down in a restore that is still open, so that it may have a lost machine
+// but cannot be suspended yet.
+func AwaitsMachineReport(v *View, n *apiv1.Node) bool {
+	return OpenRestore(v) != nil && n.GetPower().GetState() == pools.Down && pools.Configured(v, n.Power.Pool).GetPrograms() != nil
+}
+
+// ruleOutLostMachine takes an operator's word that a node has no machine. Only a restored state has such nodes, so the feature level
+// is that of restores.
+func (m *Machine) ruleOutLostMachine(n *apiv1.Node) *apiv1.Node {
+	if !MayHaveLostMachine(&m.s.View, n) {
+		return n
+	}
+	return m.changeNodePower(n, func(power *apiv1.NodePower) { power.Since = m.now() })
+}
+
 // forgetTransitions powers down, without a call, the nodes of programs pools that the restored state has in a passing power state.
 // The names may have other machines by now.
 func (m *Machine) forgetTransitions(power apiv1.PowerState) {

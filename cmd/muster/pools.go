@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
@@ -143,7 +144,7 @@ func (a *app) powerNodes(ctx context.Context, args []string, action apiv1.PowerA
 		return err
 	}
 	defer api.Close()
-	// The list only refines the output. PowerNodes reports a wrong name, and whatever else fails here.
+	// The lists only refine the output. PowerNodes reports a wrong name, and whatever else fails here.
 	before, _ := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
 	answer, err := api.Pools().PowerNodes(ctx, &apiv1.PowerNodesRequest{RequestId: client.NewRequestID(), Names: names, Action: action})
 	if err != nil {
@@ -154,9 +155,22 @@ func (a *app) powerNodes(ctx context.Context, args []string, action apiv1.PowerA
 			return err
 		}
 	} else {
-		a.printPowerChange(done, names, findUnchangedNodes(before.GetNodes(), action), answer.Refusals)
+		after, _ := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
+		untouched := withoutSuspendedAgain(before.GetNodes(), after.GetNodes())
+		a.printPowerChange(done, names, findUnchangedNodes(untouched, action), answer.Refusals)
 	}
 	return a.refused(answer.Refusals)
+}
+
+// withoutSuspendedAgain leaves out the powered-down nodes whose power state has changed since: after a restore they may have had a machine.
+func withoutSuspendedAgain(before, after []*apiv1.Node) []*apiv1.Node {
+	since := map[uint32]time.Time{}
+	for _, node := range after {
+		since[node.Number] = node.Power.GetSince().AsTime()
+	}
+	return slices.DeleteFunc(before, func(node *apiv1.Node) bool {
+		return node.Power.GetState() == apiv1.PowerState_POWER_STATE_DOWN && since[node.Number].After(node.Power.GetSince().AsTime())
+	})
 }
 
 // findUnchangedNodes returns, by power state, the names of the nodes that are already where an action would take them.

@@ -87,7 +87,8 @@ func newPowerChange(action apiv1.PowerAction) (*logv1.ChangePower, error) {
 	return nil, malformed("action", "the request does not say whether to power the nodes up or down")
 }
 
-// selectPoolNodes returns the numbers of the named nodes, without those that are already where the action would take them.
+// selectPoolNodes returns the numbers of the named nodes, without those that are already where the action would take them. After
+// a restore, a node that is powered down may still have a machine.
 func selectPoolNodes(view *fsm.View, request *apiv1.PowerNodesRequest) ([]uint32, error) {
 	wantsUp := request.Action == apiv1.PowerAction_POWER_ACTION_UP
 	var numbers []uint32
@@ -103,7 +104,13 @@ func selectPoolNodes(view *fsm.View, request *apiv1.PowerNodesRequest) ([]uint32
 				fmt.Sprintf("node %s belongs to no pool, so Muster cannot power it; add it to node_pools with `muster apply`", name))
 		}
 		isUp := node.Power.State == pools.Up || node.Power.State == pools.Starting
-		if isUp != wantsUp && !seen[name] {
+		if !wantsUp && fsm.AwaitsMachineReport(view, node) {
+			return nil, rpc.Refuse(connect.CodeFailedPrecondition, "RESTORE_OPEN", "node "+name,
+				fmt.Sprintf("node %s is not released before every node has reported after the restore or is fenced; see `muster cluster status`", name))
+		}
+		mayHaveMachine := isUp || fsm.MayHaveLostMachine(view, node)
+		needsChange := (wantsUp && !isUp) || (!wantsUp && mayHaveMachine)
+		if needsChange && !seen[name] {
 			numbers = append(numbers, node.Number)
 		}
 		seen[name] = true
