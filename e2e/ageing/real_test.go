@@ -61,6 +61,7 @@ func TestRealProcessesLevelOff(t *testing.T) {
 	length, pause := durationFromEnv(t, "DURATION", "30m"), durationFromEnv(t, "PAUSE", "0s")
 	configuration := filepath.Join(t.TempDir(), "configuration.json")
 	check(t, os.WriteFile(configuration, []byte(realConfiguration), 0o600))
+	t.Setenv("GOGC", "") // The slack of memory assumes the daemons' own setting of the collector.
 	c := cluster.Up(t, "--nodes", "2", "--gpus", "0", "--metrics", "--config", configuration, "--timing", "production", "--image-cache-size", "8M")
 	var status struct{ Processes []daemon }
 	check(t, json.Unmarshal([]byte(c.Dev("status", "--json")), &status))
