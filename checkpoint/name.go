@@ -20,7 +20,13 @@ var (
 	// counterLabel is a word that says that the number after it counts training.
 	counterLabel = regexp.MustCompile(`(?i)(?:step|iter|iteration|epoch|update|(?:^|[^a-z])ep)s?[-_=]?\d`)
 	// copyWord marks a checkpoint that is derived from another one, or that training begins with.
-	copyWord = regexp.MustCompile(`(?i)(?:^|[^a-z])(?:best|ema|export|backup|copy|init|initial|pretrained)(?:[^a-z]|$)`)
+	copyWord = regexp.MustCompile(`(?i)^(?:(?:best|export|backup|pretrained).*|ema|bak|copy|copies|init|initial)$`)
+	// pathWord is a word of a path, also within camel case.
+	pathWord = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]+`)
+	// stepLabel is a word that says that the number after it is the step.
+	stepLabel = regexp.MustCompile(`(?i)(?:step|iter|iteration|update)s?[-_=]?\d`)
+	// dateNumber is a date such as 20261226, perhaps followed by the time of day.
+	dateNumber = regexp.MustCompile(`^20[2-9]\d(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])(?:\d\d){0,3}$`)
 	// thousands is a step that goes on after a separator, as in step2_400. Ranks are rarely that high.
 	thousands = regexp.MustCompile(stepMark + `[_,][1-9]\d\d(?:\D|$)`)
 	// plainCounter is the name of a file that has no word for what its number counts.
@@ -95,7 +101,28 @@ func hasNumber(name string, number uint64) bool {
 	})
 }
 
-func countCopyWords(p string) int { return len(copyWord.FindAllStringIndex(p, -1)) }
+func countCopyWords(p string) int {
+	count := 0
+	for _, word := range pathWord.FindAllString(p, -1) {
+		if copyWord.MatchString(word) {
+			count++
+		}
+	}
+	return count
+}
+
+// comparableStep returns the step to compare with checkpoints of other names. A number without a label may be a date or a job id: it
+// yields to an epoch beside it, and a date alone says nothing.
+func (r reading) comparableStep(c *apiv1.Checkpoint) uint64 {
+	isUnlabelled := isNamedFreely(c) && r.hasStep && !stepLabel.MatchString(c.GetPath())
+	switch {
+	case isUnlabelled && r.hasEpoch:
+		return r.epoch
+	case isUnlabelled && dateNumber.MatchString(strconv.FormatUint(r.step, 10)):
+		return 0
+	}
+	return r.step
+}
 
 // IsPlainCounter reports whether a file's name is a number without a word such as "step": model_2400.pt, 0002400.pt.
 func IsPlainCounter(name string) bool { return plainCounter.MatchString(name) }

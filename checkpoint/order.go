@@ -86,7 +86,7 @@ func reorder(byStep []*apiv1.Checkpoint) []*apiv1.Checkpoint {
 	if len(byStep) < 2 {
 		return byStep
 	}
-	mayLeadAsCopy := byStep[0].GetStep() == byStep[1].GetStep() && countCopyWords(byStep[0].GetPath()) > 0
+	mayLeadAsCopy := countCopyWords(byStep[0].GetPath()) > 0
 	if stepsRiseWithTime(byStep) && !mayLeadAsCopy {
 		return byStep
 	}
@@ -212,10 +212,11 @@ func mergeByTime(families []*family) []*apiv1.Checkpoint {
 // its files are newer.
 func (f *family) isBehind(other *family) bool {
 	later, earlier := f.ranked[0], other.ranked[0]
-	if later.copyWords != earlier.copyWords && later.step == earlier.step {
+	laterStep, earlierStep := later.comparableStep(later.entry), earlier.comparableStep(earlier.entry)
+	if later.copyWords != earlier.copyWords && laterStep == earlierStep {
 		return later.copyWords > earlier.copyWords
 	}
-	if later.step >= earlier.step {
+	if laterStep >= earlierStep {
 		return false
 	}
 	isCopy := later.copyWords > earlier.copyWords

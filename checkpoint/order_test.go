@@ -94,3 +94,25 @@ func TestALaterEpochIsProgressWhateverItsStep(t *testing.T) {
 		}
 	}
 }
+
+func TestDatesAndSpellingsOfCopiesDoNotOutrankTheNewestSave(t *testing.T) {
+	for ledger, want := range map[string]string{
+		"ckpt_epoch6.pt@6 ckpt_best_20261226.pt@20261226":     "ckpt_epoch6.pt",
+		"ckpt_epoch6.pt@6 backup/ckpt_20261226.pt@20261226":   "ckpt_epoch6.pt",
+		"ckpt_20261226_epoch2.pt@20261226 last.pt@3000":       "last.pt",
+		"checkpoint_471166_epoch2.pt@471166 last.pt@3000":     "last.pt",
+		"ckpt_20261225.pt@20261225 ckpt_20261226.pt@20261226": "ckpt_20261226.pt",
+		"epoch2_step4000.pt@4000 last.pt@3000":                "epoch2_step4000.pt",
+		"ckpt_epoch6.pt@6 exported/ckpt_epoch2.pt@2":          "ckpt_epoch6.pt",
+		"ckpt_epoch6.pt@6 backups/ckpt_epoch2.pt@2":           "ckpt_epoch6.pt",
+		"checkpoint_6.pt@6 checkpointBest.pt@":                "checkpoint_6.pt",
+		"checkpoint_6.pt@6 bestmodel_checkpoint.pt@":          "checkpoint_6.pt",
+		"checkpoint_6.pt@6 checkpoint_2_bak.pt@2":             "checkpoint_6.pt",
+		"last.pt@ lastEMA.pt@":                                "last.pt",
+		"step900.pt@900 schema_last.pt@":                      "schema_last.pt",
+	} {
+		if got := namesOf(Candidates(savedInOrder(ledger), nil)[:1]); got != want {
+			t.Errorf("%s: resumes from %s, want %s", ledger, got, want)
+		}
+	}
+}
