@@ -75,6 +75,9 @@ func (a *app) events(ctx context.Context, filter *apiv1.JobFilter, after *apiv1.
 	}
 	for {
 		after, err = a.watchOnce(ctx, c, filter, after)
+		if isTokenRefused(err) {
+			err = confirmRefusedToken(ctx, c)
+		}
 		if ctx.Err() != nil {
 			return nil // interrupted: the usual end
 		}
@@ -89,12 +92,34 @@ func (a *app) events(ctx context.Context, filter *apiv1.JobFilter, after *apiv1.
 	}
 }
 
+// endsWatch reports whether a controller has refused the watch.
+func endsWatch(err error) bool {
+	return isTokenRefused(err) || (rpc.Reason(err) != "" && !noAnswer(err))
+}
+
+func isTokenRefused(err error) bool {
+	switch rpc.Reason(err) {
+	case rpc.ReasonTokenExpired, rpc.ReasonTokenRevoked, rpc.ReasonTokenSuspended, rpc.ReasonTokenOrphaned:
+		return true
+	}
+	return false
+}
+
+// confirmRefusedToken returns the refusal if a new call gets it too. A stream also ends when a token expires that the client can renew.
+func confirmRefusedToken(ctx context.Context, c *client.Client) error {
+	_, err := c.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Page: &apiv1.Page{Size: 1}, Brief: true})
+	if isTokenRefused(err) {
+		return err
+	}
+	return nil
+}
+
 // watchOnce prints changes until the stream breaks, and returns where to go on. An error is one that another try will
 // not cure.
 func (a *app) watchOnce(ctx context.Context, c *client.Client, filter *apiv1.JobFilter, after *apiv1.Revision) (*apiv1.Revision, error) {
 	stream, err := c.Jobs().WatchJobs(ctx, &apiv1.WatchJobsRequest{Filter: filter, After: after})
 	if err != nil {
-		if rpc.Reason(err) != "" && !noAnswer(err) {
+		if endsWatch(err) {
 			return after, err
 		}
 		return after, nil
@@ -102,7 +127,7 @@ func (a *app) watchOnce(ctx context.Context, c *client.Client, filter *apiv1.Job
 	defer stream.Close()
 	for {
 		change, err := stream.Receive()
-		if err != nil && rpc.Reason(err) != "" && !noAnswer(err) {
+		if endsWatch(err) {
 			return after, err // a controller said no
 		} else if err != nil {
 			return after, nil // the controller ended or died, in the middle of a message perhaps

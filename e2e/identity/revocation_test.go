@@ -34,10 +34,19 @@ func submitHeld(ctx context.Context, api *client.Client) (uint32, error) {
 func TestARevokedTokenIsAcceptedNowhere(t *testing.T) {
 	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
+	t.Run("muster events ends when it expires", func(t *testing.T) { testEventsWithExpiringToken(t, c.For(t)) })
 	// The last two leave the cluster without a quorum, and then with one controller.
 	t.Run("its calls and streams end on every controller", func(t *testing.T) { testRevocation(t, c.For(t)) })
 	t.Run("a controller that is cut off accepts no token", func(t *testing.T) { testCutOffController(t, c.For(t)) })
 	t.Run("a recovery suspends tokens", func(t *testing.T) { testRecovery(t, c.For(t)) })
+}
+
+func testEventsWithExpiringToken(t *testing.T, c *cluster.Cluster) {
+	token := createToken(t, c, "brief", "--ttl", "4s")
+	outcome := c.RunWith(cluster.Command{Name: "muster", Args: []string{"events"}, Env: []string{"MUSTER_TOKEN=" + token.Token}, Timeout: patience})
+	if outcome.Code != 3 || !strings.Contains(outcome.Stderr, "expired") {
+		t.Errorf("muster events outlived its token, or gave no reason: %+v", outcome)
+	}
 }
 
 func testRevocation(t *testing.T, c *cluster.Cluster) {
