@@ -482,6 +482,32 @@ func TestAJoiningControllerAcceptsAKeyThatItsSnapshotPredates(t *testing.T) {
 	wantReason(t, "a joining controller", joining.CheckRaftPeer(laterKey), "")
 }
 
+func TestALeaderWithAStaleStateAcceptsASuccessorButNotTheRemovedKey(t *testing.T) {
+	s := newSite(t, 1, fsm.MaxLevel)
+	leader, m := s.members[0], s.newMachine()
+	s.enrollHost(m, "c2", enroll.TokenOptions{Role: enroll.Controller})
+	removed := s.load(m.controllerDir())
+	s.removeHost("c2")
+	successor := s.issue("c2", pki.RoleController) // its join is not in the state
+	check := func(what string, identity *pki.Identity, reason string) {
+		t.Helper()
+		wantReason(t, what+" on the Raft port", leader.server.CheckRaftPeer(identity.Certificate.Leaf), reason)
+		peer := peerv1connect.NewPeerServiceClient(s.asHost(identity).Peer(leader.address))
+		_, err := peer.Status(t.Context(), &peerv1.StatusRequest{})
+		wantReason(t, "the greeting of "+what, err, reason)
+	}
+	check("an unknown key", successor, rpc.ReasonHostRemoved)
+
+	leader.lag(true)
+	s.elect(leader)
+	check("the successor", successor, "")
+	check("the removed key", removed, rpc.ReasonHostRemoved)
+
+	leader.lag(false)
+	s.createToken(enroll.TokenOptions{Role: enroll.Login}) // an entry of the new term
+	check("an unknown key after the first commit", successor, rpc.ReasonHostRemoved)
+}
+
 func TestARestoredControllerRegistersItsNewKeys(t *testing.T) {
 	s := newSite(t, 1, fsm.MaxLevel)
 	dir, m := filepath.Join(s.tlsRoot, "c1"), s.newMachine()

@@ -8,12 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/peer/v1/peerv1connect"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -30,9 +32,13 @@ type hostRules struct{ *Server }
 // CheckCredential refuses a revoked certificate. A controller that lags could mistake a host that has joined again for its
 // predecessor, so a doubtful case is judged by the newest state. Without that state the caller is told to try again.
 func (s hostRules) CheckCredential(ctx context.Context, credential rpc.Credential) error {
-	refusal, certain := s.findRevocation(s.replica.View(), credential)
+	local := s.replica.View()
+	refusal, certain := s.findRevocation(local, credential)
 	if refusal == nil || certain {
 		return rpc.FromDetail(refusal)
+	}
+	if isGreeting(ctx, credential) && s.mayLag(local) {
+		return nil // controllers at new addresses have no leader to ask until they have greeted each other
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
@@ -47,6 +53,12 @@ func (s hostRules) CheckCredential(ctx context.Context, credential rpc.Credentia
 	}
 	refusal, _ = s.findRevocation(view, credential)
 	return rpc.FromDetail(refusal)
+}
+
+// isGreeting reports whether a call is the one by which controllers find each other (discovery.go).
+func isGreeting(ctx context.Context, credential rpc.Credential) bool {
+	call, ok := connect.CallInfoForServerContext(ctx)
+	return ok && credential.Role == rpc.RoleController && call.Spec.Procedure == peerv1connect.PeerServiceStatusProcedure
 }
 
 func (s hostRules) CheckOperatorHost(principal *apiv1.Principal) error {
@@ -69,8 +81,7 @@ func (s *Server) findRevocation(view *fsm.View, credential rpc.Credential) (refu
 }
 
 // CheckRaftPeer refuses a controller whose certificate is revoked or from a retired CA. It never waits. A doubtful certificate
-// is accepted unless this controller's state knows both the leader and this controller: otherwise it may lag, and need this
-// very peer to catch up. The snapshot of a restored cluster, for example, has the leader's name with its former key.
+// is accepted while this controller's state may lag, because it may need this very peer to catch up.
 func (s *Server) CheckRaftPeer(certificate *x509.Certificate) error {
 	if s.identity != nil {
 		if err := s.identity.CheckIssuer(certificate); err != nil {
@@ -83,11 +94,19 @@ func (s *Server) CheckRaftPeer(certificate *x509.Certificate) error {
 	}
 	view := s.replica.View()
 	refusal, certain := s.findRevocation(view, credential)
-	mayLag := view.Member(s.replica.Leader().ID) == nil || view.Member(s.replica.ID()) == nil
-	if !certain && mayLag {
+	if !certain && s.mayLag(view) {
 		return nil
 	}
 	return rpc.FromDetail(refusal)
+}
+
+// mayLag reports whether a view may lack the join of a controller that this one needs. The snapshot of a restored cluster, for
+// example, has the leader's name with its former key. And a restarted controller has only its snapshot, even as the leader, until a
+// quorum has committed an entry of the present term.
+func (s *Server) mayLag(view *fsm.View) bool {
+	leader, terms := s.replica.Leader(), view.Terms()
+	hasPresentTerm := len(terms) > 0 && terms[len(terms)-1].Term == leader.Term
+	return !hasPresentTerm || view.Member(leader.ID) == nil || view.Member(s.replica.ID()) == nil
 }
 
 // ownKey returns the fingerprint of this controller's key, or "" if it has none.
