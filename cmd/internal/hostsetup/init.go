@@ -224,6 +224,10 @@ func (s *setup) issueIdentity(ca *pki.CA, role pki.Role, hosts []string) (*pki.I
 	if err != nil {
 		return nil, err
 	}
+	return s.certifyKey(ca, key, role, hosts)
+}
+
+func (s *setup) certifyKey(ca *pki.CA, key *pki.HostKey, role pki.Role, hosts []string) (*pki.Identity, error) {
 	request, err := key.CSR()
 	if err != nil {
 		return nil, err

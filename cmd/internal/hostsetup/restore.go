@@ -235,7 +235,11 @@ func (s *setup) describeController(ctx context.Context, state *fsm.View) (*apiv1
 // installCertificates keeps the agent's certificate if it is from the CA, so that an agent with running jobs is not disturbed. The
 // controller's is always new: if the host's name was once removed, agents accept only a certificate from after that.
 func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
-	controller, err := s.issueIdentity(ca, pki.RoleController, s.certificateHosts())
+	key, err := s.chooseControllerKey(ca)
+	if err != nil {
+		return err
+	}
+	controller, err := s.certifyKey(ca, key, pki.RoleController, s.certificateHosts())
 	if err != nil {
 		return err
 	}
@@ -256,6 +260,22 @@ func (s *setup) installCertificates(ctx context.Context, ca *pki.CA) error {
 		return err
 	}
 	return agent.Save(s.agent.TLSDir())
+}
+
+// chooseControllerKey keeps a key that the CA has certified. A pod derives its key from a secret, and must find the same key
+// registered after it loses its volume.
+func (s *setup) chooseControllerKey(ca *pki.CA) (*pki.HostKey, error) {
+	if !s.hasCertificateFrom(s.controller, ca) {
+		return pki.NewHostKey()
+	}
+	keyPEM, err := os.ReadFile(filepath.Join(s.controller.TLSDir(), "key.pem"))
+	if err != nil {
+		return nil, fmt.Errorf("read the controller's key: %w", err)
+	}
+	if key, err := pki.ParseHostKey(keyPEM); err == nil {
+		return key, nil
+	}
+	return pki.NewHostKey() // the site made a key of a type that Muster does not certify
 }
 
 func (s *setup) hasCertificateFrom(config hostctl.Config, ca *pki.CA) bool {
