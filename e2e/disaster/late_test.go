@@ -3,6 +3,7 @@ package disaster
 import (
 	"fmt"
 	"testing"
+	"time"
 )
 
 // The controller is restored at a new address under a name that the nodes know as removed. n2 joined after the backup, and is pointed
@@ -18,6 +19,9 @@ func TestJobsOfALateNodeAreAdoptedByAControllerWithARemovedName(t *testing.T) {
 	s.awaitRun("alone-step")
 	s.Eventually("both tasks of the gang run", func() bool { return s.read("gang-step.runs") == "run\nrun\n" })
 	s.Host("c1").Wipe()
+	// Agents accept the name only with a certificate from after their last list of hosts, and a certificate's time has whole seconds.
+	nextSecond := time.Now().Truncate(time.Second).Add(time.Second)
+	s.Eventually("the next second has begun", func() bool { return time.Since(nextSecond) > 100*time.Millisecond })
 
 	s.Host("spare").Must("muster backup restore lab.mbak --key-file recovery.key")
 	s.awaitOutput("spare", "muster cluster status", "job "+gang+" waits for the report of n2")
