@@ -104,7 +104,7 @@ func (a *app) noticeCommand() *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
 		Use: "notice [JOB]", Short: "Show whether a job is about to be stopped, why and when",
-		Long: `Show a job's termination notice. A job gets one when it is about to be preempted or one of its nodes is being drained.
+		Long: `Show a job's termination notice. A job gets one before it is preempted, or ended by a drain or a maintenance reservation.
 Inside a job, JOB defaults to the current job.
 
 Exit codes: 0 there is a notice, 4 there is none; 1, 2 and 3 as for every command.`,

@@ -33,8 +33,9 @@ func (a *app) checkpointPrune() *cobra.Command {
 
 --dry-run removes nothing and lists every checkpoint with the reason why it would be removed or kept.
 
-A named checkpoint is removed unless it is pinned or an unfinished job would resume from it. If another job wrote or uses
-it, its files are kept and this job stops considering it for resuming.`,
+A named checkpoint is removed unless it is pinned, an unfinished job would resume from it, it is nested with such a checkpoint,
+or it holds checkpoints of other steps. If another job wrote or uses it, its files are kept and this job stops considering it
+for resuming.`,
 		Example: "  muster checkpoint prune 17 --dry-run\n  muster checkpoint prune 17 --keep 3\n  muster checkpoint prune 17 12000",
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.Flags().Changed("keep") && keep == 0 {

@@ -85,9 +85,9 @@ var remedies = map[apiv1.FailureClass]string{
 	apiv1.FailureClass_FAILURE_CLASS_USER_CODE:     "see its last output, or use --on-failure=user-code:requeue:3 to restart it automatically",
 	apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY: "request more memory, or reduce the memory use of each task",
 	apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:    "request more time, or use --on-failure=time-limit:requeue to continue in a new attempt",
-	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      "without --no-requeue it would have restarted on other nodes",
+	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      "submit it again; with --requeue, a batch job normally restarts on other nodes",
 	apiv1.FailureClass_FAILURE_CLASS_HANG:          "use --on-failure=hang:in-place to restart it automatically",
-	apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:    "without --no-requeue it would have been requeued",
+	apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:    "submit it again; with --requeue, a batch job is normally requeued",
 }
 
 // Remedy says what a user can do about a job that ended for good by a failure of a class; empty if there is no advice.

@@ -82,7 +82,7 @@ var verbs = []verb{
 	{name: "liststeps", refuse: "use squeue --steps"},
 	{name: "notify", refuse: "signal the job with scancel --signal"},
 	{name: "pidinfo", refuse: "look for SLURM_JOB_ID in /proc/PID/environ"},
-	{name: "power", refuse: "Muster does not manage power"},
+	{name: "power", refuse: "start and release the nodes of a pool with `muster pools up` and `muster pools down`"},
 	{name: "reboot", run: reboot},
 	{name: "reconfigure", run: reconfigure},
 	{name: "resume", run: resume},
