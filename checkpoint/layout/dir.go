@@ -23,6 +23,7 @@ type dir struct {
 	entries    []entry           // by name
 	pointers   map[string]string // contents of small files that were read
 	stepDirs   []stepDir         // cache of steps()
+	ranked     *rankNames        // cache of rankNames()
 }
 
 // entry is what lies in a directory. Links are what they lead to.

@@ -21,8 +21,6 @@ var (
 	singleFile = regexp.MustCompile(`\.(ckpt|pt|pth|pt\.tar|pth\.tar|safetensors)$`)
 	// stateName are words by which people call a file from which training goes on.
 	stateName = regexp.MustCompile(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|last|latest|state|resume|step|iter|epoch)`)
-	// rankName is the name of one file of several, one for each rank.
-	rankName = regexp.MustCompile(`(?i)(^|[-_.])rank[-_=]?\d+`)
 )
 
 // singles finds checkpoints that are one file each. Not every file is one: a model without a step is where training begins, or its result.
@@ -88,8 +86,5 @@ func (c *candidate) file() *doubt {
 		return unsure("it has no optimizer state, so it may be an initial model; if training resumes from it, confirm it from the training code " +
 			"with muster checkpoint commit")
 	}
-	if rankName.MatchString(c.name) {
-		return unsure("it is one rank's file, so others may be missing; confirm it from the training code with muster checkpoint commit")
-	}
-	return nil
+	return c.checkRankName()
 }

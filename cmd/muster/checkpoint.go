@@ -50,7 +50,7 @@ func (a *app) listCheckpoints(ctx context.Context, api *client.Client, job uint3
 	}
 	if len(answer.Checkpoints) == 0 {
 		fmt.Fprintf(a.errOut, "muster: job %d has no recorded checkpoints; files count only below --checkpoint-dir, if saved since submission and "+
-			"named like ckpt_step100.pt or last.pt; see docs/user/checkpoints.md\n", job)
+			"named like ckpt_step100.pt or last.pt; `muster checkpoint verify DIRECTORY/` gives each file's verdict\n", job)
 		return nil
 	}
 	t := table{header: []string{"STEP", "STATE", "SIZE", "SAVED", "TOOK", "ATTEMPT", "FORMAT", "PATH"}, right: map[int]bool{0: true, 2: true, 4: true, 5: true}}
