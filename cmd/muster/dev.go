@@ -215,6 +215,7 @@ func (a *app) devKill(dir *string) *cobra.Command {
 		Use: "kill NAME|leader", Short: "Kill a controller, or a node with all its processes (SIGKILL)", Args: exactlyOne("a process name, or \"leader\""),
 		Long: `Kill a process with SIGKILL. For a node, kill its agent, its supervisors and all tasks, as in a power failure; its next start
 counts as a reboot. With --agent-only, kill only the agent and leave the tasks running.
+Commands authenticate through the agent of n1, so they fail until you start it again.
 
 With --json, print {"name","role","pid","others","at"}, as pause, resume and start do.`,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +27,8 @@ func (a *app) eventsCommand() *cobra.Command {
 
 Each line ends with its revision (with --json: the field "revision"). Pass a revision to --after, on any controller, to
 resume the stream without a gap. If that revision has been compacted, a warning is printed, followed by the current state.
-With --json each line is one WatchJobsResponse.`,
+With --json each line is one WatchJobsResponse. With --state, only jobs that change to or within those states are printed,
+and no steps.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			filter, err := a.filterJobs(c.Context(), s, args)
 			if err != nil {
@@ -139,6 +141,7 @@ func (a *app) watchOnce(ctx context.Context, c *client.Client, filter *apiv1.Job
 		if change.Revision != nil {
 			after = change.Revision
 		}
+		keepStates(change, filter.GetStates())
 		if len(change.Jobs)+len(change.Steps)+len(change.Removed) == 0 {
 			continue
 		}
@@ -150,6 +153,15 @@ func (a *app) watchOnce(ctx context.Context, c *client.Client, filter *apiv1.Job
 		}
 		a.printChange(change)
 	}
+}
+
+// keepStates reduces a message to the jobs in the given states, if there are any. WatchJobs applies states only to the initial jobs.
+func keepStates(change *apiv1.WatchJobsResponse, states []apiv1.JobState) {
+	if len(states) == 0 {
+		return
+	}
+	change.Jobs = slices.DeleteFunc(change.Jobs, func(j *apiv1.Job) bool { return !slices.Contains(states, j.GetStatus().GetState()) })
+	change.Steps, change.Removed = nil, nil
 }
 
 func (a *app) printChange(change *apiv1.WatchJobsResponse) {

@@ -89,6 +89,7 @@ func TestWrongUsageIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
 		{"submit --wrap x --no-requeue --spares 1", "--no-requeue forbids it", exitUsage},
 		{"submit --wrap x --no-requeue --recover", "--no-requeue forbids it", exitUsage},
 		{"nodes n[1-", "n[1-", exitUsage},
+		{"submit --idempotency-key= --wrap true", "--idempotency-key is empty", exitUsage},
 		{"events --after yesterday", "1.4711.0", exitUsage},
 		{"cluster members add c4", "--id", exitUsage},
 		{"cluster configure /no/such", "no such file", exitFailed},

@@ -104,6 +104,9 @@ func (a *app) submit(ctx context.Context, r *request, spec *apiv1.JobSpec, scrip
 		return err
 	}
 	job.IdempotencyKey = r.Text("idempotency-key")
+	if r.Has("idempotency-key") && job.IdempotencyKey == "" {
+		return usagef("--idempotency-key is empty, so a retry would submit the job again; give a key, or leave out the option")
+	}
 	if job.IdempotencyKey != "" && count > 1 {
 		return usagef("--idempotency-key names one job, so it excludes --count; use --array")
 	}

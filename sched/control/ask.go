@@ -197,8 +197,11 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY:
 		return &apiv1.ExplainJobResponse{Sentence: "it waits for " + s.Dependency, Reason: s.Reason}, nil
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED:
-		return &apiv1.ExplainJobResponse{Reason: s.Reason, Sentence: fmt.Sprintf(
-			"its dependency can never be satisfied (%s): requeue that job, cancel this one, or change the dependency", s.Dependency)}, nil
+		text := fmt.Sprintf("its dependency can never be satisfied (%s): requeue that job, cancel this one, or change the dependency", s.Dependency)
+		if strings.Contains(s.Dependency, "aftercorr") {
+			text += "; aftercorr also fails if that array has no element of this index"
+		}
+		return &apiv1.ExplainJobResponse{Reason: s.Reason, Sentence: text}, nil
 	}
 	id, view, limits := sched.JobID(job.Id), a.m.view, a.r.c.limits
 	f, d := view.Forecast(a.now, limits, id)
