@@ -46,11 +46,18 @@ func Sentence(err error) string {
 
 // AsOf says how old an answer is that was given without a quorum, after the error err which said so.
 func AsOf(info *apiv1.ReadInfo, err error) string {
-	age := time.Duration(info.GetAgeMs()) * time.Millisecond
-	if age > 365*24*time.Hour { // the controller has not heard of a leader since it was started
-		age = time.Since(info.GetStateTime().AsTime())
+	if IsSnapshotOnly(info) {
+		return "as of a restarted controller's last snapshot, which may be empty: no quorum: " + Sentence(err)
 	}
+	age := time.Duration(info.GetAgeMs()) * time.Millisecond
 	return fmt.Sprintf("as of %v ago: no quorum: %s", age.Round(time.Second), Sentence(err))
+}
+
+// IsSnapshotOnly reports whether an answer is from a controller that has heard no leader since its start. Such a controller has not
+// applied its log, so the answer may lack any job or node. Its age is the largest duration.
+func IsSnapshotOnly(info *apiv1.ReadInfo) bool {
+	const year = 365 * 24 * time.Hour
+	return info.GetAgeMs() > uint64(year.Milliseconds())
 }
 
 // Reason returns the reason code of err, or "" if it carries none.

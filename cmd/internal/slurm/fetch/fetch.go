@@ -155,7 +155,7 @@ func JobsOrStale(ctx context.Context, cluster session.Cluster, request *apiv1.Li
 	}
 	request.Read = stale
 	old, again := Jobs(ctx, cluster, request)
-	if again != nil {
+	if again != nil || errdetail.IsSnapshotOnly(old.Info) {
 		return nil, err
 	}
 	fmt.Fprintln(stderr, errdetail.AsOf(old.Info, err))
@@ -169,7 +169,7 @@ func ListNodesOrStale(ctx context.Context, cluster session.Cluster, withLoads bo
 		return list, err
 	}
 	old, info, again := listNodes(ctx, cluster, &apiv1.ListNodesRequest{Read: stale})
-	if again != nil {
+	if again != nil || errdetail.IsSnapshotOnly(info) {
 		return nil, err
 	}
 	fmt.Fprintln(stderr, errdetail.AsOf(info, err))

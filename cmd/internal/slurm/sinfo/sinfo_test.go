@@ -2,6 +2,7 @@ package sinfo
 
 import (
 	"encoding/json"
+	"math"
 	"os"
 	"strings"
 	"testing"
@@ -144,6 +145,10 @@ func TestWithoutAQuorumTheListingIsOldAndSaysSo(t *testing.T) {
 	c.NoQuorum = rpc.Refuse(connect.CodeUnavailable, rpc.ReasonNoQuorum, "", "1 of 3 controllers answers")
 	if got := c.Run(t, Run, "sinfo"); got.Code != 0 || got.Stdout != fresh.Stdout || got.Stderr != "as of 1m0s ago: no quorum: 1 of 3 controllers answers\n" {
 		t.Errorf("%+v", got)
+	}
+	c.StaleAge = math.MaxInt64
+	if got := c.Run(t, Run, "sinfo"); got.Code != 1 || got.Stdout != "" || !strings.Contains(got.Stderr, "1 of 3 controllers answers") {
+		t.Errorf("the controller has restarted, and has only its snapshot: %+v", got)
 	}
 	c.Fail = c.NoQuorum
 	if got := c.Run(t, Run, "sinfo"); got.Code != 1 || got.Stdout != "" || !strings.Contains(got.Stderr, "1 of 3 controllers answers") {

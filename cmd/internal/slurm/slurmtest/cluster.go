@@ -8,6 +8,7 @@ package slurmtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -75,6 +76,8 @@ type Cluster struct {
 	Fail error
 	// NoQuorum is what reads end with that are not stale; nil: they are answered. Stale ones are a minute old.
 	NoQuorum error
+	// StaleAge is the age of a stale answer; by default a minute.
+	StaleAge time.Duration
 	// Starts are the expected starts; Try is what becomes of a job that is tried, nil if nobody can say.
 	Starts []*apiv1.ExpectedStart
 	Try    *apiv1.TryJobResponse
@@ -198,7 +201,7 @@ func (c *Cluster) read(options *apiv1.ReadOptions) (*apiv1.ReadInfo, error) {
 	case c.Fail != nil:
 		return nil, c.Fail
 	case options.GetConsistency() == apiv1.ReadConsistency_READ_CONSISTENCY_STALE:
-		info.AgeMs = 60_000
+		info.AgeMs = uint64(cmp.Or(c.StaleAge, time.Minute).Milliseconds())
 	case c.NoQuorum != nil:
 		return nil, c.NoQuorum
 	}
