@@ -71,7 +71,8 @@ func (f *Flag) setBoolean(text string) error {
 func (f *Flag) blankMeansUnset() bool {
 	isNumber := f.meta == "N" || f.meta == "SECONDS"
 	isRecoveryOption := f.row.extension
-	return !isNumber && !isRecoveryOption && !f.row.optional
+	preventsDuplicates := f.row.name == "idempotency-key"
+	return !isNumber && !isRecoveryOption && !preventsDuplicates && !f.row.optional
 }
 
 func (f *Flag) unset() {
