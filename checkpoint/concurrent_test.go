@@ -58,3 +58,28 @@ func TestOnlyJobsThatRunOneAfterAnotherShareASeries(t *testing.T) {
 		}
 	}
 }
+
+// An attempt's end time is that of the order to stop, so a save on SIGTERM is later.
+func TestASaveAfterTheOrderToStopIsNotTakenForASiblings(t *testing.T) {
+	const files = "a/step10@10 b/step11@11 b/step21@21"
+	for _, array := range []string{"1-2", ""} {
+		for _, isSelfStopped := range []bool{false, true} {
+			self, sibling := elementOf(array, 1, 5, false), elementOf(array, 2, 5, false)
+			if array == "" {
+				self.Job.Status, sibling.Job.Status = nil, nil
+			}
+			if isSelfStopped {
+				self.Attempts[0].State, self.Attempts[0].EndTime = apiv1.AttemptState_ATTEMPT_STATE_ENDING, second(20)
+			}
+			sibling.Attempts[0].State, sibling.Attempts[0].EndTime = apiv1.AttemptState_ATTEMPT_STATE_ENDING, second(20)
+			sibling.scan(files, self)
+			sibling.Attempts[0].State = apiv1.AttemptState_ATTEMPT_STATE_ENDED
+
+			self.scan(files, sibling)
+
+			if resume, _ := self.outcome(); resume != "" {
+				t.Errorf("array %q, stopped too: %t: the job resumes from %s", array, isSelfStopped, resume)
+			}
+		}
+	}
+}

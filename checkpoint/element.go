@@ -235,7 +235,7 @@ func labelsOf(job *apiv1.Job, p position) []label {
 		isDecimal := strings.HasSuffix(stem, ".") || beginsWithDigitAfter(rest, ".") || beginsWithDigitAfter(rest, "e-") || strings.HasSuffix(stem, "e-")
 		isArrayID := text == arrayID && beginsWithDigitAfter(rest, "_")
 		number, err := strconv.ParseUint(text, 10, 32)
-		if err == nil && at[0] > len(declared) && !isDecimal && !isArrayID && !countsWithinRun(stem) {
+		if err == nil && at[0] > len(declared) && !isDecimal && !isArrayID && !countsWithinRun(stem) && !numbersProcesses(job, stem) {
 			labels = append(labels, label{stem: stem, number: uint32(number)})
 		}
 	}
@@ -249,5 +249,16 @@ func beginsWithDigitAfter(text, prefix string) bool {
 
 // countsWithinRun reports whether frameworks number such names by themselves, in the order in which they come.
 func countsWithinRun(stem string) bool {
-	return slices.ContainsFunc([]string{"version_", "-v", "rank", "rank_", "rank-", "replica-"}, func(s string) bool { return strings.HasSuffix(stem, s) })
+	return slices.ContainsFunc([]string{"version_", "-v", "replica-"}, func(s string) bool { return strings.HasSuffix(stem, s) })
+}
+
+// numbersProcesses reports whether the number after "rank" may be a process's. Processes are counted from 0, so in an array without that
+// index their numbers cannot pass for the indexes, and a sweep over the ranks of an adapter is recognized.
+func numbersProcesses(job *apiv1.Job, stem string) bool {
+	before, isRank := strings.CutSuffix(strings.TrimRight(stem, "_-"), "rank")
+	if !isRank || strings.HasSuffix(strings.TrimRight(before, "_-"), "lora") {
+		return false
+	}
+	all, _, err := indexes.ParseArray(job.GetSpec().GetArray())
+	return err != nil || all.Contains(0)
 }

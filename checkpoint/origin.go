@@ -21,6 +21,10 @@ const (
 // lateSave is how long after the end of its attempt a job may still have saved: it has a grace period, and clocks differ.
 const lateSave = 10 * time.Minute
 
+// cutOffSave is how long after the end of its attempt a lost node may still have saved: many default fence windows. Other jobs' saves
+// are in doubt for that long.
+const cutOffSave = time.Minute
+
 // Writer is a job that may save checkpoints, with what the controllers know about it.
 type Writer struct {
 	Job      *apiv1.Job
@@ -48,10 +52,13 @@ func Attribute(c *apiv1.Checkpoint, self Writer, others []Writer) Attribution {
 	var enteredBy uint32
 	for _, other := range others {
 		origin := originOwn
-		if other.ranAt(saved, 0) {
+		i := slices.IndexFunc(other.Ledger, func(o *apiv1.Checkpoint) bool { return SameSave(o, c) })
+		// A save on SIGTERM is later than its attempt's end time. The attempt's last scan enters it before the cleanup is confirmed.
+		mayBeLastSave := i >= 0 && other.Ledger[i].GetOrigin() != originForeign && other.ranAt(saved, lateSave)
+		if other.ranAt(saved, 0) || mayBeLastSave || other.mayHaveRunCutOff(saved) {
 			origin = self.originBeside(other, c.GetPath(), saved)
 		}
-		if i := slices.IndexFunc(other.Ledger, func(o *apiv1.Checkpoint) bool { return SameSave(o, c) }); i >= 0 {
+		if i >= 0 {
 			if !IsSiblingsView(other.Ledger[i], other.Job, self.Job) {
 				enteredBy = cmp.Or(enteredBy, other.Job.GetId())
 			}
@@ -177,6 +184,14 @@ func (w Writer) ranAt(t time.Time, slack time.Duration) bool {
 	return slices.ContainsFunc(w.Attempts, func(a *apiv1.Attempt) bool {
 		wasOver := a.GetState() == apiv1.AttemptState_ATTEMPT_STATE_ENDED && t.After(a.GetEndTime().AsTime().Add(slack))
 		return startedBy(a, t) && !wasOver
+	})
+}
+
+// mayHaveRunCutOff reports whether the job may have saved at that time on a node that it had lost. Such a node makes no last scan.
+func (w Writer) mayHaveRunCutOff(t time.Time) bool {
+	return slices.ContainsFunc(w.Attempts, func(a *apiv1.Attempt) bool {
+		lostNode := a.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_HARDWARE
+		return lostNode && startedBy(a, t) && !t.After(a.GetEndTime().AsTime().Add(cutOffSave))
 	})
 }
 
