@@ -44,6 +44,8 @@ var jobRules = []rule{
 	{allCommands, bindGPUsPerTask},
 	{allCommands, warnOfEarlySignal},
 	{allCommands, fillRecovery},
+	{batchCommands, warnOfSharedCheckpointDirectory},
+	{batchCommands, warnOfUnusedResumeArguments},
 }
 
 func checkOneNodeList(j *job) error {
