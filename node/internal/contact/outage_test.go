@@ -18,10 +18,14 @@ type returningRoute struct {
 	Route
 	refuses  bool
 	returned atomic.Bool
+	// resets is set while the next call to c2 meets a connection to its former machine.
+	resets atomic.Bool
 }
 
 func (r *returningRoute) Sync(ctx context.Context, address string, _ *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
 	switch {
+	case address == "c2" && r.returned.Load() && r.resets.Swap(false):
+		return nil, syscall.ECONNRESET
 	case address == "c2" && r.returned.Load():
 		wake.Sleep(ctx, 10*time.Millisecond)
 		return &nodev1.SyncResponse{Grant: &nodev1.Grant{}}, nil
@@ -50,5 +54,25 @@ func TestTheEndOfAnOutageEndsBackOffAndWaiting(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestAFailedCallAfterAnOutageIsRepeatedBeforeTheFencingDeadline(t *testing.T) {
+	for outage := time.Minute; outage < 90*time.Second; outage += 1300 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			route, responses := &returningRoute{}, new(atomic.Int64)
+			hooks := countingHooks(responses)
+			hooks.OutageEnded = wake.NewSignal()
+			c := newClient(t, route, nil)
+			go func() { _ = c.RunSync(t.Context(), hooks) }()
+			time.Sleep(outage)
+			route.resets.Store(true)
+			route.returned.Store(true)
+			hooks.OutageEnded.Notify()
+			time.Sleep(2100 * time.Millisecond)
+			if responses.Load() == 0 {
+				t.Errorf("no grant 2 s after an outage of %v", outage)
+			}
+		})
 	}
 }

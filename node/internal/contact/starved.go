@@ -3,6 +3,7 @@ package contact
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 // A controller that is cut off from the leader still answers Syncs, but without grants. So does every controller while there is no
@@ -44,4 +45,18 @@ func (l *syncLoop) retryAtOnce(ctx context.Context) {
 	if l.cfg.Members.Standby() != l.cfg.Members.InUse() {
 		l.send(ctx, &call{probe: true, seeksGrant: true})
 	}
+}
+
+const (
+	// hurriedTimeout is how long a Sync is awaited after an outage before the next controller is asked too. A late response still counts.
+	hurriedTimeout = 500 * time.Millisecond
+	// maxHurriedTries covers the time until the default fencing deadline, and bounds the load on controllers that have just returned.
+	maxHurriedTries = 6
+)
+
+// hurry follows the end of an outage. The only controller that is back may be the last in turn, or its first call may fail on a
+// connection to the machine that it replaces.
+func (l *syncLoop) hurry(ctx context.Context) {
+	l.hurriedTries = maxHurriedTries
+	l.retryAtOnce(ctx)
 }

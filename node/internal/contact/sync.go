@@ -95,7 +95,10 @@ type syncLoop struct {
 	// postponed is set if a Sync was not sent because too many were in flight.
 	postponed bool
 	// failures counts the consecutive failures of the newest call.
-	failures  int
+	failures int
+	// hurriedTries counts the Syncs that may still be given up after hurriedTimeout.
+	hurriedTries int
+
 	slack     time.Duration
 	lateness  lateness
 	lastProbe time.Duration
@@ -122,7 +125,7 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 		case <-due:
 		case <-progress:
 		case <-hooks.OutageEnded:
-			l.retryAtOnce(ctx)
+			l.hurry(ctx)
 		case <-c.cfg.Members.Redirected():
 			l.retryAtOnce(ctx)
 		case <-hooks.News:
@@ -183,7 +186,12 @@ func (l *syncLoop) startCall(ctx context.Context, c *call, next Sync) {
 		slack = max(slack, relaySlack)
 	}
 	ctx, c.cancel = context.WithTimeout(ctx, c.hold+slack+LateResponseWindow)
-	overdue := time.AfterFunc(c.hold+slack, func() { l.results <- result{call: c, err: context.DeadlineExceeded} })
+	patience := c.hold + slack
+	if l.hurriedTries > 0 && !c.probe && !c.relayed {
+		l.hurriedTries--
+		patience = hurriedTimeout
+	}
+	overdue := time.AfterFunc(patience, func() { l.results <- result{call: c, err: context.DeadlineExceeded} })
 	l.calls.Go(func() {
 		res, err := l.route(c.relayed).Sync(ctx, c.address, next.Request)
 		c.cancel()
@@ -234,7 +242,7 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 
 // continueAfter asks for the Sync that follows a successful one, and sends a probe if one is due.
 func (l *syncLoop) continueAfter(ctx context.Context, c *call, idle bool) {
-	l.failures, l.slack = 0, max(l.slack/2, minSlack)
+	l.failures, l.hurriedTries, l.slack = 0, 0, max(l.slack/2, minSlack)
 	hasNews := l.batch.isWanted
 	if c.hasReports {
 		l.batch = batch{} // The wait for the commit is over. The one for the results of the new orders begins.
@@ -272,7 +280,7 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 	if l.failures%controllers == 0 {
 		l.slack = min(2*l.slack, maxSlack)
 	}
-	if rounds := l.failures / controllers; rounds > 0 {
+	if rounds := l.failures / controllers; rounds > 0 && l.hurriedTries == 0 {
 		doublings := min(rounds-1, 10) // more could overflow
 		backOff := time.NewTimer(wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax)))
 		defer backOff.Stop()
@@ -280,7 +288,7 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.hooks.OutageEnded:
-			l.retryAtOnce(ctx)
+			l.hurry(ctx)
 			return nil
 		case <-l.cfg.Members.Redirected():
 			l.retryAtOnce(ctx)
