@@ -38,7 +38,11 @@ type rig struct {
 const beginMs = int64(1_800_000_000_000)
 
 func newRig(t testing.TB, options ...Option) *rig {
-	return &rig{t: t, m: New(options...), term: 1, ms: beginMs}
+	r := &rig{t: t, m: New(options...), term: 1, ms: beginMs}
+	if *recordAnswers {
+		t.Cleanup(func() { testLogs.add(t.Name(), r.log) })
+	}
+	return r
 }
 
 func (r *rig) stamp() *timestamppb.Timestamp {

@@ -46,3 +46,29 @@ func TestANodeThatCannotPrepareAStepRestartsAJobThatRecovers(t *testing.T) {
 		})
 	}
 }
+
+func TestTheFirstOrderToEndAStepDecidesItsState(t *testing.T) {
+	r := newRig(t)
+	r.boot()
+	r.join("n1", 8, 4)
+	job := r.submit(alice, batchSpec())
+	fence := r.start(job, r.placement(1, 0, 1))
+	spec := &apiv1.StepSpec{Name: "s", Args: []string{"s"}, WorkDir: "/", Resources: &apiv1.ResourceRequest{Ntasks: 1}}
+	step := r.must(alice, &logv1.CreateStep{JobId: job, Spec: spec}).StepId
+	end := func(state apiv1.StepState) *apiv1.ErrorDetail {
+		return r.do(member, &logv1.EndStep{JobId: job, StepId: step, Fence: fence, State: state}).Refusal
+	}
+
+	if refusal := end(apiv1.StepState_STEP_STATE_RUNNING); refusal.GetReason() != "STATE_INVALID" {
+		t.Errorf("ending a step as running is answered {%v}", refusal)
+	}
+	for _, state := range []apiv1.StepState{apiv1.StepState_STEP_STATE_TIMEOUT, apiv1.StepState_STEP_STATE_FAILED} {
+		if refusal := end(state); refusal != nil {
+			t.Fatal(refusal)
+		}
+	}
+
+	if got := r.check().Step(job, 1, step); !got.Ending || got.FinalState != apiv1.StepState_STEP_STATE_TIMEOUT {
+		t.Errorf("the step is %s", text(got))
+	}
+}

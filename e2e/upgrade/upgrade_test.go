@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +20,7 @@ import (
 func TestEveryProcessIsUpgradedUnderLoadAndThereIsAWayBack(t *testing.T) {
 	from := release.List(t)
 	if !cluster.Campaign() {
-		from = from[len(from)-1:]
+		from = from[slices.Index(from, release.Previous(t)):]
 	}
 	for _, r := range from {
 		t.Run(r.Name, func(t *testing.T) {
