@@ -14,7 +14,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := ad523a8784c22ab5f6705d907d32030699925003
+RELEASE := ea023148b7d8c7041f509ab4ec9599e3510ba468
 
 .DEFAULT_GOAL := help
 
