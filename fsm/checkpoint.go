@@ -152,6 +152,9 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	if m.s.Level() >= level.StaleCheckpointReports && a.StartTime != nil && recovery.Overwritten(m.s.Ledger(a.JobId), a.Number, e) {
 		return nil
 	}
+	if m.s.Level() >= level.CheckpointOrigins && !m.reconcileWithCommit(a.JobId, e) {
+		return nil
+	}
 	m.enterCheckpoint(a, m.writerOf(a), e, false)
 	return nil
 }

@@ -114,6 +114,32 @@ func (m *Machine) attribute(e *apiv1.Checkpoint, committed bool) {
 	}
 }
 
+// reconcileWithCommit reports whether a scan's entry may replace a commit of the same path, and gives it the committed step if the files
+// are the same. A commit outranks a scan's doubts: the files are compared with it before a resume.
+func (m *Machine) reconcileWithCommit(job uint32, scanned *apiv1.Checkpoint) (mayReplace bool) {
+	ledger := m.s.Ledger(job)
+	at := recovery.Find(ledger, scanned.Path)
+	if at < 0 {
+		return true
+	}
+	commit := ledger[at]
+	if !checkpoint.IsCommitted(commit) || commit.Torn || commit.Pruned {
+		return true
+	}
+	isSavedAgain := scanned.ManifestHash != commit.ManifestHash && (commit.ModifyTime == nil || ns(scanned.ModifyTime) > ns(commit.ModifyTime))
+	switch scanned.Verdict {
+	case apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE:
+		if !isSavedAgain {
+			scanned.Step = commit.Step
+		}
+		return true
+	case apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN:
+		return isSavedAgain && m.s.Job(job).Spec.GetCheckpoint().GetAcceptUnknown()
+	default:
+		return false
+	}
+}
+
 // enterAttributed is recovery.Enter for an entry that has its origin. Committing what a scan has entered changes the entry's origin, and
 // so does a name that the agent has confirmed since.
 func (m *Machine) enterAttributed(ledger []*apiv1.Checkpoint, e *apiv1.Checkpoint) ([]*apiv1.Checkpoint, *apiv1.Checkpoint) {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
@@ -139,4 +141,45 @@ func TestAStepThatLosesAPartIsNotResumedFrom(t *testing.T) {
 	s.expect("/d/optim/step-2", "/d/model/step-1", "/d/optim/step-1")
 	s.scans(&apiv1.Checkpoint{Path: "/d/model/step-2", Pruned: true})
 	s.expect("/d/optim/step-1")
+}
+
+func TestAScanDoesNotTakeBackACommit(t *testing.T) {
+	const (
+		complete = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
+		partial  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL
+		unknown  = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN
+	)
+	for _, c := range []struct {
+		verdict                 apiv1.CheckpointVerdict
+		isSameManifest, isNewer bool
+		wantStep                uint64
+	}{
+		{verdict: unknown, isSameManifest: true, wantStep: 7},
+		{verdict: unknown, wantStep: 7},
+		{verdict: unknown, isNewer: true, wantStep: 7},
+		{verdict: partial, wantStep: 7},
+		{verdict: complete, isSameManifest: true, wantStep: 7},
+		{verdict: complete, wantStep: 7},
+		{verdict: complete, isNewer: true, wantStep: 3},
+	} {
+		r := newRig(t)
+		r.boot()
+		job := r.startSaver(alice, 1, "/d")
+		commit, scanned := r.savedNow("/d", 7), r.savedNow("/d", 7)
+		commit.JobId, commit.Fence, commit.Format = job.job, job.fence, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DECLARED
+		r.must(alice, &logv1.CommitCheckpoint{Checkpoint: commit})
+		scanned.Verdict, scanned.Step = c.verdict, 3
+		if !c.isSameManifest {
+			scanned.ManifestHash = hashOf([]byte("other files"))
+		}
+		if c.isNewer {
+			scanned.ModifyTime = &timestamppb.Timestamp{Seconds: commit.ModifyTime.Seconds + 1}
+		}
+
+		job.scans(scanned)
+
+		if got := recovery.Newest(r.check().Ledger(job.job)); got.GetStep() != c.wantStep {
+			t.Errorf("%+v: the job resumes from {%v}", c, got)
+		}
+	}
 }

@@ -39,12 +39,17 @@ func TestTheLastSaveIsReportedAmongTooManyOfHigherSteps(t *testing.T) {
 }
 
 func TestAJobThatStartsOverReportsTheCheckpointsItCannotUse(t *testing.T) {
-	inTime(t, func(ctx context.Context, w *world) {
-		w.save("/ckpt/step_400", 400, unknown, "1")
-		w.keeper().Tend(ctx, attempt(2, false, nil))
-		pass(time.Minute)
-		if !strings.Contains(w.told(), "step_400@400") {
-			t.Errorf("told %q", w.told())
-		}
-	})
+	// Below feature level 8, such a report would replace a commit of the same path.
+	for _, hasLevel8 := range []bool{true, false} {
+		inTime(t, func(ctx context.Context, w *world) {
+			w.save("/ckpt/step_400", 400, unknown, "1")
+			a := attempt(2, false, nil)
+			a.Order.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasLevel8}
+			w.keeper().Tend(ctx, a)
+			pass(time.Minute)
+			if strings.Contains(w.told(), "step_400@400") != hasLevel8 {
+				t.Errorf("level 8: %t; told %q", hasLevel8, w.told())
+			}
+		})
+	}
 }

@@ -31,6 +31,9 @@ func (b *book) reportable(a Attempt, found []*apiv1.Checkpoint, otherUsers map[s
 	if a.Order.GetRetention().GetReportWeightsOnly() {
 		return own
 	}
+	if !a.options().GetAcceptUnknown() { // these controllers would let a doubt replace the job's commit of the same path
+		own = slices.DeleteFunc(own, func(c *apiv1.Checkpoint) bool { return c.GetVerdict() == unknown && !b.isTold(c) })
+	}
 	if best := checkpoint.Candidates(own, nil); len(best) > 0 && !best[0].GetWeightsOnly() {
 		own = slices.DeleteFunc(own, func(c *apiv1.Checkpoint) bool {
 			return c.GetWeightsOnly() && c.GetStep() >= best[0].GetStep() && c.GetStep() > 0 && !b.isTold(c)
