@@ -161,5 +161,8 @@ func (m *Machine) staysAway(a *apiv1.Attempt, class apiv1.FailureClass) bool {
 	if len(a.Suspension.GetForJobs()) > 0 {
 		return true
 	}
+	if m.s.Level() >= level.GracePeriods && NoticeOf(a).GetCause() == causePreemption {
+		return true // a victim that fails in its grace period
+	}
 	return m.s.Level() >= level.Preemption && class == classPreemption && a.Notice != nil && a.Notice.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN
 }

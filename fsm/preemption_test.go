@@ -80,6 +80,18 @@ func TestAJobMakesWayWhenItHasSaved(t *testing.T) {
 	r.check()
 }
 
+func TestAVictimThatFailsInItsGracePeriodReleasesItsNodes(t *testing.T) {
+	r := tiers(t, nil)
+	job, fence := r.training(1, 2)
+	r.must(member, preempting(job, fence, r.urgent(), 120))
+
+	r.must(member, &logv1.EndAttempt{JobId: job, Fence: fence, Failure: classHardware, Sentence: "a GPU has failed"})
+
+	if a := r.check().Attempt(job, 1); a.FinalState != jobPending || a.KeepUntil != nil {
+		t.Errorf("the attempt: %s", text(a))
+	}
+}
+
 func TestNobodyMakesWayInVain(t *testing.T) {
 	r := tiers(t, nil)
 	job, fence := r.training(1)

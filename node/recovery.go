@@ -130,6 +130,7 @@ func (a *Agent) heartbeats(at *attempt, order *nodev1.DesiredAttempt) progress.A
 		return p
 	}
 	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1, Suspended: suspension.Holds(order.GetSuspension())}
+	p.IsSaving = func() bool { return notice.InGrace(order.GetNotice(), time.Now()) }
 	if hang.GetFile() == "" {
 		return p
 	}

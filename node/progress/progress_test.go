@@ -250,3 +250,24 @@ func TestASuspendedAttemptDoesNotHang(t *testing.T) {
 		}
 	}
 }
+
+func TestASilentSaveInAGracePeriodIsNoHang(t *testing.T) {
+	play(t, func(s *scene) {
+		graceEnd := time.Now().Add(20 * time.Minute)
+		s.w.Tend(Attempt{Name: "a", Rules: Rules{Hang: within5m}, IsSaving: func() bool { return time.Now().Before(graceEnd) }})
+		reports := func() int {
+			synctest.Wait()
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return len(s.said)
+		}
+		time.Sleep(24 * time.Minute)
+		if reports() != 0 {
+			t.Errorf("said %v", s.said)
+		}
+		time.Sleep(2 * time.Minute)
+		if reports() != 1 || !strings.HasPrefix(s.said[0], "hung") {
+			t.Errorf("after the grace period, said %v", s.said)
+		}
+	})
+}

@@ -29,6 +29,8 @@ type Attempt struct {
 	Rules Rules
 	// Modified returns when the progress file was last changed; nil if there is none. It may take as long as a file system does.
 	Modified func() (time.Time, error)
+	// IsSaving reports whether the attempt has been given time to save; may be nil. A silence begins anew afterwards.
+	IsSaving func() bool
 	// Told is what the controllers know of its progress.
 	Told *apiv1.Progress
 	// Memory is what an earlier life of the agent remembered of it; may be nil.
@@ -162,7 +164,9 @@ func (w *Watch) look(ctx context.Context) bool {
 	now := w.now()
 	for _, a := range w.attempts {
 		w.lookAtFile(a, now)
-		progressed, hung := a.due(now, a.Rules)
+		rules := a.Rules
+		rules.Suspended = rules.Suspended || (a.IsSaving != nil && a.IsSaving())
+		progressed, hung := a.due(now, rules)
 		if progressed != nil {
 			reports = append(reports, &logv1.TaskReport{JobId: a.Job, Fence: a.Fence, Event: &logv1.TaskReport_Progressed{Progressed: progressed}})
 			memories[a.Name] = proto.CloneOf(a.memory)
