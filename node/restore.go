@@ -121,7 +121,9 @@ func (a *Agent) inventoryIfDue() *logv1.Inventory {
 		LastNodeNumber: a.members.Record().GetLastNodeNumber(), LastJobId: a.restore.lastJobID,
 	}
 	addPast := func(past *logv1.PastAttempt) {
-		if cmp.Or(past.ArrayJobId, past.JobId) <= restore.LastJobId {
+		// A backup that was taken while an earlier restore waited has jobs above LastJobId. They ran after that restore.
+		isAfterEarlierRestore := past.GetFence().GetIncarnation() > restore.GetStateRevision().GetIncarnation()
+		if cmp.Or(past.ArrayJobId, past.JobId) <= restore.LastJobId || isAfterEarlierRestore {
 			inventory.Past = append(inventory.Past, past)
 		}
 	}

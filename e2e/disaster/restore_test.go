@@ -76,6 +76,25 @@ func TestNodesFollowARestoreToANewAddressAndOnlyJobsThatRanAreHeld(t *testing.T)
 	s.expectRuns(0, "element4")
 }
 
+func TestAJobSubmittedWhileARestoreWaitedIsHeldAfterTheNextRestore(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	s.Host("c1").Must("muster backup create first.mbak")
+	s.Host("n1").Must("muster host stop")
+	s.Host("c1").Wipe()
+	s.Host("c1").Must("muster backup restore first.mbak --key-file recovery.key")
+	job := s.submit("c1", "once", "", "true")
+	s.Host("c1").Must("muster backup create second.mbak")
+	s.Host("n1").Must("muster host start")
+	s.awaitState("c1", job, "COMPLETED")
+	s.Host("c1").Wipe()
+
+	s.Host("c1").Must("muster backup restore second.mbak --key-file recovery.key")
+
+	s.awaitOutput("c1", "muster cluster held", "has run on node n1")
+	s.expectRuns(1, "once")
+}
+
 func TestADamagedOrForeignBackupIsRefusedAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1, 0)
