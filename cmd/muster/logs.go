@@ -63,7 +63,7 @@ If a task's node is gone, another node reads its output file.
 	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "stream new output until the job ends")
 	c.Flags().BoolVarP(&r.label, "label", "l", false, "prefix each line with the task's rank (with --follow)")
 	c.Flags().Int64Var(&r.rank, "rank", -1, "only this `rank`")
-	c.Flags().Uint32Var(&r.attempt, "attempt", 0, "only this `attempt` (default: the latest); with --follow, also all later attempts")
+	c.Flags().Uint32Var(&r.attempt, "attempt", 0, "only this `attempt` (default: the latest); with --follow, also all later attempts. An output file that attempts share is printed whole")
 	return c
 }
 
