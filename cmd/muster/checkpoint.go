@@ -161,7 +161,11 @@ Without PATH, --final applies to the newest checkpoint of this attempt.`,
 				return err
 			}
 			entry.JobId, entry.Fence = in.Job, in.Fence
-			answer, err := api.Checkpoints().CommitCheckpoint(c.Context(), &apiv1.CommitCheckpointRequest{
+			ctx := c.Context()
+			if final {
+				ctx = recovery.OutlastOwnEnd(ctx)
+			}
+			answer, err := api.Checkpoints().CommitCheckpoint(ctx, &apiv1.CommitCheckpointRequest{
 				RequestId: client.NewRequestID(), Checkpoint: entry, Final: final,
 			})
 			if err != nil {

@@ -37,6 +37,7 @@ func Requeue(ctx context.Context, jobs Updater, in Inside, hold bool, requestID 
 			proto.Merge(answer, first)
 		}
 	}
+	ctx = OutlastOwnEnd(ctx)
 	last, err := ask(in.Attempt, in.Job)
 	if errdetail.NeedsUpgrade(err) {
 		last, err = ask(0, in.Job)

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
+	"syscall"
 
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -23,6 +25,8 @@ func serveDirectCall(input io.Reader, output io.Writer) int {
 		fmt.Fprintf(os.Stderr, "muster-srun: %s is for muster-slurm only: %v\n", directcall.Verb, err)
 		return 2
 	}
+	// The call ends with the parent's input, so the parent decides whether it outlasts a SIGTERM to the whole job.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() { // ends with the process
