@@ -116,7 +116,8 @@ func (c *candidate) doubt(err error) *doubt {
 		return torn("%s marks it as unfinished; remove the marker if you know that the checkpoint is complete", mark)
 	}
 	if c.outside != "" {
-		return unsure("%s is a link that leads out of the declared directory, and is not followed", c.outside)
+		return unsure("%s is a link that leads out of the checkpoint's parent directory or is absolute, and is not followed; "+
+			"use a hard link, a copy, or a relative link inside that directory", c.outside)
 	}
 	if len(c.files) == 0 && c.layout == declared {
 		return torn("it contains no files")
@@ -206,7 +207,7 @@ func (c *candidate) below(at string, level int) error {
 			c.lastWrite = info.ModTime()
 		}
 		switch {
-		case err != nil && e.Type()&fs.ModeSymlink != 0 && c.layout.has(name) && c.look.leadsOut(path.Join(c.path, name)):
+		case e.Type()&fs.ModeSymlink != 0 && c.layout.has(name) && c.leadsOut(name):
 			c.outside = name
 		case errors.Is(err, fs.ErrNotExist): // gone since, or a link that leads nowhere: missed below if it is needed
 		case err != nil:

@@ -178,10 +178,15 @@ func (l *look) alias(d *dir, e entry) bool {
 	return fs.ValidPath(path.Join(d.path, target))
 }
 
-// leadsOut tells whether a link leads out of the root. File systems that keep to it follow no absolute links at all.
-func (l *look) leadsOut(name string) bool {
-	target, err := fs.ReadLink(l.fsys, name)
-	return err == nil && (path.IsAbs(target) || !fs.ValidPath(path.Join(path.Dir(name), target)))
+// leadsOut reports whether a link in a checkpoint is absolute, or leads out of the directory that holds the checkpoint. The check before a
+// resume is confined to that directory, so a scan from further up must not count on such a link either.
+func (c *candidate) leadsOut(name string) bool {
+	target, err := fs.ReadLink(c.look.fsys, path.Join(c.path, name))
+	if err != nil {
+		return false
+	}
+	fromParent := path.Join(path.Base(c.path), path.Dir(name), target)
+	return path.IsAbs(target) || !fs.ValidPath(fromParent)
 }
 
 // add judges a candidate and keeps it.

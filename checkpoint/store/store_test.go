@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -304,6 +305,39 @@ func TestNoLinkLeadsOutOfADirectory(t *testing.T) {
 	found, err := Inspect(t.Context(), me(), dir+"/400") // a person named the link
 	if err != nil || len(found) != 1 || found[0].Path != other+"/300" {
 		t.Errorf("%+v, %v", found, err)
+	}
+}
+
+func TestAScanAndAnInspectionAgreeOnLinksInACheckpoint(t *testing.T) {
+	for _, c := range []struct {
+		name, moveTo, target string
+		isFollowed           bool
+	}{
+		{"beside the checkpoint", "run/data", "../../../data", true},
+		{"above its parent", "data", "../../../../data", false},
+		{"absolute", "run/100/data", "", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := shared(t)
+			save(t, dir+"/run", 100)
+			link, moved := dir+"/run/100/default/d/0", filepath.Join(dir, c.moveTo)
+			if err := errors.Join(os.Rename(link, moved), os.Symlink(cmp.Or(c.target, moved), link)); err != nil {
+				t.Fatal(err)
+			}
+			scanned := scan(t, me(dir))
+			inspected, err := Inspect(t.Context(), me(), dir+"/run/100")
+			if err != nil || len(scanned) != 1 || len(inspected) != 1 {
+				t.Fatalf("scanned %+v, inspected %+v: %v", scanned, inspected, err)
+			}
+			if scanned[0].Manifest != inspected[0].Manifest {
+				t.Errorf("the manifests differ: scanned %+v, inspected %+v", scanned[0], inspected[0])
+			}
+			for _, found := range append(scanned, inspected...) {
+				if (found.Verdict == complete) != c.isFollowed || strings.Contains(found.Reason, "use a hard link") == c.isFollowed {
+					t.Errorf("%+v; want the link followed: %v", found, c.isFollowed)
+				}
+			}
+		})
 	}
 }
 
