@@ -95,6 +95,23 @@ func TestAJobSubmittedWhileARestoreWaitedIsHeldAfterTheNextRestore(t *testing.T)
 	s.expectRuns(1, "once")
 }
 
+func TestARestoreOnAFormerControllerUsesTheNewerCA(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	s.Host("c1").Must("muster backup create old.mbak && muster certs rotate-ca && muster backup create new.mbak")
+	s.Host("c1").Wipe()
+	s.Host("c1").Must("muster backup restore old.mbak --key-file recovery.key")
+
+	// First the backup has the newer CA, and then the host has.
+	for _, backup := range []string{"new", "old"} {
+		report := s.Host("c1").Must("muster host stop && muster backup restore " + backup + ".mbak --key-file recovery.key --yes 2>&1")
+		if warned := strings.Contains(report, "keeps its own CA"); warned != (backup == "old") {
+			t.Errorf("the restore of the %s backup printed\n%s", backup, report)
+		}
+		s.awaitState("c1", s.submit("c1", backup, "", "true"), "COMPLETED")
+	}
+}
+
 func TestADamagedOrForeignBackupIsRefusedAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1, 0)

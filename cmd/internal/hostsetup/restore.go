@@ -151,57 +151,6 @@ func (s *setup) install(ctx context.Context, o RestoreOptions, state *fsm.View) 
 	return record, s.saveRestoreRecord(record)
 }
 
-// chooseCA returns the CA for this host's certificates, and refuses a host of another cluster. A former controller of the cluster
-// keeps its own CA, which may have been rotated since the backup.
-func (s *setup) chooseCA(o RestoreOptions, state *fsm.View) (*pki.CA, error) {
-	refuseForeign := func(sign string) error {
-		return fmt.Errorf("the backup is of cluster %s (id %s), but this host belongs to another cluster: %s. %s",
-			state.Configuration().GetClusterName(), state.ClusterID(), sign, startOverRemedy)
-	}
-	switch id := readMarkerClusterID(s.controller); id {
-	case "":
-	case state.ClusterID():
-		if own, err := pki.LoadCA(s.controller.TLSDir()); err == nil {
-			return own, nil
-		}
-	default:
-		return nil, refuseForeign(markerPath(s.controller) + " has the id " + id)
-	}
-	keyPEM := o.Backup.CA.KeyPEM
-	if len(o.CAKeyPEM) > 0 {
-		keyPEM = o.CAKeyPEM
-	}
-	if len(keyPEM) == 0 {
-		return nil, errors.New("the backup lacks the CA's key, without which this host gets no certificates: give the key with --ca-key")
-	}
-	ca, err := pki.ParseCA(o.Backup.CA.CertificatePEM, keyPEM)
-	if err != nil {
-		return nil, fmt.Errorf("the backup's CA: %w", err)
-	}
-	for _, config := range []hostctl.Config{s.controller, s.agent} {
-		if identity := loadIdentity(config); identity != nil && !trusts(identity, ca) {
-			return nil, refuseForeign("the CA in " + config.TLSDir() + " is not the backup's")
-		}
-	}
-	return ca, nil
-}
-
-func trusts(identity *pki.Identity, ca *pki.CA) bool {
-	authorities, err := pki.ParseCertificates(identity.CAPEM)
-	return err == nil && ca.Pin().Find(authorities) != nil
-}
-
-// readMarkerClusterID returns the id of the cluster that a controller has belonged to; empty if none is known.
-func readMarkerClusterID(controller hostctl.Config) string {
-	var marker struct {
-		ClusterID string `json:"cluster_id"`
-	}
-	if data, err := os.ReadFile(markerPath(controller)); err == nil {
-		_ = json.Unmarshal(data, &marker) // the CA is compared as well
-	}
-	return marker.ClusterID
-}
-
 func (s *setup) checkClusterIsDown(ctx context.Context, ca *pki.CA, state *fsm.View) error {
 	// A controller refuses a new key under a name that it knows.
 	visitor, err := ca.Issue("restore-"+rand.Text(), pki.RoleController)
@@ -282,6 +231,9 @@ func (s *setup) hasCertificateFrom(config hostctl.Config, ca *pki.CA) bool {
 	identity := loadIdentity(config)
 	if identity == nil || identity.Name() != s.settings.Name || !trusts(identity, ca) {
 		return false
+	}
+	if _, err := pki.NewIdentity(ca.PEM(), identity.CertPEM, identity.KeyPEM); err != nil {
+		return false // The host stopped during a rotation, and its certificate is from the retired CA.
 	}
 	return time.Now().Before(identity.Certificate.Leaf.NotAfter)
 }
