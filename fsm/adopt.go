@@ -188,6 +188,19 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 	return job
 }
 
+// lostElementsInRestore reports whether an array was submitted after the restored state, and not all its elements were adopted.
+func lostElementsInRestore(v *View, array uint32) bool {
+	restore := LastRestore(v)
+	if restore == nil || array <= restore.LastJobId || array >= v.Rollback().NextJobId {
+		return false
+	}
+	var adopted uint32
+	for record := range v.ArrayRecords(array, false) {
+		adopted += state.Elements(record).Count()
+	}
+	return adopted < submitted(v, array).Count()
+}
+
 // couldSubmit reports whether the job would be accepted from its owner on a node's host.
 func (m *Machine) couldSubmit(job *apiv1.Job, n *apiv1.Node) bool {
 	owner := submitter(job)

@@ -252,7 +252,9 @@ func standOf(v *View, c dependency.Condition) stand {
 	if c.One {
 		job = v.Element(c.Job, c.Element)
 	} else if use := v.ArrayUse(c.Job); use != (state.ArrayUse{}) {
-		return stand{known: true, begun: use.Unbegun == 0, ended: use.Active == 0, failed: use.Failed > 0, since: v.Now()}
+		ended := use.Active == 0
+		failed := use.Failed > 0 || (ended && lostElementsInRestore(v, c.Job))
+		return stand{known: true, begun: use.Unbegun == 0, ended: ended, failed: failed, since: v.Now()}
 	}
 	return standOfJob(v, job)
 }

@@ -43,7 +43,8 @@ func (h *twoHistories) restore() *rig {
 	old := r.check()
 	restore := &logv1.Restore{Incarnation: restoredIncarnation, Time: r.stamp(), StateRevision: old.Revision(), LastJobId: old.NextJobID() - 1}
 	restore.StateTime = old.Now()
-	r.must(member, &logv1.Bootstrap{Incarnation: restoredIncarnation, JobIdsAbove: 1000, Rollback: &logv1.Rollback{Time: r.stamp(), Restore: restore}})
+	rollback := &logv1.Rollback{Time: r.stamp(), NextJobId: 1001, Restore: restore}
+	r.must(member, &logv1.Bootstrap{Incarnation: restoredIncarnation, JobIdsAbove: 1000, Rollback: rollback})
 	r.ms += 1000
 	r.check()
 	return r
@@ -339,6 +340,39 @@ func TestArrayElementsAreAdoptedAndHeldOneByOne(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestAnArrayThatLostElementsInARestoreDoesNotSatisfyAfterok(t *testing.T) {
+	for elements, want := range map[string]apiv1.WaitReason{"1": apiv1.WaitReason_WAIT_REASON_UNSPECIFIED, "1-3": reasonNever} {
+		t.Run(elements, func(t *testing.T) {
+			h := newTwoHistories(t)
+			h.takeBackup()
+			spec := batchSpec()
+			spec.Array = elements
+			array, p := h.lost.submit(alice, spec), h.lost.placement(1, 0, 1)
+			h.lost.must(member, &logv1.Place{JobId: array, ArrayIndex: new(uint32(1)), Attempt: 1, PlacementNumber: 1, Placement: p, Partition: "main"})
+			running := h.lost.m.s.Element(array, 1).Id
+			h.lost.must(member, &logv1.StartAttempt{JobId: running, Fence: h.lost.m.s.Attempt(running, 1).Fence, Prepared: prepared(p)})
+			r := h.restore()
+			r.mustAdopt(h.adoption(running))
+			r.finishRestore(true)
+			submitDependent := func() uint32 {
+				next := batchSpec()
+				next.Dependencies = []*apiv1.Dependency{{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, JobId: array}}
+				return r.submit(alice, next)
+			}
+
+			early := submitDependent()
+			r.endScript(running, 0)
+			late := submitDependent()
+
+			for _, id := range []uint32{early, late} {
+				if status := r.m.s.Job(id).Status; status.Reason != want || (status.Dependency == "") == (want == reasonNever) {
+					t.Errorf("job %d has the reason %v and the dependency %q, want %v", id, status.Reason, status.Dependency, want)
+				}
+			}
+		})
 	}
 }
 
