@@ -188,17 +188,17 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 	return job
 }
 
-// lostElementsInRestore reports whether an array was submitted after the restored state, and not all its elements were adopted.
+// lostElementsInRestore reports whether an array from before the last restore has fewer elements than it was submitted with.
+// They may have been lost in an earlier restore.
 func lostElementsInRestore(v *View, array uint32) bool {
-	restore := LastRestore(v)
-	if restore == nil || array <= restore.LastJobId || array >= v.Rollback().NextJobId {
+	if LastRestore(v) == nil || array >= v.Rollback().NextJobId {
 		return false
 	}
-	var adopted uint32
+	var known uint32
 	for record := range v.ArrayRecords(array, false) {
-		adopted += state.Elements(record).Count()
+		known += state.Elements(record).Count()
 	}
-	return adopted < submitted(v, array).Count()
+	return known < submitted(v, array).Count()
 }
 
 // couldSubmit reports whether the job would be accepted from its owner on a node's host.

@@ -366,8 +366,12 @@ func TestAnArrayThatLostElementsInARestoreDoesNotSatisfyAfterok(t *testing.T) {
 			early := submitDependent()
 			r.endScript(running, 0)
 			late := submitDependent()
+			second := &logv1.Restore{Incarnation: restoredIncarnation + 1, Time: r.stamp(), LastJobId: late}
+			rollback := &logv1.Rollback{Time: r.stamp(), NextJobId: 2001, Restore: second}
+			r.must(member, &logv1.Bootstrap{Incarnation: second.Incarnation, JobIdsAbove: 2000, Rollback: rollback})
+			afterSecondRestore := submitDependent()
 
-			for _, id := range []uint32{early, late} {
+			for _, id := range []uint32{early, late, afterSecondRestore} {
 				if status := r.m.s.Job(id).Status; status.Reason != want || (status.Dependency == "") == (want == reasonNever) {
 					t.Errorf("job %d has the reason %v and the dependency %q, want %v", id, status.Reason, status.Dependency, want)
 				}

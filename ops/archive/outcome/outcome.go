@@ -72,7 +72,10 @@ func (n Needs) Read(ctx context.Context, st *store.Store) ([]*logv1.JobOutcome, 
 			n.trim(o)
 		}
 		if len(outcomes) > 0 && outcomes[0].ArrayJobId == id {
-			if outcomes, err = n.condenseArray(ctx, st, id, outcomes); err != nil {
+			if outcomes, err = n.condenseArray(id, outcomes); err != nil {
+				return nil, err
+			}
+			if err := describeArray(ctx, st, id, outcomes); err != nil {
 				return nil, err
 			}
 		}
@@ -97,7 +100,7 @@ type element struct {
 }
 
 // condenseArray keeps the records that are named or hand on outputs, and merges the others into one that completed and one that did not.
-func (n Needs) condenseArray(ctx context.Context, st *store.Store, array uint32, outcomes []*logv1.JobOutcome) ([]*logv1.JobOutcome, error) {
+func (n Needs) condenseArray(array uint32, outcomes []*logv1.JobOutcome) ([]*logv1.JobOutcome, error) {
 	elements := make([]element, len(outcomes))
 	for i, o := range outcomes {
 		set, err := indexes.Read(o.ArrayIndexes)
@@ -128,12 +131,14 @@ func (n Needs) condenseArray(ctx context.Context, st *store.Store, array uint32,
 			failed = append(failed, e)
 		}
 	}
+	// Apply counts the elements of an array without failures, to find those that a restore has lost.
+	keepIndexes := asked.byElement || (asked.whole && len(failed) == 0)
 	for _, alike := range [][]element{completed, failed} {
 		if len(alike) > 0 {
-			kept = append(kept, merge(alike, asked.byElement))
+			kept = append(kept, merge(alike, keepIndexes))
 		}
 	}
-	return kept, describeArray(ctx, st, array, kept)
+	return kept, nil
 }
 
 // merge returns one outcome for several. Unless the indexes matter, the first stands for all.
