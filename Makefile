@@ -14,7 +14,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := b2e70a12354ce0e28423537566105cece97d3db2
+RELEASE := 1bb5b363fc02d9f206edec31f698867fc39bd127
 
 .DEFAULT_GOAL := help
 
