@@ -310,6 +310,8 @@ func TestStepsOfAJobHaveATmpOfTheirOwn(t *testing.T) {
 	first.start()
 	state := first.await("the end of rank 0", func(x *supervisorv1.StepState) bool { return x.GetTasks()[0].GetEnded() })
 	wantExit(t, state, 0, "0:0")
+	// While another task runs, a task's end can be reported before its output is in the spool.
+	eventually(t, "rank 0 has output", func() bool { return first.file("out.0") != "" })
 	if got := first.file("out.0"); got != "/tmp\n" { // it made its working directory itself
 		t.Errorf("output %q, errors %s", got, first.file("err.0"))
 	}
