@@ -22,6 +22,12 @@ func settle(c *cluster.Cluster) {
 		}
 		return s.Leader != ""
 	})
+	// A restarted controller answers while it still applies its log. If it were elected now, the outage would include the rest of that.
+	applied := c.Process(c.Leader()).Index
+	c.Eventually(60*time.Second, "all controllers have caught up", func() bool {
+		isBehind := func(p cluster.Process) bool { return p.Role == "controller" && p.Index < applied }
+		return !slices.ContainsFunc(c.Status().Processes, isBehind)
+	})
 }
 
 func report(t *testing.T, what string, gaps []time.Duration, median, worst time.Duration) {
