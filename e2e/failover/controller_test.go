@@ -59,12 +59,24 @@ func (l *load) outage(c *cluster.Cluster, old string, before time.Time) time.Dur
 }
 
 func TestKillingTheLeaderLosesNothingAndNoTaskNotices(t *testing.T) {
+	// The queue grows while a controller catches up, which slows the next catch-up. More kills therefore take more clusters.
+	clusters := 1
+	if cluster.Campaign() {
+		clusters = 5
+	}
+	var gaps []time.Duration
+	for range clusters {
+		t.Run("ten kills", func(t *testing.T) { gaps = append(gaps, killLeaders(t, 10)...) })
+	}
+	if len(gaps) > 0 {
+		report(t, "SIGKILL of the leader", gaps, time.Second, 2500*time.Millisecond)
+	}
+}
+
+// killLeaders kills the leader of a new cluster repeatedly under load, and returns the length of each outage.
+func killLeaders(t *testing.T, rounds int) []time.Duration {
 	c := cluster.Up(t)
 	job := watch(c, 4)
-	rounds := 10
-	if cluster.Campaign() {
-		rounds = 50
-	}
 	load := submitters(c, 32)
 	var gaps []time.Duration
 	for range rounds {
@@ -78,7 +90,7 @@ func TestKillingTheLeaderLosesNothingAndNoTaskNotices(t *testing.T) {
 	job.goesOn(t, 8)
 	load.finish(t)
 	job.finish(t)
-	report(t, "SIGKILL of the leader", gaps, time.Second, 2500*time.Millisecond)
+	return gaps
 }
 
 func TestAPausedLeaderIsReplacedAndAcknowledgesNothingStale(t *testing.T) {
