@@ -112,6 +112,21 @@ func TestARestoreOnAFormerControllerUsesTheNewerCA(t *testing.T) {
 	}
 }
 
+func TestARestoreThatWasInterruptedWhileItReplacedTheCACanBeRepeated(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	c1 := s.Host("c1")
+	tlsDir := c1.Layout.ControllerDir() + "/tls"
+	c1.Must("muster backup create old.mbak && muster certs rotate-ca && muster backup create new.mbak && cp -r " + tlsDir + " new-tls")
+	c1.Wipe()
+	c1.Must("muster backup restore old.mbak --key-file recovery.key && muster host stop")
+
+	// A restore of the new backup writes these files before the CA's key.
+	c1.Must("cp new-tls/key.pem new-tls/cert.pem new-tls/ca.pem " + tlsDir)
+	c1.Must("muster backup restore new.mbak --key-file recovery.key --yes && cmp new-tls/ca-key.pem " + tlsDir + "/ca-key.pem")
+	s.awaitState("c1", s.submit("c1", "after", "", "true"), "COMPLETED")
+}
+
 func TestADamagedOrForeignBackupIsRefusedAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1, 0)

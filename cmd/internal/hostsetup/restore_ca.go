@@ -24,12 +24,16 @@ func (s *setup) chooseCA(o RestoreOptions, state *fsm.View) (*pki.CA, error) {
 	if id != "" && id != state.ClusterID() {
 		return nil, refuseForeign(markerPath(s.controller) + " has the id " + id)
 	}
-	if own, err := pki.LoadCA(s.controller.TLSDir()); err == nil && id != "" {
-		if wasReplaced(own, state) {
+	if id != "" {
+		own, err := pki.LoadCA(s.controller.TLSDir())
+		// A restore that was interrupted while it replaced the CA leaves the new certificate with the old key.
+		if errors.Is(err, pki.ErrKeyMismatch) || err == nil && wasReplaced(own, state) {
 			return parseBackupCA(o)
 		}
-		s.warnOfOtherCA(own, o)
-		return own, nil
+		if err == nil {
+			s.warnOfOtherCA(own, o)
+			return own, nil
+		}
 	}
 	ca, err := parseBackupCA(o)
 	if err != nil {
