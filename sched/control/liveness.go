@@ -57,8 +57,10 @@ type life struct {
 	confirmed time.Time
 	// echoed is the same, but never the time of a join: with that lease the node got a peer book that was up to date.
 	echoed time.Time
-	recent [recentBeats]beatTime
-	next   int
+	// powerFenced is when a call of the power fence for the node last returned, with or without success.
+	powerFenced time.Time
+	recent      [recentBeats]beatTime
+	next        int
 	// actual has what the node reports of its attempts, by job.
 	actual map[uint32]*nodev1.ActualAttempt
 	// findings are what it says of others that it was asked about.

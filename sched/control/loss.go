@@ -100,7 +100,7 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 			default:
 				down = append(down, n)
 			}
-			if at.Sub(x.granted) >= s.lease+s.window && stopsItself(v, n) {
+			if at.Sub(x.granted) >= s.lease+s.window && stopsItself(v, n) && !l.awaitsPowerFence(v, n, at) {
 				gone = append(gone, n)
 			}
 			continue
@@ -163,7 +163,7 @@ func (l *liveness) look(v *fsm.View, at time.Time) survey {
 	for _, n := range gone {
 		s.declare("fenced", n, 0, fencing(n))
 	}
-	l.findStopped(v, &s)
+	l.findStopped(v, &s, at)
 	for _, n := range away {
 		for a := range v.NodeAttempts(n.Number) {
 			if !v.Job(a.JobId).GetSpec().GetAutomaticRecovery() && fsm.NeverStartsOn(v, a, n.Number) {
@@ -209,7 +209,7 @@ func (s *survey) declare(what string, n *apiv1.Node, job uint32, cmd *logv1.Comm
 
 // findStopped finds what has stopped itself on nodes without a lease, and needs no other evidence: attempts that ended or left the node are accounted
 // for there, and those that run end, because a part of them is gone. Jobs that go on without lost nodes wait until theirs is lost.
-func (l *liveness) findStopped(v *fsm.View, s *survey) {
+func (l *liveness) findStopped(v *fsm.View, s *survey, at time.Time) {
 	for _, number := range slices.Sorted(maps.Keys(s.expired)) {
 		n := v.Node(number)
 		for a := range v.NodeAttempts(number) {
@@ -218,6 +218,7 @@ func (l *liveness) findStopped(v *fsm.View, s *survey) {
 				continue
 			}
 			switch {
+			case a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING && !fsm.NeverStartsOn(v, a, number) && l.awaitsPowerFence(v, n, at):
 			case !live(a, number):
 				s.without(n, a)
 			case s.silent[number] && a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !j.Spec.NoKill:

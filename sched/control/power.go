@@ -70,6 +70,7 @@ func (r *reign) power(ctx context.Context) error {
 			running++
 			r.group.Go(func() error {
 				err := r.switchOff(ctx, v, program, n)
+				r.nodes.notePowerFence(n, time.Now())
 				mu.Lock()
 				defer mu.Unlock()
 				running--
@@ -109,14 +110,50 @@ func stubborn(v *fsm.View, nodes map[uint32]*switching) string {
 		"it (muster nodes fenced %s --reason …)", strings.Join(names, ", "), why, names[0])
 }
 
-// goesOn tells whether an attempt that has not ended is on a node.
+// runsOn reports whether an attempt has started on a node and has not ended. One that only prepares loses nothing if the node is powered off.
+func runsOn(a *apiv1.Attempt, node uint32) bool {
+	return a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && live(a, node)
+}
+
+// goesOn reports whether any attempt runs on a node.
 func goesOn(v *fsm.View, node uint32) bool {
 	for a := range v.NodeAttempts(node) {
-		if live(a, node) {
+		if runsOn(a, node) {
 			return true
 		}
 	}
 	return false
+}
+
+// outlivesSilence reports whether a node runs an attempt that does not self-fence.
+func outlivesSilence(v *fsm.View, node uint32) bool {
+	for a := range v.NodeAttempts(node) {
+		if runsOn(a, node) && !v.Job(a.JobId).GetSpec().GetAutomaticRecovery() {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitsPowerFence reports whether the end of the fence window does not yet confirm cleanup on a node. A paused machine cannot
+// self-fence, so the power fence gets one try first. The wait is bounded, because calls queue up when a rack fails. The caller holds mu.
+func (l *liveness) awaitsPowerFence(v *fsm.View, n *apiv1.Node, at time.Time) bool {
+	if v.Settings().GetPowerFence() == "" || n.State == apiv1.NodeState_NODE_STATE_UP && outlivesSilence(v, n.Number) {
+		return false
+	}
+	b, x := boundsOf(v), l.of(n)
+	isSilent, wasTried := at.Sub(x.heard) > b.lease, x.powerFenced.After(x.heard)
+	return isSilent && !wasTried && at.Sub(x.granted) < b.lease+b.window+powerFenceTimeout(v)
+}
+
+func (l *liveness) notePowerFence(n *apiv1.Node, at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.of(n).powerFenced = at
+}
+
+func powerFenceTimeout(v *fsm.View) time.Duration {
+	return time.Duration(v.Settings().GetPowerFenceTimeoutS()) * time.Second
 }
 
 // waitedFor returns the nodes that were not heard of for a lease and on which ended work waits to be accounted for, by number. Where other work
@@ -148,14 +185,14 @@ func (l *liveness) waitedFor(v *fsm.View, at time.Time) []*apiv1.Node {
 
 // switchOff has a node switched off and writes that it is. A node that was not lost so far is lost by that.
 func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *apiv1.Node) error {
-	limit := time.Duration(v.Settings().GetPowerFenceTimeoutS()) * time.Second
+	limit := powerFenceTimeout(v)
 	timed, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	run := r.cfg.PowerFence
 	if run == nil {
 		run = runPowerFence
 	}
-	r.log.Warn("powered off an unresponsive node", "node", n.Spec.Name, "program", program)
+	r.log.Warn("powering off an unresponsive node", "node", n.Spec.Name, "program", program)
 	if err := run(timed, program, n.Spec.Name); err != nil {
 		if timed.Err() != nil && ctx.Err() == nil {
 			return fmt.Errorf("%s did not finish within %v", program, limit)
