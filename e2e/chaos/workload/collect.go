@@ -155,6 +155,9 @@ func startedAttempts(attempts []*apiv1.Attempt, nodeNames map[uint32]string) []h
 			continue
 		}
 		attempt := history.Attempt{Number: int(a.Number), Start: a.StartTime.AsTime(), Message: a.EndSentence, PreemptedBy: a.PreemptedBy}
+		if a.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && a.Notice.GetWithdrawTime() != nil {
+			attempt.PreemptedBy = a.Notice.ForJob // The victim was already leaving. Only its notice names the preemptor.
+		}
 		if a.EndTime != nil {
 			attempt.End = a.EndTime.AsTime()
 		}
