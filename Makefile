@@ -92,7 +92,7 @@ test-kubernetes: ## install, use and upgrade the chart under a real kubelet (nee
 
 .PHONY: test-race
 test-race: ## unit tests under the race detector
-	$(GO) test -race $(PKGS)
+	$(GO) test -race -timeout 1h $(PKGS)
 
 .PHONY: test-gpu
 test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)
