@@ -76,13 +76,13 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		step := &apiv1.CreateStepRequest{
 			RequestId: r.s.RequestID(), JobId: r.job, Attempt: r.attempt, Environment: r.env, Spec: spec, ZeroUmask: spec.GetUmask() == 0,
 		}
-		created, err := cluster.Jobs().CreateStep(ctx, step)
+		created, err := r.requestStep(ctx, cluster, step)
 		if !step.ZeroUmask || rpc.Reason(err) != "UNKNOWN_FIELD" {
 			return created, err
 		}
 		// A controller that is too old for the field takes a umask of 0 literally.
 		step.RequestId, step.ZeroUmask = r.s.RequestID(), false
-		return cluster.Jobs().CreateStep(ctx, step)
+		return r.requestStep(ctx, cluster, step)
 	}
 	answer, err := ask()
 	if err == nil {
@@ -144,6 +144,9 @@ func (r *run) afterWaiting(ctx context.Context, cluster session.Cluster, answer 
 }
 
 func (r *run) noStep(err error) int {
+	if interrupted, ok := errors.AsType[interruptedError](err); ok {
+		return r.givenUp(interrupted.signal)
+	}
 	submit.Explain(r.s, fmt.Sprintf("Unable to create step for job %d", r.job), err)
 	if rpc.Reason(err) == busy {
 		return request.BusyCode(r.s)
