@@ -8,7 +8,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
-	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
 const (
@@ -25,7 +25,7 @@ func (e interruptedError) Error() string { return "got signal " + e.signal.Strin
 // requestStep asks for a step. Inside a job it outlasts an outage of the controllers, which would otherwise fail the job's script.
 // The request keeps its id, so that it creates at most one step.
 func (r *run) requestStep(ctx context.Context, cluster session.Cluster, step *apiv1.CreateStepRequest) (*apiv1.CreateStepResponse, error) {
-	isPatient := r.attempt != 0 && r.immediate == nil && r.s.Get(client.TimeoutVariable) == ""
+	isPatient := r.attempt != 0 && r.immediate == nil && r.s.Get(agentsocket.TimeoutVariable) == ""
 	deadline := time.Now().Add(outagePatience)
 	for try := 1; ; try++ {
 		created, err := cluster.Jobs().CreateStep(ctx, step)
