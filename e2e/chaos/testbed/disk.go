@@ -131,11 +131,11 @@ func (h *Host) FillDisk() error {
 	})
 }
 
-// FreeDisk undoes FillDisk.
+// FreeDisk undoes FillDisk. It syncs, because a crash would otherwise bring the filler back.
 func (h *Host) FreeDisk() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.withDisk(func(dir int) error { return unix.Unlinkat(dir, fillerName, 0) })
+	return h.withDisk(func(dir int) error { return errors.Join(unix.Unlinkat(dir, fillerName, 0), unix.Fsync(dir)) })
 }
 
 // ThrottleDisk limits the writes of the host's processes to its disk. A rate of 0 lifts the limit.
