@@ -219,6 +219,7 @@ func (l *liveness) findStopped(v *fsm.View, s *survey, at time.Time) {
 			}
 			switch {
 			case a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING && !fsm.NeverStartsOn(v, a, number) && l.awaitsPowerFence(v, n, at):
+				// A later look confirms the cleanup, unless the power fence has by then.
 			case !live(a, number):
 				s.without(n, a)
 			case s.silent[number] && a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !j.Spec.NoKill:
