@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -63,6 +64,18 @@ func (a *Agent) takeOverAsKeeper() error {
 	a.handover = h
 	if err := errors.Join(os.RemoveAll(a.reportsDir()), os.MkdirAll(a.reportsDir(), 0o700)); err != nil {
 		return fmt.Errorf("empty the lease keeper's journal: %w", err)
+	}
+	return nil
+}
+
+// VacateSocket removes the socket that an earlier agent or keeper left at SocketPath. A keeper leaves the socket of an agent that
+// has started since Open, and gets ErrKeeperNotNeeded.
+func (a *Agent) VacateSocket() error {
+	if a.isKeeper() {
+		return a.handover.VacateAgentSocket()
+	}
+	if err := os.Remove(a.SocketPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("replace the agent's socket: %w", err)
 	}
 	return nil
 }

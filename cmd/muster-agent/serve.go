@@ -165,7 +165,10 @@ func commands() string {
 // answer runs the agent and what it answers; it ends when the agent does.
 func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identity *pki.Live, listener net.Listener,
 	observer *agentmetrics.Node, name string, log *slog.Logger) error {
-	local, err := serve.ListenLocal(agent.SocketPath())
+	if err := agent.VacateSocket(); err != nil {
+		return err
+	}
+	local, err := serve.ListenLocalIfVacant(agent.SocketPath())
 	if err != nil {
 		return err
 	}

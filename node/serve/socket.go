@@ -34,11 +34,16 @@ const maxSocketPath = 107
 // ListenLocal makes the socket at path, which every user of the node may connect to. A socket that an earlier agent
 // left is replaced: the caller holds the lock of the agent's directory.
 func ListenLocal(path string) (net.Listener, error) {
-	if len(path) > maxSocketPath {
-		return nil, fmt.Errorf("the socket's path %s has %d bytes; the limit is %d: choose a shorter --dir", path, len(path), maxSocketPath)
-	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("replace the agent's socket: %w", err)
+	}
+	return ListenLocalIfVacant(path)
+}
+
+// ListenLocalIfVacant is ListenLocal for a caller without the lock. It fails if the path exists.
+func ListenLocalIfVacant(path string) (net.Listener, error) {
+	if len(path) > maxSocketPath {
+		return nil, fmt.Errorf("the socket's path %s has %d bytes; the limit is %d: choose a shorter --dir", path, len(path), maxSocketPath)
 	}
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
