@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 	"github.com/muster-hpc/muster/node/internal/protofile"
 	"github.com/muster-hpc/muster/node/run"
 )
+
+var errIncompleteRecord = errors.New("the record is incomplete, as after a crash of the machine")
 
 // load reads what earlier lives of the agent left.
 func (a *Agent) load() error {
@@ -75,7 +78,8 @@ func (a *Agent) loadStep(dir string) error {
 	err := protofile.Read(filepath.Join(dir, recordFile), record)
 	if err != nil || len(record.GetOrder().GetSteps()) != 1 {
 		if _, started := run.ReadStarted(dir); !errors.Is(started, fs.ErrNotExist) {
-			a.log.Error("a step was started here but its record cannot be read; it is left alone", "dir", dir, "err", err)
+			a.log.Error("a step was started here but its record cannot be read; remove its directory once its output is not needed",
+				"dir", dir, "err", cmp.Or(err, errIncompleteRecord))
 			return nil
 		}
 		if err := os.RemoveAll(dir); err != nil {
