@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// retryTimeout is how long the operator repeats a step. It is above the longest fault plus lost_after_ms.
+	// retryTimeout is how long a step is repeated that one fault can hold up. It is above the longest fault plus lost_after_ms.
 	retryTimeout = 2 * time.Minute
-	// rollTimeout is longer, because an upgrade pauses whenever a fault hits a controller.
-	rollTimeout   = 10 * time.Minute
-	retryInterval = 2 * time.Second
+	// procedureTimeout is for the operator's procedures, which a series of overlapping faults can hold up.
+	procedureTimeout = 10 * time.Minute
+	retryInterval    = 2 * time.Second
 )
 
 var (
@@ -37,10 +37,14 @@ func retryFor(ctx context.Context, timeout time.Duration, step func() error) err
 	}
 }
 
-// Insist is Run, repeated until the line succeeds.
+// Insist is Run, repeated until the line succeeds. The log has the last line of each failure.
 func (h *Host) Insist(ctx context.Context, line string) (output string, err error) {
-	err = Retry(ctx, func() error {
+	err = retryFor(ctx, procedureTimeout, func() error {
 		output, err = h.Run(ctx, line)
+		if err != nil {
+			text := err.Error()
+			h.bed.Logf("the operator will try again after: %s", text[strings.LastIndexByte(text, '\n')+1:])
+		}
 		return err
 	})
 	return output, err

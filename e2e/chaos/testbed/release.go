@@ -158,7 +158,8 @@ func (b *Testbed) RollBack(ctx context.Context) error { return b.roll(ctx, "roll
 // minute that a controller of the previous release can take to announce its version.
 func (b *Testbed) roll(ctx context.Context, verb string, target release) error {
 	const script = `muster cluster upgrade %s --to %s --command %s --settle 1s --wait 90s && test "$(sinfo -h -N -o %%v | sort -u)" = %[2]s`
-	return b.repeatStep(ctx, fmt.Sprintf(script, verb, target.version, b.upgradeProgram()))
+	_, err := b.Host(Admin).Insist(ctx, fmt.Sprintf(script, verb, target.version, b.upgradeProgram()))
+	return err
 }
 
 // Finalize raises the feature level, and gives the cluster the keys that `muster init` would have made.
@@ -166,20 +167,9 @@ func (b *Testbed) Finalize(ctx context.Context) error {
 	for _, line := range []string{
 		"muster cluster upgrade finalize", "muster certs import-key ca-key.pem", "muster backup key set --key-file recovery.key",
 	} {
-		if err := b.repeatStep(ctx, line); err != nil {
+		if _, err := b.Host(Admin).Insist(ctx, line); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func (b *Testbed) repeatStep(ctx context.Context, line string) error {
-	return retryFor(ctx, rollTimeout, func() error {
-		_, err := b.Host(Admin).Run(ctx, line)
-		if err != nil {
-			text := err.Error()
-			b.Logf("the operator will try again after: %s", text[strings.LastIndexByte(text, '\n')+1:])
-		}
-		return err
-	})
 }
