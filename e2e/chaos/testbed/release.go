@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // release is a set of programs.
@@ -166,6 +167,8 @@ func (b *Testbed) roll(ctx context.Context, verb string, target release) error {
 func (b *Testbed) Finalize(ctx context.Context) error {
 	for _, line := range []string{
 		"muster cluster upgrade finalize", "muster certs import-key ca-key.pem", "muster backup key set --key-file recovery.key",
+		// Until then, the replacement of one controller could erase the only copy in the cluster.
+		fmt.Sprintf("muster certs | grep -F 'key on %s'", notation.Fold(Controllers)),
 	} {
 		if _, err := b.Host(Admin).Insist(ctx, line); err != nil {
 			return err
