@@ -23,7 +23,8 @@ func TestASilentNodeHoldsUpWhatStoppedItselfOnlyForLeaseAndWindow(t *testing.T) 
 	}{
 		{"the attempt is ended", true, false, true, 0, 15 * time.Second, 19 * time.Second},
 		{"its peers fail", true, true, false, 0, 15 * time.Second, 19 * time.Second},
-		{"a new leader counts from its first day", true, false, true, 12 * time.Second, 27 * time.Second, 31 * time.Second},
+		// The old leader may act 12 s after the silence began, if the last Sync was 3 s before it.
+		{"a new leader counts from its first day", true, false, true, 11 * time.Second, 26 * time.Second, 30 * time.Second},
 		{"nobody says anything", true, false, false, 0, 15 * time.Second, 19 * time.Second},
 		{"it does not stop itself", false, false, true, 0, 0, 0},
 		{"it does not stop itself, and its peers fail", false, true, false, 0, 0, 0},
