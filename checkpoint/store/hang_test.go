@@ -63,17 +63,22 @@ func TestAFileSystemThatHangsDoesNotHangTheCaller(t *testing.T) {
 	}
 	revive := deadMount(t, dead)
 	r := me(dead)
-	r.Limit = 300 * time.Millisecond
-	begun := time.Now()
-	_, err := Scan(t.Context(), r)
-	if err == nil || !strings.Contains(err.Error(), dead+": the file system did not respond within 300ms") {
-		t.Fatalf("%v", err)
-	}
-	if _, stuck := stuckSince(dead); !stuck {
-		t.Fatal("the child could be ended, so that this shows nothing")
-	}
-	if took := time.Since(begun); took > 10*time.Second {
-		t.Errorf("it took %v", took)
+	// On a busy machine the limit can pass before the child has reached the file system. Such a child can be killed.
+	for r.Limit = 300 * time.Millisecond; ; r.Limit *= 2 {
+		begun := time.Now()
+		_, err := Scan(t.Context(), r)
+		if err == nil || !strings.Contains(err.Error(), dead+": the file system did not respond within "+r.Limit.String()) {
+			t.Fatalf("%v", err)
+		}
+		if took := time.Since(begun); took > r.Limit+10*time.Second {
+			t.Errorf("it took %v", took)
+		}
+		if _, stuck := stuckSince(dead); stuck {
+			break
+		}
+		if r.Limit > 5*time.Second {
+			t.Fatal("the child could be ended, so that this shows nothing")
+		}
 	}
 	if _, err := Scan(t.Context(), r); err == nil || !strings.Contains(err.Error(), "has not responded since") {
 		t.Errorf("a second child is started for a file system that hangs: %v", err)
