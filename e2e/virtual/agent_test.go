@@ -610,6 +610,7 @@ func (m *machine) prepare(a *attempt, action node.Action) {
 			return
 		}
 		if failing {
+			m.troubledAt = m.s.now
 			x.result = &result{failed: true, usersFault: m.s.chance(2000)}
 			x.phase = node.PhaseFailed
 			m.reportEnd(a, x)
