@@ -2,7 +2,7 @@
 // those before it, which job wrote an entry, which entries retention may remove, how often it pays to save, and where a job's time went. What the layouts of
 // training frameworks look like, and when one is complete, is in checkpoint/layout; the files themselves are checkpoint/store's.
 //
-// Invariants: everything is pure: no clock, no randomness, no I/O, and no argument is changed. The same ledger gives the same answer on
+// Invariants: everything is pure: no clock, no randomness, no I/O, and no argument is changed (memo.go only remembers results). The same ledger gives the same answer on
 // every controller: what fsm calls (Candidates, Advanced, Attribute, Excluded, Point) is integer arithmetic and ordered by committed facts. An entry
 // of which nobody can tell whether it is complete never comes before one that is complete, and is never counted as progress.
 //

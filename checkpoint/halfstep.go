@@ -16,7 +16,7 @@ type stepParts map[string]int
 func excludeHalfSteps(ledger []*apiv1.Checkpoint, positions []position, excluded []bool) {
 	runs := map[string][]int{}
 	for i, p := range positions {
-		if excluded[i] || !p.numbered() || resultName.MatchString(path.Base(p.series)) || p.countsWithinStep() {
+		if excluded[i] || !p.numbered() || isResultName(path.Base(p.series)) || p.countsWithinStep() {
 			continue
 		}
 		run := p.run()

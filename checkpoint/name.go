@@ -58,7 +58,16 @@ type reading struct {
 }
 
 // readNumbers reads the path of a checkpoint with the given step.
-func readNumbers(p string, step uint64) reading {
+func readNumbers(p string, step uint64) reading { return readPathAtStep(pathAtStep{p, step}) }
+
+type pathAtStep struct {
+	path string
+	step uint64
+}
+
+var readPathAtStep = memoize(func(key pathAtStep) reading { return parseNumbers(key.path, key.step) })
+
+func parseNumbers(p string, step uint64) reading {
 	p = maskMeasurements(p)
 	r := reading{progress: progress{step: step}}
 	first, end := len(p), 0 // first is where the counters begin
@@ -101,7 +110,7 @@ func hasNumber(name string, number uint64) bool {
 	})
 }
 
-func countCopyWords(p string) int {
+var countCopyWords = memoize(func(p string) int {
 	count := 0
 	for _, word := range pathWord.FindAllString(p, -1) {
 		if copyWord.MatchString(word) {
@@ -109,7 +118,7 @@ func countCopyWords(p string) int {
 		}
 	}
 	return count
-}
+})
 
 // comparableStep returns the step to compare with checkpoints of other names. A number without a label may be a date or a job id: it
 // yields to an epoch beside it, and a date alone says nothing.
@@ -163,8 +172,9 @@ func hasCounterLabel(p string) bool { return counterLabel.MatchString(path.Base(
 
 // countsWithinStep reports whether a further number counts the saves of what is read as one step, as in epoch_2_batch_300.pt, epoch1.5.pt
 // and step2_400.pt. Such series are not parts of one save. Parts are numbered by a word such as "rank", or by one digit.
-func (p position) countsWithinStep() bool {
-	name := path.Base(p.series)
+func (p position) countsWithinStep() bool { return nameCountsWithinStep(path.Base(p.series)) }
+
+var nameCountsWithinStep = memoize(func(name string) bool {
 	if thousands.MatchString(name) {
 		return true
 	}
@@ -176,4 +186,4 @@ func (p position) countsWithinStep() bool {
 		label := after[:at[0]]
 		return label == "." || strings.Contains(label, "batch") || (at[1]-at[0] > 1 && !runLabel.MatchString(label))
 	})
-}
+})

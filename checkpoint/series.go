@@ -48,6 +48,12 @@ var (
 	digits     = regexp.MustCompile(`\d+`)
 )
 
+var (
+	isPartName    = memoize(partName.MatchString)
+	isResultName  = memoize(resultName.MatchString)
+	hasStepNumber = memoize(stepNumber.MatchString)
+)
+
 // locate returns the position of each entry.
 func locate(entries []*apiv1.Checkpoint) []position {
 	readings := make([][]position, len(entries))
@@ -78,14 +84,15 @@ func readPath(c *apiv1.Checkpoint, split map[string]bool) []position {
 	own := c.GetPath()
 	for root := own; len(root) > 1; root = path.Dir(root) {
 		name := path.Base(root)
-		masked, step, ok := maskStep(name, c.GetStep(), root == own)
+		found := findStep(stepQuery{name, c.GetStep(), root == own})
+		masked, step, ok := found.masked, found.step, found.ok
 		if !ok && c.GetStep() == 0 && split[path.Dir(root)] && root == directoryOfStep(own) {
 			number, err := strconv.ParseUint(name, 10, 64)
 			masked, step, ok = stepMark, number, err == nil
 		}
 		if ok {
 			below := strings.TrimPrefix(own, root)
-			if len(readings) > 0 && readings[0].step == step && stepNumber.MatchString(name) { // "step_100/model_100.pt"
+			if len(readings) > 0 && readings[0].step == step && hasStepNumber(name) { // "step_100/model_100.pt"
 				below = strings.TrimPrefix(readings[0].series, root)
 			}
 			series := strings.TrimSuffix(root, name) + masked + below
@@ -100,6 +107,25 @@ func readPath(c *apiv1.Checkpoint, split map[string]bool) []position {
 
 // maxPartDepth is how far below the directory of its step a part may lie: "step_100/actor/model".
 const maxPartDepth = 2
+
+// stepQuery and stepAnswer are the arguments and results of maskStep.
+type (
+	stepQuery struct {
+		name  string
+		known uint64
+		own   bool
+	}
+	stepAnswer struct {
+		masked string
+		step   uint64
+		ok     bool
+	}
+)
+
+var findStep = memoize(func(q stepQuery) stepAnswer {
+	masked, step, ok := maskStep(q.name, q.known, q.own)
+	return stepAnswer{masked, step, ok}
+})
 
 // maskStep replaces the step in one name of a path. known is the entry's step, 0 if it has none. In the entry's own name any labelled step
 // counts, because its contents may count steps where its name counts epochs. In a directory above, the number must agree with a known step.
@@ -162,9 +188,12 @@ func maskMeasurements(name string) string {
 func directoriesOfParts(entries []*apiv1.Checkpoint) map[string]bool {
 	split, seen := map[string]bool{}, map[string]string{}
 	for _, c := range entries {
+		if c.GetStep() != 0 {
+			continue
+		}
 		dir := directoryOfStep(c.GetPath())
 		name := strings.TrimPrefix(c.GetPath(), dir)
-		if c.GetStep() != 0 || !partName.MatchString(name) || resultName.MatchString(name) {
+		if !isPartName(name) || isResultName(name) {
 			continue
 		}
 		if other, ok := seen[dir]; ok && other != name {
@@ -178,7 +207,7 @@ func directoriesOfParts(entries []*apiv1.Checkpoint) map[string]bool {
 // directoryOfStep returns the directory that has the parts of a step, if p is a part: D/100 for D/100/model and for D/100/model/state.pt.
 func directoryOfStep(p string) string {
 	dir := path.Dir(p)
-	if partName.MatchString(path.Base(dir)) {
+	if isPartName(path.Base(dir)) {
 		return path.Dir(dir)
 	}
 	return dir
@@ -186,16 +215,17 @@ func directoryOfStep(p string) string {
 
 // run names the run of a series by the numbers in it that tell runs apart. The series of one run (actor and critic, model and optimizer)
 // may be needed together.
-func (p position) run() string {
+func (p position) run() string { return runOfDirectory(p.directory() + "/") }
+
+var runOfDirectory = memoize(func(directory string) string {
 	var run strings.Builder
-	directory := p.directory() + "/"
 	for _, at := range digits.FindAllStringIndex(directory, -1) {
 		if numbersRuns(directory[:at[0]]) {
 			run.WriteString("/" + directory[at[0]:at[1]])
 		}
 	}
 	return run.String()
-}
+})
 
 // runDirectory ends the text before the number of a run's directory.
 var runDirectory = regexp.MustCompile(`(?i)(/|(^|[^a-z])(run|seed|fold|trial|task|job|exp|experiment|array|element|version|out|output)[-_=]?)$`)

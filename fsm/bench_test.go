@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -152,5 +153,34 @@ func BenchmarkSnapshot(b *testing.B) {
 		if err := v.WriteSnapshot(io.Discard); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+// BenchmarkCheckpointReport enters checkpoints into a full ledger, as a node's journal does after an outage.
+func BenchmarkCheckpointReport(b *testing.B) {
+	r := newRig(b)
+	r.boot()
+	const directory = "/scratch/alice/run-7/checkpoints"
+	s := r.startSaver(alice, 1, directory)
+	for step := range uint64(recovery.MaxEntries) {
+		s.scans(r.savedNow(directory, step+1))
+	}
+	n := r.m.s.Node(s.node)
+	step := uint64(recovery.MaxEntries)
+	for b.Loop() {
+		step++
+		seen := &logv1.TaskReport_CheckpointSeen{CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: r.savedNow(directory, step)}}
+		line := &logv1.TaskReport{JournalId: step, JobId: s.job, Fence: s.fence, Event: seen}
+		cmd := command(&logv1.ReportTasks{Node: s.node, Epoch: n.Epoch, Instance: n.Instance, Reports: []*logv1.TaskReport{line}})
+		cmd.Principal = agentOf(n.Spec.Name)
+		r.complete(cmd)
+		encoded, err := proto.Marshal(&logv1.Batch{Commands: []*logv1.Command{cmd}})
+		if err != nil {
+			b.Fatal(err)
+		}
+		r.applyEntry(encoded)
+	}
+	if newest := recovery.Newest(r.m.s.Ledger(s.job)); newest.GetStep() != step {
+		b.Fatalf("the newest checkpoint is %v, not step %d", newest, step)
 	}
 }
