@@ -30,6 +30,9 @@ const (
 	maxIDsPerCommand = 20_000
 	// maxReportBytes bounds the reports of one command.
 	maxReportBytes = 128 << 10
+	// maxCheckpointReports bounds the checkpoints in one command. Each makes Apply read the job's whole ledger. A command that outlasts
+	// its Sync is not acknowledged, so the agent would send it again and again, faster than the controllers apply it.
+	maxCheckpointReports = 16
 	// maxConditions bounds the conditions of one Sync, as the protocol says.
 	maxConditions = 64
 	// maxReports bounds the reports of one Sync.

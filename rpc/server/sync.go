@@ -236,17 +236,23 @@ func atLevel(clusterLevel uint32, reports []*logv1.TaskReport) []*logv1.TaskRepo
 	return kept
 }
 
-// divide cuts reports into parts that fit into a log entry.
+// divide cuts reports into parts that fit into a log entry, and that take little time to apply.
 func divide(reports []*logv1.TaskReport) [][]*logv1.TaskReport {
 	var parts [][]*logv1.TaskReport
-	begin, size := 0, 0
+	begin, size, checkpoints := 0, 0, 0
 	for i, report := range reports {
 		n := proto.Size(report) + 8
-		if i > begin && size+n > maxReportBytes {
+		isCheckpoint := report.GetCheckpointSeen() != nil
+		isTooLarge := i > begin && size+n > maxReportBytes
+		isTooSlow := isCheckpoint && checkpoints == maxCheckpointReports
+		if isTooLarge || isTooSlow {
 			parts = append(parts, reports[begin:i])
-			begin, size = i, 0
+			begin, size, checkpoints = i, 0, 0
 		}
 		size += n
+		if isCheckpoint {
+			checkpoints++
+		}
 	}
 	return append(parts, reports[begin:])
 }
