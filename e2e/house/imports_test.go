@@ -218,9 +218,10 @@ func TestPurePackagesHaveNoClockNoRandomnessNoIO(t *testing.T) {
 			continue
 		}
 		for _, imp := range p.Imports {
-			// A lock is no clock: views are read by many goroutines, which may need sync. Layouts of checkpoints are judged through io/fs's
+			// A lock is no clock: views and checkpoint's memo are read by many goroutines. Layouts of checkpoints are judged through io/fs's
 			// interfaces; who gives them the files does the I/O.
-			if slices.Contains(forbidden, imp) && !(imp == "sync" && within(path, []string{"fsm"})) && !(imp == "io/fs" && path == "checkpoint/layout") {
+			isAllowedLock := imp == "sync" && (within(path, []string{"fsm"}) || path == "checkpoint")
+			if slices.Contains(forbidden, imp) && !isAllowedLock && !(imp == "io/fs" && path == "checkpoint/layout") {
 				t.Errorf("%s imports %s; pure packages must not", path, imp)
 			}
 		}
@@ -233,6 +234,9 @@ func TestPurePackagesHaveNoClockNoRandomnessNoIO(t *testing.T) {
 				if m := re.Find(text); m != nil {
 					t.Errorf("%s/%s uses %s (%s)", path, file, what, m)
 				}
+			}
+			if path == "checkpoint" && file != "memo.go" && strings.Contains(string(text), `"sync"`) {
+				t.Errorf("%s/%s imports sync; only the memo of pure results may", path, file)
 			}
 			if m := float.Find(text); m != nil && within(path, []string{"fsm"}) {
 				t.Errorf("%s/%s uses floating point (%s)", path, file, m)
