@@ -10,6 +10,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 const quorumSentence = "1 of 3 controllers answers (c2, c3 are silent)"
@@ -44,12 +45,19 @@ func TestAReadEndsSoonWithoutAQuorum(t *testing.T) {
 
 func TestAWriteWithoutAQuorumIsTriedToItsEndAndNothingWasDecided(t *testing.T) {
 	_, c := lone(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-	defer cancel()
-	began := time.Now()
-	_, err := c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID(), Jobs: []*apiv1.JobSubmission{{}}})
-	if d := time.Since(began); d < 2900*time.Millisecond {
-		t.Errorf("it was given up after %v", d)
+	// A deadline that falls into a try leaves the effect unknown. Most fall into the pauses between tries.
+	var err error
+	for range 5 {
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		_, err = c.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: NewRequestID(), Jobs: []*apiv1.JobSubmission{{}}})
+		cancel()
+		if d := time.Since(began); d < 2900*time.Millisecond {
+			t.Errorf("it was given up after %v", d)
+		}
+		if !strings.HasSuffix(rpc.Sentence(err), errdetail.UnknownEffectSuffix) {
+			break
+		}
 	}
 	if said := rpc.Sentence(err); rpc.Reason(err) != rpc.ReasonNoQuorum || !strings.HasPrefix(said, quorumSentence) || !strings.HasSuffix(said, "the request had no effect") {
 		t.Errorf("the write: %v", err)

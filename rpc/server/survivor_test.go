@@ -10,6 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
 // TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent: with one of three alive, reads end soon with a sentence, stale ones are answered with
@@ -47,9 +48,15 @@ func TestASurvivorSaysThatThereIsNoQuorumAndWhoIsSilent(t *testing.T) {
 	if silent != 2 {
 		t.Errorf("members: %v", answer.Members)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	_, err = user.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("x")}})
+	// A deadline that falls into a try leaves the effect unknown. Most fall into the pauses between tries.
+	for range 5 {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		_, err = user.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("x")}})
+		cancel()
+		if !strings.HasSuffix(rpc.Sentence(err), errdetail.UnknownEffectSuffix) {
+			break
+		}
+	}
 	if said := rpc.Sentence(err); !strings.HasPrefix(said, want) || !strings.HasSuffix(said, "the request had no effect") {
 		t.Errorf("the write: %v", err)
 	}
