@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/internal/imagecache"
 	"github.com/muster-hpc/muster/node/internal/imageholds"
@@ -335,7 +336,7 @@ func (a *Agent) Close() error {
 	}
 	errs = append(errs, a.handover.Close())
 	if a.lock != nil {
-		errs = append(errs, a.lock.Close())
+		errs = append(errs, flock.Release(a.lock))
 	}
 	return errors.Join(errs...)
 }

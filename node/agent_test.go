@@ -245,6 +245,27 @@ func TestTwoAgentsNeverShareADirectory(t *testing.T) {
 	f.eventually("the first one goes on", func() bool { return len(f.syncs) > 0 })
 }
 
+func TestAnAgentReopensItsDirectoryWhileItStartsAChild(t *testing.T) {
+	f, dir := newFake(t), filepath.Join(t.TempDir(), "agent")
+	first := f.begin(dir, nil)
+	config := first.a.cfg
+	inherited, err := syscall.Dup(int(first.a.lock.Fd())) // A child has such a copy between fork and exec.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(inherited)
+	if err := first.end(); err != nil {
+		t.Fatal(err)
+	}
+	second, err := Open(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := second.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestATakenNameIsTriedForTwoLeasesThenSaidClearly(t *testing.T) {
 	f := newFake(t)
 	f.joinError = refusal{&apiv1.ErrorDetail{Reason: "NODE_NAME_TAKEN", Sentence: "node n1 is alive elsewhere"}}

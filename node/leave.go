@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/runlog"
@@ -25,7 +26,7 @@ func Leave(dir string) error {
 		}
 		return err
 	}
-	defer lock.Close()
+	defer flock.Release(lock)
 	steps, err := os.ReadDir(stepsDir(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("look for running steps: %w", err)

@@ -12,6 +12,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/ops/wake"
 )
@@ -60,7 +61,7 @@ func OpenLogin(cfg LoginConfig) (*LoginAgent, error) {
 		Dir: cfg.Dir, Node: cfg.Name, Addresses: cfg.Addresses, Changed: cfg.ControllersChanged, Log: cfg.Log,
 	})
 	if err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, flock.Release(lock))
 	}
 	cfg.ControllersChanged(members.Controllers())
 	return &LoginAgent{cfg: cfg, lock: lock, members: members}, nil
@@ -115,4 +116,4 @@ func (a *LoginAgent) Cluster() (name string, controllers []string) {
 func (a *LoginAgent) RestoredIncarnation() uint64 { return a.members.Record().GetRestoredIncarnation() }
 
 // Close releases the directory.
-func (a *LoginAgent) Close() error { return a.lock.Close() }
+func (a *LoginAgent) Close() error { return flock.Release(a.lock) }

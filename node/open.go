@@ -172,7 +172,7 @@ func openJournal(dir string, log *slog.Logger) (*journal.Journal, error) {
 	return j, err
 }
 
-// lockDir excludes other agents from a directory until the returned file is closed.
+// lockDir excludes other agents from a directory until the returned file is given to flock.Release.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
+	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
@@ -40,7 +41,7 @@ func conclude(ctx context.Context, dir string, abandon bool) (*supervisorv1.Step
 	if err != nil {
 		return nil, fmt.Errorf("concluding a step: %w", err)
 	}
-	defer lock.Close()
+	defer flock.Release(lock)
 	if state, err := ReadResult(dir); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return state, err
 	}

@@ -13,6 +13,8 @@ import (
 
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/node/internal/flock"
 )
 
 // ErrGone means that no supervisor lives in the directory: Conclude tells how the step ended.
@@ -56,24 +58,29 @@ func launchIn(ctx context.Context, dir string, plan *supervisorv1.StepPlan, star
 	if err != nil {
 		return nil, fmt.Errorf("launching a supervisor: %w", err)
 	}
-	defer lock.Close()
+	if err := prepareLaunch(dir, plan); err != nil {
+		return nil, errors.Join(err, flock.Release(lock))
+	}
+	defer lock.Close() // The supervisor's copy keeps the lock.
+	return connect(dir, lock, start)
+}
+
+// prepareLaunch writes a step's files, unless the step has started before.
+func prepareLaunch(dir string, plan *supervisorv1.StepPlan) error {
 	for _, name := range []string{StartedFile, ResultFile} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
 			if err == nil {
 				err = ErrStarted
 			}
-			return nil, fmt.Errorf("launching a supervisor in %s: %w", dir, err)
+			return fmt.Errorf("launching a supervisor in %s: %w", dir, err)
 		}
 	}
 	plan.Version = Version
 	// Not with fsync: after a crash of the machine nothing of the step is left that the plan could speak of.
 	if err := writePlan(dir, plan); err != nil {
-		return nil, err
+		return err
 	}
-	if err := ReserveResult(dir, plan); err != nil {
-		return nil, err
-	}
-	return connect(dir, lock, start)
+	return ReserveResult(dir, plan)
 }
 
 // inheritance is what a supervisor gets from its agent. This side closes its copies.
@@ -176,7 +183,7 @@ func Alive(dir string) (bool, error) {
 	case err != nil:
 		return false, err
 	}
-	if err := f.Close(); err != nil {
+	if err := flock.Release(f); err != nil {
 		return false, fmt.Errorf("checking for a running supervisor in %s: %w", dir, err)
 	}
 	return false, nil
