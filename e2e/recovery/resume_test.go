@@ -95,17 +95,17 @@ func torn(t *testing.T, c *cluster.Cluster) *training {
 	return r
 }
 
-// hung stops a rank, for which the others wait: the job asked to be ended when it shows no progress for 10 seconds. Meanwhile its old checkpoints
-// are removed.
+// hung stops a rank, for which the others wait: the job asked to be ended when it shows no progress for 25 seconds. Meanwhile its old checkpoints
+// are removed, which takes up to 20 seconds: 15 until the newest have settled, and 5 until the next scan.
 func hung(t *testing.T, c *cluster.Cluster) *training {
 	r := train(t, c, "hung", "", func(s *apiv1.JobSpec) {
 		s.Resources.NodesMin, s.Checkpoint.Keep = 1, 3
-		s.Recovery = &apiv1.RecoveryPolicy{Hang: &apiv1.HangDetection{TimeoutS: 10, File: filepath.Join(c.Dir, "%x.out")}}
+		s.Recovery = &apiv1.RecoveryPolicy{Hang: &apiv1.HangDetection{TimeoutS: 25, File: filepath.Join(c.Dir, "%x.out")}}
 	})
 	c.Eventually(cluster.Slack(30*time.Second), "five checkpoints are saved", func() bool { return len(r.saved()) >= 5 })
 	r.signal(1, syscall.SIGSTOP)
 	at := time.Now()
-	c.Eventually(cluster.Slack(20*time.Second), "three checkpoints are left", func() bool { return len(r.saved()) == 3 })
+	c.Eventually(cluster.Slack(30*time.Second), "three checkpoints are left", func() bool { return len(r.saved()) == 3 })
 	c.Eventually(cluster.Slack(60*time.Second), "it runs again", func() bool { return r.attempt(2).GetStartTime() != nil })
 	t.Logf("from the stop to the next start: %v", r.attempt(2).StartTime.AsTime().Sub(at))
 	if first := r.attempt(1); first.Failure != apiv1.FailureClass_FAILURE_CLASS_HANG || first.Action != inPlace {
