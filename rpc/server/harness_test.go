@@ -83,6 +83,8 @@ type fakeControl struct {
 	refuse  map[uint32]bool
 	silent  []*apiv1.SilentNode
 	block   chan struct{} // if not nil: wait for it
+
+	namesSecrets atomic.Bool // AskPlan answers with answerNamingSecrets
 }
 
 func (c *fakeControl) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*peerv1.ReportLivenessResponse, error) {
@@ -132,6 +134,9 @@ func (c *fakeControl) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequ
 func (c *fakeControl) AskPlan(_ context.Context, q *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error) {
 	if !c.replica.leads() {
 		return nil, errFakeNotLeading
+	}
+	if c.namesSecrets.Load() {
+		return answerNamingSecrets(q), nil
 	}
 	return &peerv1.AskPlanResponse{Answer: &peerv1.AskPlanResponse_Explain{Explain: &apiv1.ExplainJobResponse{Sentence: q.Principal.GetName()}}}, nil
 }

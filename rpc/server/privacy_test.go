@@ -34,10 +34,8 @@ const (
 	beasJob        = 7_700_003
 )
 
-// namingControl is a planner whose every answer names the secret jobs.
-type namingControl struct{ *fakeControl }
-
-func (namingControl) AskPlan(_ context.Context, q *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error) {
+// answerNamingSecrets is a planner whose every answer names the secret jobs.
+func answerNamingSecrets(q *peerv1.AskPlanRequest) *peerv1.AskPlanResponse {
 	text := fmt.Sprintf("job %d will be preempted for it", secretRunning)
 	answer := &peerv1.AskPlanResponse{}
 	switch {
@@ -52,13 +50,13 @@ func (namingControl) AskPlan(_ context.Context, q *peerv1.AskPlanRequest) (*peer
 		answer.Answer = &peerv1.AskPlanResponse_Drain{Drain: &apiv1.PlanDrainResponse{
 			Running: []*apiv1.DisturbedJob{{JobId: secretRunning}}, Waiting: []*apiv1.DisturbedJob{{JobId: secretArray}}}}
 	}
-	return answer, nil
+	return answer
 }
 
 // newSecretive returns a cluster in which zelda has a running job and a pending array, and bea a job that waits behind the array.
 func newSecretive(t *testing.T) guarded {
 	c := newCluster(t, 1)
-	c.members[0].server.control = namingControl{c.members[0].control}
+	c.members[0].control.namesSecrets.Store(true)
 	c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Incarnation: 2, JobIdsAbove: secretRunning - 1}}})
 	g := guarded{c, c.user(0, "root"), c.user(1000, "zelda"), c.user(1001, "bea"), c.user(1002, "otto")}
 	c.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: &apiv1.ChangeAccountsRequest{

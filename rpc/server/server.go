@@ -165,7 +165,7 @@ type Server struct {
 	certificateChanges broadcast
 
 	// background owns what calls leave behind; Run waits for it.
-	background sync.WaitGroup
+	background backgroundTasks
 	lifetime   context.Context
 	end        context.CancelFunc
 	// serving ends with Drain.
