@@ -176,7 +176,8 @@ func (r *fakeReplica) Propose(ctx context.Context, command *logv1.Command) (*log
 	if c.leader != r {
 		return nil, replica.ErrNotLeader
 	}
-	if command.GetAnnounceMember() == nil { // A server does that by itself, whenever.
+	isAnnouncement := command.GetAnnounceMember() != nil // A server does that by itself, whenever.
+	if !isAnnouncement {
 		r.proposals.Add(1)
 	}
 	command = proto.CloneOf(command)
@@ -195,7 +196,7 @@ func (r *fakeReplica) Propose(ctx context.Context, command *logv1.Command) (*log
 			result = got
 		}
 	}
-	if r.loseAnswer.Load() > 0 && command.GetTick() == nil {
+	if r.loseAnswer.Load() > 0 && command.GetTick() == nil && !isAnnouncement {
 		r.loseAnswer.Add(-1)
 		return nil, replica.ErrOutcomeUnknown
 	}
