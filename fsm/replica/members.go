@@ -213,10 +213,31 @@ func (m *Member[V]) Transfer(ctx context.Context, id string) error {
 	if target.ID == m.id || !target.Voter {
 		return fmt.Errorf("transfer leadership: member %s is already the leader or is not a voter", target.ID)
 	}
-	if err := m.handOver(ctx, target); err != nil {
+	if err := m.handOverWithRetry(ctx, target); err != nil {
 		return fmt.Errorf("transfer leadership to %s: %w", target.ID, err)
 	}
 	return nil
+}
+
+// handOverWithRetry tries again after a timeout: Raft gives up after one election timeout, which a slow fsync on the target can exceed.
+func (m *Member[V]) handOverWithRetry(ctx context.Context, to Server) error {
+	resume, err := m.yield(ctx) // The duties stay stopped between the tries.
+	if err != nil {
+		return err
+	}
+	defer resume()
+	election, began := m.cfg.Profile.Election, time.Now()
+	err = m.handOver(ctx, to)
+	if err == nil || ctx.Err() != nil || time.Since(began) < election {
+		return err
+	}
+	// Raft refuses another transfer, and writes too, until the target has answered the first.
+	for end := time.Now().Add(election); time.Now().Before(end); m.sleep(ctx, election/20) {
+		if again := m.handOver(ctx, to); !errors.Is(again, raft.ErrLeadershipTransferInProgress) {
+			return again
+		}
+	}
+	return err
 }
 
 // successor is the other voter that has answered lately and has most entries; the one to which this member handed over last, because it
