@@ -228,7 +228,7 @@ func (m *Member[V]) handOverWithRetry(ctx context.Context, to Server) error {
 	defer resume()
 	election, began := m.cfg.Profile.Election, time.Now()
 	err = m.handOver(ctx, to)
-	if err == nil || ctx.Err() != nil || time.Since(began) < election {
+	if err == nil || ctx.Err() != nil || time.Since(began) < election { // Raft exports no error for its timeout.
 		return err
 	}
 	// Raft refuses another transfer, and writes too, until the target has answered the first.
@@ -288,5 +288,5 @@ func (m *Member[V]) outcomeOfTransfer(err error) error {
 	if errors.Is(err, raft.ErrNotLeader) {
 		return nil // it has gone already
 	}
-	return fmt.Errorf("the other member did not take over: %w", err)
+	return fmt.Errorf("the other member did not take over: %w; check it with `muster cluster`, and try again", err)
 }

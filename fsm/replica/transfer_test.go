@@ -48,6 +48,6 @@ func TestATransferOutlastsAShortStallOfTheSuccessor(t *testing.T) {
 
 func TestATransferGivesUpOnASuccessorThatStaysStalled(t *testing.T) {
 	leader, successor := leaderWithStallingSuccessor(t, 1000)
-	mustContain(t, leader.Transfer(t.Context(), successor.ID()), "did not take over")
+	mustContain(t, leader.Transfer(t.Context(), successor.ID()), "did not take over", "try again")
 	propose(t, "afterwards", leader, successor)
 }
