@@ -36,16 +36,11 @@ func killProcessesOf(t testing.TB, root string) {
 			}
 		}
 		for _, pid := range pids {
-			for hasLiveThread(pid) && time.Now().Before(deadline) {
+			for procstat.IsAlive(pid) && time.Now().Before(deadline) {
 				time.Sleep(time.Millisecond)
 			}
 		}
 	}
-}
-
-func hasLiveThread(pid int) bool {
-	threads, _ := procstat.Threads(pid) // none if the process is gone
-	return slices.ContainsFunc(threads, func(thread procstat.Stat) bool { return !thread.Exited() })
 }
 
 // findProcessesOf returns the processes that belong to a host, with their descendants.

@@ -123,7 +123,7 @@ var rules = []rule{
 	{"ops/nss", nil},
 	{"ops/mounts", nil},
 	{"ops/imagespec", nil},
-	{"ops/procstat", nil},
+	{"ops/procstat", []string{"ops/procstat"}},
 	{"ops/filepattern", nil},
 	{"ops/stepbinding", nil},
 	{"ops/atomicfile", nil},

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/ops/procstat"
 )
 
 // ErrUnkillable means that a process was still there when the time was over, though it was sent KILL.
@@ -102,13 +103,26 @@ func killMarked(mark []byte) ([]int, error) {
 	return left, nil
 }
 
-// marked reports whether the environment of a process has the mark. A process that is gone, a zombie, or one of
-// another user has not.
-func marked(pid int, mark []byte) bool {
-	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "environ"))
-	if err != nil {
-		return false
+// readEnviron returns a process's environment; nothing if it has exited or belongs to another user.
+func readEnviron(pid int) []byte {
+	read := func(thread int) []byte {
+		environ, _ := os.ReadFile(filepath.Join("/proc", strconv.Itoa(thread), "environ")) // empty on failure
+		return environ
 	}
+	if environ := read(pid); len(environ) > 0 {
+		return environ
+	}
+	// Once the first thread has exited, only the others show the environment.
+	stat, err := procstat.Read(pid)
+	if err != nil || !stat.Exited() {
+		return nil
+	}
+	return read(stat.LiveThread().PID)
+}
+
+// marked reports whether the environment of a process has the mark.
+func marked(pid int, mark []byte) bool {
+	b := readEnviron(pid)
 	for len(b) > 0 {
 		var v []byte
 		v, b, _ = bytes.Cut(b, []byte{0})

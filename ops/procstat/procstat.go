@@ -29,6 +29,8 @@ type Stat struct {
 	UserTicks, SystemTicks uint64
 	// ChildUserTicks and ChildSystemTicks are the CPU time of the children that the process has waited for.
 	ChildUserTicks, ChildSystemTicks uint64
+	// ThreadCount is the number of the process's threads. It includes an exited first thread.
+	ThreadCount int
 	// StartTicks is the time from boot to the start of the process. With the PID it identifies a process until the next boot.
 	StartTicks uint64
 	// VirtualBytes is the size of the address space.
@@ -39,8 +41,12 @@ type Stat struct {
 	EnvironmentStart uint64
 }
 
-// Exited reports whether the process is a zombie or dead. Threads other than the first may still be running.
+// Exited reports whether the thread, or the process's first thread, is a zombie or dead. See Alive for the whole process.
 func (s Stat) Exited() bool { return s.State == 'Z' || s.State == 'X' }
+
+// Alive reports whether any thread of the process is left. A killed process shows as a zombie once its first thread has exited,
+// but it holds its files, ports and devices until the last one has.
+func (s Stat) Alive() bool { return !s.Exited() || s.ThreadCount > 1 }
 
 // Stopped reports whether a signal or a tracer has stopped the process.
 func (s Stat) Stopped() bool { return s.State == 'T' || s.State == 't' }
@@ -50,10 +56,24 @@ func Read(pid int) (Stat, error) {
 	return readFile("/proc/" + strconv.Itoa(pid) + "/stat")
 }
 
-// IsAlive reports whether a process exists and has not exited.
+// IsAlive reports whether a process exists and any of its threads is left.
 func IsAlive(pid int) bool {
 	stat, err := Read(pid)
-	return err == nil && !stat.Exited()
+	return err == nil && stat.Alive()
+}
+
+// LiveThread returns the first thread of the process that has not exited, or s if there is none.
+func (s Stat) LiveThread() Stat {
+	if !s.Exited() || !s.Alive() {
+		return s
+	}
+	threads, _ := Threads(s.PID) // none if the process is gone
+	for _, thread := range threads {
+		if !thread.Exited() {
+			return thread
+		}
+	}
+	return s
 }
 
 // All returns every visible process, zombies included. Processes that start or end during the scan may be missing.
@@ -114,6 +134,7 @@ const (
 	fieldSystemTime       = 15
 	fieldChildUserTime    = 16
 	fieldChildSystemTime  = 17
+	fieldThreadCount      = 20
 	fieldStartTime        = 22
 	fieldVirtualSize      = 23
 	fieldResidentSize     = 24
@@ -149,6 +170,7 @@ func parse(text string) (Stat, error) {
 		SystemTicks:      number(fieldSystemTime),
 		ChildUserTicks:   number(fieldChildUserTime),
 		ChildSystemTicks: number(fieldChildSystemTime),
+		ThreadCount:      int(number(fieldThreadCount)),
 		StartTicks:       number(fieldStartTime),
 		VirtualBytes:     number(fieldVirtualSize),
 		ResidentPages:    number(fieldResidentSize),

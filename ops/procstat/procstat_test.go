@@ -27,7 +27,7 @@ func TestFieldsAreFoundWhateverTheNameContains(t *testing.T) {
 		want := Stat{
 			PID: 1, Name: name, State: 'S', Parent: 4, MajorFaults: 12,
 			UserTicks: 14, SystemTicks: 15, ChildUserTicks: 16, ChildSystemTicks: 17,
-			StartTicks: 22, VirtualBytes: 23, ResidentPages: 24, EnvironmentStart: 50,
+			ThreadCount: 20, StartTicks: 22, VirtualBytes: 23, ResidentPages: 24, EnvironmentStart: 50,
 		}
 		if got, err := parse(numberedLine(name, 52)); err != nil || got != want {
 			t.Errorf("name %q: got %+v, %v", name, got, err)

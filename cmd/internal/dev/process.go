@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -26,21 +25,10 @@ const (
 	killWait = 10 * time.Second
 )
 
-// running reports whether that very process runs: a zombie does not, nor does another with the same pid. A killed process shows as a zombie
-// as soon as its first thread is gone, while another may still be in the kernel, writing to the disk, and hold every file and port.
+// running reports whether the process with this pid and start time has a thread left.
 func running(pid int, start uint64) bool {
-	if pid <= 0 {
-		return false
-	}
-	s, err := procstat.Read(pid)
-	switch {
-	case err != nil || s.StartTicks != start || s.State == 'X':
-		return false
-	case s.State != 'Z':
-		return true
-	}
-	threads, err := os.ReadDir("/proc/" + strconv.Itoa(pid) + "/task")
-	return err == nil && len(threads) > 1
+	stat, err := procstat.Read(pid)
+	return err == nil && stat.StartTicks == start && stat.Alive()
 }
 
 // send signals that very process. It reports false if it does not run any more.

@@ -33,7 +33,7 @@ func look() (map[int]*seen, error) {
 	}
 	all := map[int]*seen{}
 	for _, stat := range stats {
-		if stat.Exited() {
+		if !stat.Alive() {
 			continue
 		}
 		one := &seen{pid: stat.PID, stat: stat}

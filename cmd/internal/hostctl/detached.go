@@ -176,17 +176,13 @@ func (m detached) stop(ctx context.Context, d Daemon) error {
 	return fmt.Errorf("%s (pid %d) survived SIGKILL for %v: look for a hung disk or mount", d.Program(), status.PID, stopTimeout)
 }
 
-// awaitExit looks at every thread: ports and locks are held until the last one is gone.
 func awaitExit(ctx context.Context, pid int) bool {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	for {
-		threads, _ := procstat.Threads(pid) // none if the process is gone
-		if !slices.ContainsFunc(threads, func(thread procstat.Stat) bool { return !thread.Exited() }) {
-			return true
-		}
+	for procstat.IsAlive(pid) {
 		if !wake.Sleep(ctx, pollInterval) {
 			return false
 		}
 	}
+	return true
 }

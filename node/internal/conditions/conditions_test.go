@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/procstat/procstattest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -110,5 +111,22 @@ func TestAProcessThatGetsStuckBeforeRunDoesNotDisplaceTheRecordedOnes(t *testing
 	restarted.AddStuck([]StuckProcess{{PID: uint32(os.Getppid()), GPUs: []uint64{0b10}}})
 	if c := restarted.stuck.check(); !slices.Equal(c.GetGpuMask(), []uint64{0b11}) {
 		t.Errorf("both GPUs must stay out of service: %v", c)
+	}
+}
+
+func TestDevicesStayFailedUntilTheLastThreadExits(t *testing.T) {
+	child := procstattest.StartWithoutFirstThread(t)
+	list := stuckList{processes: []StuckProcess{{PID: uint32(child.Pid), GPUs: []uint64{0b10}}}}
+	if condition := list.check(); !slices.Equal(condition.GetGpuMask(), []uint64{0b10}) {
+		t.Errorf("with threads left: %v", condition)
+	}
+	if err := child.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := child.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if condition := list.check(); condition != nil {
+		t.Errorf("after the last thread: %v", condition)
 	}
 }

@@ -41,7 +41,7 @@ func (p StuckProcess) isGone() bool {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	pidWasReused := p.StartTicks != 0 && stat.StartTicks != p.StartTicks
-	return stat.Exited() || pidWasReused
+	return !stat.Alive() || pidWasReused
 }
 
 // stuckList is the unkillable processes of the node, mirrored in a file.

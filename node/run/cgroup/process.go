@@ -30,14 +30,15 @@ func (p Process) String() string {
 	return s + ")"
 }
 
-// Look describes a process; false if it is gone.
+// Look describes a process; false if it is gone. If its first thread has exited, State and Where are those of a remaining one.
 func Look(pid int) (Process, bool) {
 	stat, err := procstat.Read(pid)
 	if err != nil {
 		return Process{}, false
 	}
-	where := read("/proc/"+strconv.Itoa(pid), "wchan")
-	p := Process{PID: pid, Name: stat.Name, State: string(stat.State), Where: where, Start: stat.StartTicks}
+	thread := stat.LiveThread()
+	where := read("/proc/"+strconv.Itoa(thread.PID), "wchan")
+	p := Process{PID: pid, Name: stat.Name, State: string(thread.State), Where: where, Start: stat.StartTicks}
 	if p.Where == "0" {
 		p.Where = ""
 	}
