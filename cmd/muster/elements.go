@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/ops/jobreport"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // parseSome reads job ids, and elements of arrays: "17", "17_3", "17_[2-5,9]".
@@ -57,4 +58,23 @@ func (a *app) oneJob(ctx context.Context, word string) (uint32, error) {
 		return 0, fmt.Errorf("job %d has no element %d; list its elements with sacct -j %d", id, *index, id)
 	}
 	return list.Jobs[0].Id, nil
+}
+
+// warnOfArray warns if word, for which job was found, is the id of a whole array. That id also belongs to one record of the array, so
+// without the warning the outcome of one element would pass for the outcome of all.
+func (a *app) warnOfArray(word string, job *apiv1.Job) {
+	id := job.GetId()
+	namesElement := strings.Contains(word, "_")
+	if namesElement || job.GetStatus().GetArrayJobId() != id {
+		return
+	}
+	fmt.Fprintf(a.errOut, "muster: job %d is an array; this is only about %s. Name another element as %d_INDEX, or list all with sacct -X -j %d\n",
+		id, jobName(job), id, id)
+}
+
+// lookUpAndWarnOfArray is warnOfArray for a command that has succeeded without reading the job. A failed lookup does not fail the command.
+func (a *app) lookUpAndWarnOfArray(ctx context.Context, api *client.Client, word string, id uint32) {
+	if answer, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id}); err == nil {
+		a.warnOfArray(word, answer.Job)
+	}
 }

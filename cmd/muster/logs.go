@@ -24,8 +24,9 @@ import (
 
 // logRequest is what to read.
 type logRequest struct {
+	word               string // the job or step as the user named it
 	job, step, attempt uint32
-	stepGiven, element bool
+	stepGiven          bool
 	rank               int64 // -1: all
 	label, follow      bool
 }
@@ -55,7 +56,7 @@ If a task's node is gone, another node reads its output file.
 			if err != nil {
 				return err
 			}
-			r.element = strings.Contains(args[0], "_")
+			r.word = args[0]
 			a.patient = r.follow
 			return a.logs(c.Context(), r)
 		},
@@ -78,12 +79,11 @@ func (a *app) logs(ctx context.Context, r logRequest) error {
 		return err
 	}
 	job := answer.Job
-	if set, err := indexes.Read(job.Status.ArrayIndexes); r.element && err == nil && set.Count() > 1 {
+	namesElement := strings.Contains(r.word, "_")
+	if set, err := indexes.Read(job.Status.ArrayIndexes); namesElement && err == nil && set.Count() > 1 {
 		return fmt.Errorf("the array element has not started: it is pending as part of %s; try again once it runs", jobName(job))
 	}
-	if job.Status.ArrayJobId == r.job && !r.element {
-		fmt.Fprintf(a.errOut, "muster: job %d is an array; this is the output of %s. Name another element as %d_INDEX\n", r.job, jobName(job), r.job)
-	}
+	a.warnOfArray(r.word, job)
 	if !r.stepGiven && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
 		r.step = batchStep
 	}

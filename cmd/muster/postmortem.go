@@ -50,7 +50,7 @@ func (a *app) postmortem(ctx context.Context, api *client.Client, job, attempt u
 		return a.printValue(map[string]any{"jobId": job, "state": jobState(inquest.job), "failures": found})
 	}
 	if len(found) == 0 {
-		fmt.Fprintf(a.out, "No attempt of job %d has failed\n", job)
+		fmt.Fprintf(a.out, "No attempt of job %s has failed\n", jobName(inquest.job))
 	}
 	for i, f := range found {
 		if i > 0 {

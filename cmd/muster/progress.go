@@ -55,7 +55,13 @@ func (a *app) atJob(c *cobra.Command, args []string, f func(ctx context.Context,
 		return err
 	}
 	defer api.Close()
-	return f(c.Context(), api, job)
+	if err := f(c.Context(), api, job); err != nil {
+		return err
+	}
+	if len(args) > 0 {
+		a.lookUpAndWarnOfArray(c.Context(), api, args[0], job)
+	}
+	return nil
 }
 
 func (a *app) heartbeatCommand() *cobra.Command {

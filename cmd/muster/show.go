@@ -54,6 +54,7 @@ func (a *app) showJob(ctx context.Context, text string) error {
 	if err != nil {
 		return err
 	}
+	a.warnOfArray(text, answer.Job)
 	if a.json {
 		return a.printJSON(answer)
 	}
@@ -245,6 +246,7 @@ func (a *app) showStep(ctx context.Context, text string) error {
 	if err != nil {
 		return err
 	}
+	a.lookUpAndWarnOfArray(ctx, c, text, job)
 	if a.json {
 		return a.printJSON(answer)
 	}
