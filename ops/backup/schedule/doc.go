@@ -4,6 +4,6 @@
 // remembers nothing: whether a backup is due follows from what the destination holds, so restarts and leader changes neither
 // skip nor repeat one.
 //
-// Invariant: retention deletes only scheduled backups of this cluster that still have the name Muster gave them, and only after a
-// backup that stays was read back intact.
+// Invariant: retention deletes only scheduled backups of this cluster and incarnation that still have the name Muster gave them, and
+// only after a backup that stays was read back intact.
 package schedule

@@ -171,7 +171,10 @@ func (r *round) writeBackup(ctx context.Context) (*store.Archive, error) {
 }
 
 func (r *round) deleteExpired(ctx context.Context, archives []store.Archive, intact store.Archive) error {
-	for _, archive := range selectExpired(archives, intact, r.schedule) {
+	// A restore brings back the retention of its day, and may turn out to be of the wrong backup. So the other restore points stay.
+	isOfOtherIncarnation := func(archive store.Archive) bool { return archive.Header.Incarnation != r.view.Incarnation() }
+	deletable := slices.DeleteFunc(slices.Clone(archives), isOfOtherIncarnation)
+	for _, archive := range selectExpired(deletable, intact, r.schedule) {
 		if err := r.store.Delete(ctx, archive.Name); err != nil {
 			return fmt.Errorf("old backups cannot be deleted: %w", err)
 		}

@@ -198,6 +198,20 @@ func TestRetentionDeletesOnlyItsOwnScheduledBackups(t *testing.T) {
 	s.expect("c1+0s", "c1+1m0s", "c2+2m0s", "c1+3m0s", "c1+2h0m0s")
 }
 
+func TestARestoredClusterDeletesNoBackupFromBeforeTheRestore(t *testing.T) {
+	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 3, 0))
+	for hours := range time.Duration(3) {
+		s.round("c1", hours*time.Hour)
+	}
+
+	s.MustApply(&logv1.Command{Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{Incarnation: s.View().Incarnation() + 1}}})
+	s.changeSchedule(&apiv1.BackupSchedule{Keep: proto.Uint32(1)})
+	s.round("c1", 3*time.Hour)
+	s.round("c1", 4*time.Hour)
+
+	s.expect("c1+0s", "c1+1h0m0s", "c1+2h0m0s", "c1+4h0m0s")
+}
+
 // inSmallFileSystem runs the test again in namespaces of its own, and there returns a tmpfs of 160 MiB.
 func inSmallFileSystem(t *testing.T) (dir string, isInside bool) {
 	const variable = "MUSTER_TEST_SMALL_FILE_SYSTEM"
