@@ -195,7 +195,10 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		m.requeueForStorage(m.s.Attempt(a.JobId, a.Number), node, e.StorageFault)
 		next = m.s.Step(next.JobId, next.Attempt, next.Id)
 	} else if m.endedByLostOrder(a, step, e) {
-		m.finishAttempt(a, ending{class: classPreemption, sentence: "it was ended by an order that was lost when the controllers' state went back in time"})
+		m.finishAttempt(a, ending{
+			class: classPreemption, at: m.endOf(next), // the controllers' outage is not the job's run time
+			sentence: "it was ended by an order that was lost when the controllers' state went back in time",
+		})
 		next = m.s.Step(next.JobId, next.Attempt, next.Id)
 	}
 	if !next.Ending && len(next.Unreported) > 1 && endsPeers(next, exits, e.Deadline) {

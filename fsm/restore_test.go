@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -217,6 +218,25 @@ func TestAJobThatRanInTheBackupIsNeverRequeuedByTheRestore(t *testing.T) {
 				t.Error("the node is blamed")
 			}
 		})
+	}
+}
+
+func TestAJobCancelledAfterTheBackupIsNotChargedForTheOutage(t *testing.T) {
+	const ranFor = 3 * time.Second
+	h := newTwoHistories(t)
+	job := h.lost.submit(alice, batchSpec())
+	fence := h.lost.start(job, h.lost.placement(1, 0, 1))
+	h.takeBackup()
+	r := h.restore()
+
+	terminated := []*apiv1.TaskExit{{Count: 1, Signal: 15, EndedBySupervisor: true}}
+	r.report(1, job, fence, &logv1.StepEnded{StepId: BatchStep, Exits: terminated, ElapsedMs: uint64(ranFor.Milliseconds())})
+	r.reapEverywhere(job)
+
+	r.expectJob(job, jobPending, holdStarted)
+	attempt := r.m.s.Attempt(job, 1)
+	if recorded := attempt.EndTime.AsTime().Sub(attempt.StartTime.AsTime()); recorded != ranFor {
+		t.Errorf("the attempt is recorded as having run for %v, want %v", recorded, ranFor)
 	}
 }
 
