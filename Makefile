@@ -14,7 +14,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 1bb5b363fc02d9f206edec31f698867fc39bd127
+RELEASE := d8b9d366509b205d8fa94fa23682541c130e182e
 
 .DEFAULT_GOAL := help
 
