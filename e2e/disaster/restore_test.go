@@ -95,6 +95,26 @@ func TestAJobSubmittedWhileARestoreWaitedIsHeldAfterTheNextRestore(t *testing.T)
 	s.expectRuns(1, "once")
 }
 
+func TestARestoreWarnsOfJobsThatItSuspendsAgain(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	job := s.submit("c1", "paused", "", until("finish"))
+	s.awaitRun("paused")
+	s.Host("c1").Must("scontrol suspend " + job + " && muster backup create lab.mbak && scontrol resume " + job)
+	s.Host("c1").Wipe()
+
+	report := s.Host("c1").Must("muster backup restore lab.mbak --key-file recovery.key 2>&1")
+
+	if !strings.Contains(report, "had suspended (1) are suspended again") {
+		t.Errorf("the restore printed\n%s", report)
+	}
+	s.awaitOutput("c1", "squeue -h -t suspended -o %j", "paused")
+	s.write("finish", "")
+	s.Host("c1").Must("scontrol resume " + job)
+	s.awaitState("c1", job, "COMPLETED")
+	s.expectRuns(1, "paused")
+}
+
 func TestARestoreOnAFormerControllerUsesTheNewerCA(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1, 1)

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/proto/adoption"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // Outcome is the result of a restore or recovery.
@@ -66,6 +67,7 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 		fmt.Fprintf(w, "Replaced:   controllers %s, whose state is refused from now on\n", strings.Join(replaced, ", "))
 	}
 	writeLateNodes(w, state)
+	writeSuspendedJobs(w, state)
 	if fsm.HasLiveTokens(state) {
 		fmt.Fprintln(w, "Tokens:     suspended, because revocations may be lost; repeat those, then run `muster token reinstate --all`")
 	}
@@ -86,6 +88,20 @@ func writeLateNodes(w io.Writer, state *fsm.View) {
 			fmt.Fprintf(w, "Pool:       %s requests no powered-down node for %d minutes, and then suspends those that have not reported;\n"+
 				"            `muster pools down NODES` ends the wait for nodes that run no job\n", pool.Name, minutes)
 		}
+	}
+}
+
+// writeSuspendedJobs warns of the jobs that stay stopped until an operator acts. A job that was suspended for another resumes by itself.
+func writeSuspendedJobs(w io.Writer, state *fsm.View) {
+	count := 0
+	for attempt := range state.LiveAttempts() {
+		if suspension.Holds(attempt.Suspension) && attempt.Suspension.ByOperator {
+			count++
+		}
+	}
+	if count > 0 {
+		fmt.Fprintf(w, "Suspended:  jobs that an operator had suspended (%d) are suspended again, even if they were resumed since;\n"+
+			"            list them with `squeue -t suspended`, and run `scontrol resume JOB`\n", count)
 	}
 }
 
