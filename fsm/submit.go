@@ -42,11 +42,21 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	next.Revision = m.rev
 	change(next.Status)
 	showRestoreHold(next.Status)
+	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	m.emitJobEvents(job, next)
 	return next
+}
+
+// forgetEarlierStart clears the start time of a requeued job that ends without another attempt. Clients would otherwise count the wait
+// in the queue as run time. The attempts keep their own times.
+func (m *Machine) forgetEarlierStart(before, after *apiv1.JobStatus) {
+	endsInQueue := before.State == jobPending && state.Ended(after.State)
+	if endsInQueue && m.s.Level() >= level.EndInQueue {
+		after.StartTime, after.Suspension = nil, nil
+	}
 }
 
 // submitJobs stores jobs; each is accepted or refused by itself.

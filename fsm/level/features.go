@@ -158,4 +158,6 @@ const (
 	StepFailureRecovery = 8
 	// FreshInputs keeps the outputs that a job has from its dependencies up to date until the job starts.
 	FreshInputs = 8
+	// EndInQueue gives no start time to a requeued job that ends without another attempt.
+	EndInQueue = 8
 )

@@ -3404,7 +3404,7 @@ type JobStatus struct {
 	SubmitTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=submit_time,json=submitTime,proto3" json:"submit_time,omitempty"`
 	// When the job became, or will become, eligible to run; unset while it is held or waits for a dependency.
 	EligibleTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=eligible_time,json=eligibleTime,proto3" json:"eligible_time,omitempty"`
-	// When the current or last attempt started.
+	// When the current or last attempt started. From feature level 8, unset if the job was requeued and then ended in the queue.
 	StartTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
 	// When the job reached its final state; unset before.
 	EndTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
