@@ -36,6 +36,10 @@ func (m *Machine) adoptAttempt(restore *logv1.Restore, c *logv1.AdoptAttempt) *a
 			return refuseAdoption(id, "attempt %d has ended", known.Number)
 		}
 		m.adoptSteps(known, c.Steps)
+		if IsLostExtension(restore, known, c.TimeLimitS) {
+			m.storeAttemptTimeLimit(known, c.TimeLimitS)
+			m.storeJobTimeLimit(m.s.Job(id), c.TimeLimitS)
+		}
 		return nil
 	}
 	record, refusal := m.findRecordToAdopt(restore, c)
@@ -56,6 +60,12 @@ func (m *Machine) adoptAttempt(restore *logv1.Restore, c *logv1.AdoptAttempt) *a
 	}
 	m.adoptSteps(m.enterRunningAttempt(record, c), c.Steps)
 	return nil
+}
+
+// IsLostExtension reports whether a time limit that a node enforces was granted after the restored state. Going back to the old limit
+// could end the job before an operator can extend it again.
+func IsLostExtension(restore *logv1.Restore, known *apiv1.Attempt, limitS uint32) bool {
+	return restore.GetSettleTime() == nil && known.TimeLimitS != 0 && limitS > known.TimeLimitS
 }
 
 // findRecordToAdopt returns the record that stands for the job, which for an array element may have another id; nil if the job

@@ -240,6 +240,31 @@ func TestAJobCancelledAfterTheBackupIsNotChargedForTheOutage(t *testing.T) {
 	}
 }
 
+func TestALongerTimeLimitIsAdoptedOnlyWhileTheRestoreIsOpen(t *testing.T) {
+	h := newTwoHistories(t)
+	spec := batchSpec()
+	spec.TimeLimitS = 600
+	job := h.lost.submit(alice, spec)
+	h.lost.start(job, h.lost.placement(1, 0, 1))
+	h.takeBackup()
+	r := h.restore()
+	expectAfterReport := func(reported, want uint32) {
+		t.Helper()
+		adoption := h.adoption(job)
+		adoption.TimeLimitS = reported
+		r.adopt(adoption)
+		ofJob, ofAttempt := r.m.s.Job(job).Status.TimeLimitS, r.m.s.Attempt(job, 1).TimeLimitS
+		if ofJob != want || ofAttempt != want {
+			t.Errorf("after a report of %d s the job has %d s and its attempt %d s, want %d s", reported, ofJob, ofAttempt, want)
+		}
+	}
+
+	expectAfterReport(60, 600)
+	expectAfterReport(1800, 1800)
+	r.finishRestore(true)
+	expectAfterReport(3600, 1800)
+}
+
 func TestRunningWorkIsAdoptedWhateverTheBackupKnewOfIt(t *testing.T) {
 	twoNodes := func(r *rig) *apiv1.Placement { return r.placement(3, 1, 2, 1) }
 	requeue := func(r *rig, job uint32) {

@@ -252,9 +252,7 @@ func (m *Machine) setTimeLimit(job *apiv1.Job, limit uint32) *apiv1.ErrorDetail 
 		if refusal := m.checkLonger(job, a, limit); refusal != nil {
 			return refusal
 		}
-		next := state.CopyAttempt(a)
-		next.TimeLimitS, next.Revision = limit, m.rev
-		m.s.PutAttempt(next)
+		m.storeAttemptTimeLimit(a, limit)
 	}
 	if job.Status.State == jobPending {
 		changed := state.CopyJobSpec(job.Spec)
@@ -263,11 +261,21 @@ func (m *Machine) setTimeLimit(job *apiv1.Job, limit uint32) *apiv1.ErrorDetail 
 			return refusal
 		}
 	}
+	m.storeJobTimeLimit(job, limit)
+	return nil
+}
+
+func (m *Machine) storeAttemptTimeLimit(a *apiv1.Attempt, limit uint32) {
+	next := state.CopyAttempt(a)
+	next.TimeLimitS, next.Revision = limit, m.rev
+	m.s.PutAttempt(next)
+}
+
+func (m *Machine) storeJobTimeLimit(job *apiv1.Job, limit uint32) {
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		spec.TimeLimitS, s.TimeLimitS = limit, limit
 		spec.TimeMinS = min(spec.TimeMinS, limit)
 	})
-	return nil
 }
 
 func (m *Machine) setPriority(job *apiv1.Job, priority uint32) *apiv1.ErrorDetail {

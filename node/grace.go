@@ -81,6 +81,34 @@ func graceSignalled(state *supervisorv1.StepState) bool {
 	return state.GetGraceSignalled() || slices.ContainsFunc(state.GetWarned(), func(number uint32) bool { return number > noticesWarning })
 }
 
+// noteExitOnNotice reports whether the end of a step is the job's exit in answer to a notice, and remembers that. Such an exit code says
+// only that the job has saved, also to controllers that lose the notice in a restore. a.mu is held.
+func (a *Agent) noteExitOnNotice(s *step) bool {
+	at := a.attempts[s.key]
+	isRunJob := s.record.GetOrder().GetJob().GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_RUN
+	isFirstStep := s.id == environ.BatchStep || (isRunJob && s.id == 0)
+	if at == nil || !isFirstStep {
+		return false
+	}
+	// Below feature level 8 a notice has no grace period, and the report must not mention one.
+	hasGracePeriod := at.notice.GetGraceS() > 0
+	isPreemption := at.notice.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION
+	if hasGracePeriod && (isPreemption || at.notice.GetSaved() || at.gotOwnSignalOfNotice()) {
+		at.record.LeftOnNotice = true
+	}
+	return at.record.GetLeftOnNotice()
+}
+
+// gotOwnSignalOfNotice reports whether a step that has ended got the job's --signal because of a notice.
+func (at *attempt) gotOwnSignalOfNotice() bool {
+	for _, s := range at.steps {
+		if slices.Contains(s.final.GetWarned(), noticesWarning) {
+			return true
+		}
+	}
+	return false
+}
+
 // endWaitsForGrace reports whether the end of a running step is put off. When one rank exits with an error at the SIGTERM of a grace period
 // while another saves, the step fails; the rank that saves keeps its time.
 func endWaitsForGrace(order *nodev1.DesiredAttempt, step *apiv1.Step, now time.Time) bool {

@@ -127,7 +127,8 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 	report := s.endReport(a.wanted(s))
 	if end := report.GetStepEnded(); end != nil {
 		end.FirstFailure = failure
-		end.GraceSignalled = end.GraceSignalled || a.wasSignalledBeforeRollback(s.key)
+		leftOnNotice := a.noteExitOnNotice(s)
+		end.GraceSignalled = end.GraceSignalled || leftOnNotice || a.wasSignalledBeforeRollback(s.key)
 	}
 	a.mu.Unlock()
 	a.attributeToStorage(ctx, s, report)

@@ -99,9 +99,25 @@ func (a *Agent) ordersDuringRestore(desired []*nodev1.DesiredAttempt) []*nodev1.
 			order = proto.CloneOf(order)
 			order.Steps = slices.DeleteFunc(order.Steps, isRestoredLaunch)
 		}
-		orders = append(orders, order)
+		orders = append(orders, at.keepLongerTimeLimit(order))
 	}
 	return orders
+}
+
+// keepLongerTimeLimit returns an order that does not take back an extension of the time limit, which the controllers have yet to adopt.
+func (at *attempt) keepLongerTimeLimit(order *nodev1.DesiredAttempt) *nodev1.DesiredAttempt {
+	longest := order.GetTimeLimitS()
+	for _, s := range at.steps {
+		if s.phase == PhaseRunning {
+			longest = max(longest, s.limitS)
+		}
+	}
+	if order.GetTimeLimitS() == 0 || longest == order.GetTimeLimitS() {
+		return order
+	}
+	extended := proto.CloneOf(order)
+	extended.TimeLimitS = longest
+	return extended
 }
 
 // inventoryIfDue returns the inventory for a Sync, or nil. a.mu is held.
@@ -175,7 +191,7 @@ func (at *attempt) wasGraceSignalled() bool {
 			return true
 		}
 	}
-	return false
+	return at.record.GetLeftOnNotice()
 }
 
 // describeLive describes the node's part of a started attempt. It takes the size of the blobs that it adds from blobRoom. a.mu is held.

@@ -115,6 +115,42 @@ func TestARestoreWarnsOfJobsThatItSuspendsAgain(t *testing.T) {
 	s.expectRuns(1, "paused")
 }
 
+func TestAJobThatSavedAndExitedOnANoticeIsNotCompletedByARestore(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	const exitsOnSignal = "trap 'exit 0' USR1; echo run >> trapped.runs; while :; do sleep 0.2; done"
+	victim := s.submit("c1", "victim", "--requeue --signal=B:USR1@600", exitsOnSignal)
+	dependent := s.submit("c1", "dependent", "--dependency=afterok:"+victim, "true")
+	s.awaitRun("trapped")
+	s.Host("c1").Must("muster backup create lab.mbak && muster nodes drain n1 --reason test --within 5")
+	s.awaitState("c1", victim, "PENDING")
+	s.Host("c1").Wipe()
+
+	s.Host("c1").Must("muster backup restore lab.mbak --key-file recovery.key")
+
+	s.awaitOutput("c1", "squeue -h -o %r -j "+victim, "JobHeldRestore")
+	s.awaitState("c1", dependent, "PENDING")
+	s.expectRuns(0, "dependent")
+}
+
+func TestAJobKeepsATimeLimitThatWasExtendedAfterTheBackup(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	const outlivesTheOldLimit = "sleep 62; echo run >> late.runs; "
+	job := s.submit("c1", "extended", "--time=1", outlivesTheOldLimit+until("finish"))
+	s.awaitRun("extended")
+	s.Host("c1").Must("muster backup create lab.mbak && scontrol update JobId=" + job + " TimeLimit=30")
+	s.Host("c1").Must(until("late.runs"))
+	s.Host("c1").Wipe()
+
+	s.Host("c1").Must("muster backup restore lab.mbak --key-file recovery.key")
+
+	s.awaitState("c1", s.submit("c1", "settled", "", "true"), "COMPLETED")
+	s.awaitOutput("c1", "squeue -h -o '%T %l' -j "+job, "RUNNING 30:00")
+	s.write("finish", "")
+	s.awaitState("c1", job, "COMPLETED")
+}
+
 func TestARestoreOnAFormerControllerUsesTheNewerCA(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1, 1)

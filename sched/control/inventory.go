@@ -227,7 +227,12 @@ func (f *findings) adoptionOf(key placementKey, parts gangParts) *logv1.AdoptAtt
 		return nil
 	}
 	f.addSteps(adopt, parts)
-	if len(adopt.Steps) == 0 {
+	for _, part := range parts {
+		if fsm.IsLostExtension(f.restore, known, part.TimeLimitS) {
+			adopt.TimeLimitS = max(adopt.TimeLimitS, part.TimeLimitS)
+		}
+	}
+	if len(adopt.Steps) == 0 && adopt.TimeLimitS == 0 {
 		return nil
 	}
 	return adopt

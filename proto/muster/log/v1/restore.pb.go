@@ -273,7 +273,7 @@ func (*SettleRestore_Hold) isSettleRestore_Step() {}
 
 func (*SettleRestore_Finish) isSettleRestore_Step() {}
 
-// AdoptAttempt describes an attempt that runs. If the state knows it, only its steps are added.
+// AdoptAttempt describes an attempt that runs. If the state knows it, only its steps and a longer time limit are taken.
 type AdoptAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job as its first node knows it.

@@ -47,7 +47,9 @@ type AttemptRecord struct {
 	// Owner, for reading output.
 	Owner *v1.JobOwner `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`
 	// What was heard of its progress.
-	Progress      *ProgressRecord `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
+	Progress *ProgressRecord `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Its script ended under a notice that makes the exit count as a preemption. Restored controllers may not know of that notice.
+	LeftOnNotice  bool `protobuf:"varint,10,opt,name=left_on_notice,json=leftOnNotice,proto3" json:"left_on_notice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +145,13 @@ func (x *AttemptRecord) GetProgress() *ProgressRecord {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *AttemptRecord) GetLeftOnNotice() bool {
+	if x != nil {
+		return x.LeftOnNotice
+	}
+	return false
 }
 
 // StepRecord is what an agent remembers of a step, in "step" in the step's directory. It is written before the
@@ -837,7 +846,7 @@ var File_muster_node_v1_record_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\xf3\x02\n" +
+	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\x99\x03\n" +
 	"\rAttemptRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x17\n" +
@@ -848,7 +857,9 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"reapedTime\x12\"\n" +
 	"\facknowledged\x18\a \x01(\bR\facknowledged\x12-\n" +
 	"\x05owner\x18\b \x01(\v2\x17.muster.api.v1.JobOwnerR\x05owner\x12:\n" +
-	"\bprogress\x18\t \x01(\v2\x1e.muster.node.v1.ProgressRecordR\bprogress\"\xb7\x02\n" +
+	"\bprogress\x18\t \x01(\v2\x1e.muster.node.v1.ProgressRecordR\bprogress\x12$\n" +
+	"\x0eleft_on_notice\x18\n" +
+	" \x01(\bR\fleftOnNotice\"\xb7\x02\n" +
 	"\n" +
 	"StepRecord\x124\n" +
 	"\x05order\x18\x01 \x01(\v2\x1e.muster.node.v1.DesiredAttemptR\x05order\x12/\n" +
