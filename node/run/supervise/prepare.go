@@ -386,7 +386,7 @@ func pathOf(env []string) string {
 }
 
 // find looks a program up like execvp: a name with a slash is a path from the working directory, another is searched
-// in path; one that may not be executed hides none behind it. The error is that of execve.
+// in path; one that may not be executed hides none behind it. As in Slurm, the working directory comes last. The error is that of execve.
 func find(name, path, workDir string) (string, unix.Errno) {
 	if strings.Contains(name, "/") {
 		return name, executable(absolute(name, workDir))
@@ -403,6 +403,9 @@ func find(name, path, workDir string) (string, unix.Errno) {
 		case unix.EACCES:
 			failure = e
 		}
+	}
+	if candidate := absolute(name, workDir); executable(candidate) == 0 {
+		return candidate, 0
 	}
 	return "", failure
 }

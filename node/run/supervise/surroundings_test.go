@@ -98,6 +98,22 @@ func TestWhatCannotBeExecutedIsTheTasksExit(t *testing.T) {
 	}
 }
 
+func TestAProgramIsFoundInThePathAndThenInTheWorkingDirectory(t *testing.T) {
+	plan := shell("", "")
+	plan.WorkDir = t.TempDir()
+	for i, name := range []string{"train", "true"} {
+		if err := os.WriteFile(filepath.Join(plan.WorkDir, name), []byte("#!/bin/sh\nexit 7\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		plan.Tasks[i].Args = []string{name}
+	}
+	s := launch(t, normal, plan)
+	s.start()
+	state := s.ended()
+	wantExit(t, state, 0, "7:0")
+	wantExit(t, state, 1, "0:0")
+}
+
 func TestWhyNothingCouldBeExecutedIsSaidOnceByTheNode(t *testing.T) {
 	plan := shell("true", "true")
 	for _, task := range plan.Tasks {
