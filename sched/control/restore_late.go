@@ -98,7 +98,7 @@ func (s *settlement) describeLateWork(f *findings, nodes []*apiv1.Node) string {
 		named = append(named, causes[job])
 	}
 	return fmt.Sprintf("jobs from before the restore (%d) run on %s and are not adopted; those nodes take no new work, and end the jobs from %s: %s. "+
-		"On each missing node, %s", len(causes), foldNames(slices.Compact(names)), deadline.Format(time.RFC3339), strings.Join(named, "; "), pointRemedy)
+		"If the report of a node is missing, %s there", len(causes), foldNames(slices.Compact(names)), deadline.Format(time.RFC3339), strings.Join(named, "; "), pointRemedy)
 }
 
 const pointRemedy = "set `controllers` in /etc/muster/agent.yaml and run `muster host restart`"
