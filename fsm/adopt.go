@@ -144,7 +144,13 @@ func (m *Machine) checkAdoptedPlacement(c *logv1.AdoptAttempt, spec *apiv1.JobSp
 	if len(c.Placement.GetGroups()) == 0 || c.StartTime.CheckValid() != nil || shape.Tasks(c.Placement) > shape.MaxTasks {
 		return refuseAdoption(id, "its placement is incomplete")
 	}
-	check := placementCheck{m: m, components: shape.Components(spec.Resources)}
+	for _, lender := range c.Suspends {
+		attempt := m.s.Attempt(lender, m.s.Job(lender).GetStatus().GetAttempt())
+		if attempt.GetState() != attemptRunning {
+			return refuseAdoption(id, "it uses CPUs of job %d, which is not known to run", lender)
+		}
+	}
+	check := placementCheck{m: m, components: shape.Components(spec.Resources), suspends: c.Suspends}
 	seen := map[uint32]bool{}
 	for _, g := range c.Placement.Groups {
 		if len(g.Nodes) == 0 || g.Tasks == 0 || shape.Count(g.CpuMask) == 0 || int(g.Component) >= len(check.components) {
@@ -276,6 +282,7 @@ func (m *Machine) enterRunningAttempt(job *apiv1.Job, c *logv1.AdoptAttempt) *ap
 	})
 	place := &logv1.Place{
 		JobId: job.Id, Attempt: c.Fence.Attempt, PlacementNumber: c.Fence.Placement, Placement: placement, Partition: c.Job.Status.Partition,
+		Suspends: c.Suspends,
 	}
 	m.takeNodes(place, job, nil)
 

@@ -265,6 +265,34 @@ func TestALongerTimeLimitIsAdoptedOnlyWhileTheRestoreIsOpen(t *testing.T) {
 	expectAfterReport(3600, 1800)
 }
 
+func TestAnAdoptedJobBorrowsCPUsOnlyFromAJobThatRuns(t *testing.T) {
+	h := newTwoHistories(t)
+	lender, borrower := h.lost.submit(alice, batchSpec()), h.lost.submit(alice, batchSpec())
+	h.lost.start(lender, h.lost.placement(1, 0, 1))
+	h.takeBackup()
+	h.lost.start(borrower, h.lost.placement(2, 0, 1))
+	r := h.restore()
+	adoption := h.adoption(borrower)
+	adoption.Placement = r.placement(1, 0, 1)
+
+	for _, wrong := range [][]uint32{nil, {borrower}, {lender, 999}} {
+		adoption.Suspends = wrong
+		if r.adopt(adoption) == nil {
+			t.Fatalf("the job was adopted with the lenders %v", wrong)
+		}
+	}
+	adoption.Suspends = []uint32{lender}
+	r.mustAdopt(adoption)
+
+	if !lends(r.m.s.Attempt(lender, 1), borrower) {
+		t.Errorf("the lender's suspension is %v", r.m.s.Attempt(lender, 1).Suspension)
+	}
+	r.endScript(borrower, 0)
+	if suspension := r.m.s.Attempt(lender, 1).Suspension; suspension.GetSince() != nil {
+		t.Errorf("the lender is still suspended: %v", suspension)
+	}
+}
+
 func TestRunningWorkIsAdoptedWhateverTheBackupKnewOfIt(t *testing.T) {
 	twoNodes := func(r *rig) *apiv1.Placement { return r.placement(3, 1, 2, 1) }
 	requeue := func(r *rig, job uint32) {

@@ -260,6 +260,7 @@ func (f *findings) describeAttempt(adopt *logv1.AdoptAttempt, parts gangParts) *
 		adopt.Prepared = append(adopt.Prepared, &apiv1.PreparedNode{Node: number, Address: f.view.Node(number).Spec.TaskAddress})
 	}
 	adopt.Job, adopt.StartTime, adopt.TimeLimitS, adopt.ImexChannel = first.Job, first.StartTime, first.TimeLimitS, first.ImexChannel
+	adopt.Suspends = f.findLenders(parts)
 	for _, blob := range first.Blobs {
 		if proto.Size(adopt)+len(blob) < maxAdoptionBytes {
 			adopt.Blobs = append(adopt.Blobs, blob)

@@ -293,7 +293,9 @@ type AdoptAttempt struct {
 	// Steps that run, other than the one that starts with the attempt.
 	Steps []*v1.Step `protobuf:"bytes,8,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The job's script and environment, as far as a node still has them.
-	Blobs         [][]byte `protobuf:"bytes,9,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	Blobs [][]byte `protobuf:"bytes,9,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	// Running jobs that were suspended for it, and lend it their CPUs.
+	Suspends      []uint32 `protobuf:"varint,10,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,6 +389,13 @@ func (x *AdoptAttempt) GetSteps() []*v1.Step {
 func (x *AdoptAttempt) GetBlobs() [][]byte {
 	if x != nil {
 		return x.Blobs
+	}
+	return nil
+}
+
+func (x *AdoptAttempt) GetSuspends() []uint32 {
+	if x != nil {
+		return x.Suspends
 	}
 	return nil
 }
@@ -851,7 +860,7 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\x03end\x120\n" +
 	"\x04hold\x18\x04 \x01(\v2\x1a.muster.log.v1.HoldStartedH\x00R\x04hold\x126\n" +
 	"\x06finish\x18\x05 \x01(\v2\x1c.muster.log.v1.FinishRestoreH\x00R\x06finishB\x06\n" +
-	"\x04step\"\x92\x03\n" +
+	"\x04step\"\xae\x03\n" +
 	"\fAdoptAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x126\n" +
@@ -863,7 +872,9 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"timeLimitS\x12!\n" +
 	"\fimex_channel\x18\a \x01(\rR\vimexChannel\x12)\n" +
 	"\x05steps\x18\b \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x14\n" +
-	"\x05blobs\x18\t \x03(\fR\x05blobs\"E\n" +
+	"\x05blobs\x18\t \x03(\fR\x05blobs\x12\x1a\n" +
+	"\bsuspends\x18\n" +
+	" \x03(\rR\bsuspends\"E\n" +
 	"\vHoldStarted\x126\n" +
 	"\battempts\x18\x01 \x03(\v2\x1a.muster.log.v1.PastAttemptR\battempts\"\x7f\n" +
 	"\rFinishRestore\x12)\n" +
