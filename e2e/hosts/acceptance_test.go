@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -50,9 +51,28 @@ func TestInstallPageBringsUpAClusterWhoseTrainingSurvivesANodeKill(t *testing.T)
 			t.Errorf("root on %s is an operator", host.Name)
 		}
 	}
+	if _, err := exec.LookPath("curl"); err == nil {
+		callEachControllerWithCurl(t, c1)
+	}
 	t.Run("PyTorch", func(t *testing.T) { trainThroughNodeKill(t, site) })
 	site.RunPage(installPage, "Remove Muster from a host")
 	login.Must("muster join " + site.Token("login") + " && squeue")
+}
+
+// callEachControllerWithCurl checks that the certificates name the addresses which API clients are given. Muster's own clients do not need that.
+func callEachControllerWithCurl(t *testing.T, host *Host) {
+	var credentials struct {
+		CAPEM       string
+		Controllers []string
+	}
+	must(t, json.Unmarshal([]byte(host.Must("muster token create ci --json --user "+OrdinaryUser)), &credentials))
+	must(t, os.WriteFile(filepath.Join(host.site.Shared, "api-ca.pem"), []byte(credentials.CAPEM), 0o644))
+	if len(credentials.Controllers) != 3 {
+		t.Errorf("the token comes with the controllers %v", credentials.Controllers)
+	}
+	for _, address := range credentials.Controllers {
+		host.Must("curl -fsS --noproxy '*' --cacert api-ca.pem https://" + address + "/healthz")
+	}
 }
 
 func trainThroughNodeKill(t *testing.T, site *Site) {

@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
+	"slices"
 	"syscall"
 
+	"github.com/muster-hpc/muster/cmd/internal/hostaddress"
 	"github.com/muster-hpc/muster/cmd/internal/hostctl"
 )
 
@@ -16,6 +19,8 @@ type setup struct {
 	progress io.Writer
 	// controller and agent are the configurations that the daemons have or will get.
 	controller, agent hostctl.Config
+	// advertisedHost is the controller's address without the port; empty if unknown.
+	advertisedHost string
 }
 
 // begin locks the host and completes the settings. The caller calls end.
@@ -63,7 +68,7 @@ func (s *setup) plan(ctx context.Context, daemons ...hostctl.Daemon) error {
 			return err
 		}
 		if d == hostctl.Controller {
-			s.controller = config
+			s.controller, s.advertisedHost = config, findAdvertisedHost(ctx, config)
 		} else {
 			s.agent = config
 		}
@@ -87,10 +92,19 @@ func (s *setup) writeConfigs(ctx context.Context, daemons ...hostctl.Daemon) err
 
 // certificateHosts are the addresses that programs other than Muster may check in a controller's certificate.
 func (s *setup) certificateHosts() []string {
-	if s.settings.Address == "" {
-		return nil
+	hosts := slices.Compact([]string{s.settings.Address, s.advertisedHost})
+	return slices.DeleteFunc(hosts, func(host string) bool { return host == "" })
+}
+
+// findAdvertisedHost returns the address that a controller will give to API clients. It is empty if that cannot be told yet, in which
+// case the controller reports the cause when it starts.
+func findAdvertisedHost(ctx context.Context, controller hostctl.Config) string {
+	address := controller.Advertise
+	if address == "" {
+		address, _ = hostaddress.Advertised(ctx, controller.Listen, controller.Controllers)
 	}
-	return []string{s.settings.Address}
+	host, _, _ := net.SplitHostPort(address)
+	return host
 }
 
 // warnOfHostLimits names what the operator must still see to.
