@@ -506,3 +506,16 @@ func TestALaterRollbackKeepsTheRestore(t *testing.T) {
 		t.Fatalf("after a rollback the restore is %v", LastRestore(v))
 	}
 }
+
+func TestAHeldJobCanBeReleasedBeforeItsCleanupIsConfirmed(t *testing.T) {
+	r := newTwoHistories(t).lost
+	job := r.submit(alice, requeueableSpec())
+	r.start(job, r.placement(1, 0, 1))
+	requeue := &apiv1.UpdateJobRequest{JobIds: []uint32{job}, RequeueHold: true, Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}
+	r.must(alice, &logv1.UpdateJobs{Request: requeue})
+
+	r.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Hold{}}})
+
+	r.reapEverywhere(job)
+	r.expectJob(job, jobPending, 0)
+}

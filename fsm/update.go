@@ -122,7 +122,8 @@ func (m *Machine) hold(job *apiv1.Job) *apiv1.ErrorDetail {
 }
 
 func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
-	if job.Status.State != jobPending {
+	isHeldInCleanup := job.Status.Completing && job.Status.Held != 0 && willRunAgain(&m.s.View, job) && m.s.Level() >= level.ReleaseInCleanup
+	if job.Status.State != jobPending && !isHeldInCleanup {
 		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait; there is nothing to release", job.Id)
 	}
 	if job.Status.Held == heldByOperator && !IsOperator(&m.s.View, m.cmd.Principal) {
@@ -137,6 +138,9 @@ func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.Held, s.Sentence = 0, ""
 		s.NotBefore, s.LaunchFailures, s.StalledRestarts, s.EligibleTime = nil, 0, 0, m.now()
+		if isHeldInCleanup {
+			return
+		}
 		if s.Reason = standing(s); s.Dependency != "" {
 			s.EligibleTime = nil
 		}

@@ -160,4 +160,6 @@ const (
 	FreshInputs = 8
 	// EndInQueue gives no start time to a requeued job that ends without another attempt.
 	EndInQueue = 8
+	// ReleaseInCleanup releases a job that was requeued and held, also before its nodes have confirmed cleanup.
+	ReleaseInCleanup = 8
 )
