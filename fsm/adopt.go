@@ -285,6 +285,7 @@ func (m *Machine) enterRunningAttempt(job *apiv1.Job, c *logv1.AdoptAttempt) *ap
 		Suspends: c.Suspends,
 	}
 	m.takeNodes(place, job, nil)
+	m.adoptInputs(m.s.Job(job.Id), c)
 
 	a := state.CopyAttempt(m.s.Attempt(job.Id, c.Fence.Attempt))
 	a.Fence, a.State, a.Prepared = c.Fence, attemptRunning, c.Prepared

@@ -229,7 +229,7 @@ func outcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 
 // finishAttempt ends a live attempt: every way an attempt can end goes through here. It is not accounted for by that.
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
-	e = m.doubtEnding(a, e)
+	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	next := state.CopyAttempt(a)
 	next.PreemptedBy, e.cancelled = m.madeWay(a, e.class)
 	m.gotFurther(a)

@@ -57,6 +57,7 @@ func (m *Machine) publishOutputs(p *logv1.PublishOutputs) *logv1.Result {
 	}
 	next := state.CopyAttempt(a)
 	next.Revision, next.OutputsBlob = m.rev, m.keepOutputs(merged)
+	m.notePublication(next)
 	m.s.PutAttempt(next)
 	m.dropOutputs(a.OutputsBlob)
 	return &logv1.Result{Attempt: a.Number}

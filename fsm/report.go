@@ -185,6 +185,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		}
 	}
 	m.s.PutStep(next)
+	a = m.noteLostOutputs(a, e.Publications)
 	if e.GraceSignalled {
 		m.noteInterrupted(a)
 		a = m.s.Attempt(a.JobId, a.Number)

@@ -113,7 +113,7 @@ func (m *Machine) endVanishedAttempt(restore *logv1.Restore, past *logv1.PastAtt
 		}
 		m.recordScriptExit(a, end)
 	}
-	m.finishAttempt(a, end)
+	m.finishAttempt(m.noteLostOutputs(a, past.Publications), end)
 	return nil
 }
 

@@ -85,9 +85,7 @@ func graceSignalled(state *supervisorv1.StepState) bool {
 // only that the job has saved, also to controllers that lose the notice in a restore. a.mu is held.
 func (a *Agent) noteExitOnNotice(s *step) bool {
 	at := a.attempts[s.key]
-	isRunJob := s.record.GetOrder().GetJob().GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_RUN
-	isFirstStep := s.id == environ.BatchStep || (isRunJob && s.id == 0)
-	if at == nil || !isFirstStep {
+	if at == nil || !s.isFirstStep() {
 		return false
 	}
 	// Below feature level 8 a notice has no grace period, and the report must not mention one.
@@ -97,6 +95,12 @@ func (a *Agent) noteExitOnNotice(s *step) bool {
 		at.record.LeftOnNotice = true
 	}
 	return at.record.GetLeftOnNotice()
+}
+
+// isFirstStep reports whether the end of the step ends its attempt.
+func (s *step) isFirstStep() bool {
+	isRunJob := s.record.GetOrder().GetJob().GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_RUN
+	return s.id == environ.BatchStep || (isRunJob && s.id == 0)
 }
 
 // gotOwnSignalOfNotice reports whether a step that has ended got the job's --signal because of a notice.

@@ -129,6 +129,7 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 		end.FirstFailure = failure
 		leftOnNotice := a.noteExitOnNotice(s)
 		end.GraceSignalled = end.GraceSignalled || leftOnNotice || a.wasSignalledBeforeRollback(s.key)
+		end.Publications = a.publicationsToReport(s)
 	}
 	a.mu.Unlock()
 	a.attributeToStorage(ctx, s, report)

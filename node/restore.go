@@ -168,7 +168,9 @@ func (at *attempt) hasStarted() bool { return at.record.GetStartBootNs() != 0 }
 
 // describePast says which attempt this is, and how its script ended if it did by itself.
 func (at *attempt) describePast() *logv1.PastAttempt {
-	past := &logv1.PastAttempt{JobId: at.record.GetJobId(), Fence: at.record.GetFence(), EndTime: at.record.GetReapedTime()}
+	past := &logv1.PastAttempt{
+		JobId: at.record.GetJobId(), Fence: at.record.GetFence(), EndTime: at.record.GetReapedTime(), Publications: at.record.GetPublications(),
+	}
 	status := at.recordedOrder().GetJob().GetStatus()
 	if index, err := strconv.ParseUint(status.GetArrayIndexes(), 10, 32); err == nil {
 		past.ArrayJobId, past.ArrayIndex = status.GetArrayJobId(), uint32(index)
@@ -227,14 +229,28 @@ func (a *Agent) describeLive(at *attempt, blobRoom *int) *logv1.LiveAttempt {
 			live.Steps = append(live.Steps, step)
 		}
 	}
-	if spec := order.GetJob().GetSpec(); order.GetNodeIndex() == 0 && live.Attempt.JobId > a.restore.open.GetLastJobId() {
-		for _, hash := range []string{spec.GetScriptBlob(), spec.GetEnvironmentBlob()} {
-			if data, cached := a.blobs.Cache.Peek(hash); cached && len(data) <= min(maxBlobBytes, *blobRoom) {
-				live.Blobs, *blobRoom = append(live.Blobs, data), *blobRoom-len(data)
-			}
+	for _, hash := range a.blobsToReport(order) {
+		if data, cached := a.blobs.Cache.Peek(hash); cached && len(data) <= min(maxBlobBytes, *blobRoom) {
+			live.Blobs, *blobRoom = append(live.Blobs, data), *blobRoom-len(data)
 		}
 	}
 	return live
+}
+
+// blobsToReport returns the hashes of what a restart of the job needs and the restored state may lack. a.mu is held.
+func (a *Agent) blobsToReport(order *nodev1.DesiredAttempt) []string {
+	if order.GetNodeIndex() != 0 {
+		return nil
+	}
+	var hashes []string
+	job := order.GetJob()
+	if job.GetId() > a.restore.open.GetLastJobId() {
+		hashes = append(hashes, job.GetSpec().GetScriptBlob(), job.GetSpec().GetEnvironmentBlob())
+	}
+	for _, input := range job.GetStatus().GetInputs() {
+		hashes = append(hashes, input.GetBlob())
+	}
+	return hashes
 }
 
 // shareOf returns the devices and tasks that an order gives this node; nil if the order does not say.

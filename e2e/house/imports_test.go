@@ -84,6 +84,7 @@ var rules = []rule{
 	{"proto/nodestatus", []string{"proto/muster", "proto/notation", "proto/outage"}},
 	{"proto/jobmemory", []string{"proto/muster/api"}},
 	{"proto/suspension", []string{"proto/muster/api"}},
+	{"proto/publication", []string{"proto/muster/api"}},
 	{"proto/resumecheck", []string{"proto/muster/log"}},
 	{"proto/muster/api", []string{"proto/muster/api"}},
 	{"proto/muster", []string{"proto/muster"}},

@@ -308,6 +308,7 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.Configuration.version": 8,
 
 	"muster.log.v1.StepEnded.grace_signalled": 8,
+	"muster.log.v1.StepEnded.publications":    8,
 
 	"muster.api.v1.JobSpec.submit_mounts":       8,
 	"muster.log.v1.StartAttempt.storage":        8,

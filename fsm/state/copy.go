@@ -173,6 +173,8 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		PreemptedBy:  from.PreemptedBy,
 		Suspension:   from.Suspension,
 		ImexChannel:  from.ImexChannel,
+		Publications: from.Publications,
+		OutputsLost:  from.OutputsLost,
 	}
 }
 

@@ -4495,7 +4495,11 @@ type Attempt struct {
 	// Whether and for how long it is suspended; unset if it never was.
 	Suspension *Suspension `protobuf:"bytes,31,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// IMEX channel of its tasks on all its nodes; 0 means none (feature level 8).
-	ImexChannel   uint32 `protobuf:"varint,32,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
+	ImexChannel uint32 `protobuf:"varint,32,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
+	// When it last published outputs: one revision for each incarnation, oldest first (feature level 8).
+	Publications []*Revision `protobuf:"bytes,33,rep,name=publications,proto3" json:"publications,omitempty"`
+	// Its first node has heard of a publication that a restore has lost, so it cannot complete the job (feature level 8).
+	OutputsLost   bool `protobuf:"varint,34,opt,name=outputs_lost,json=outputsLost,proto3" json:"outputs_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4752,6 +4756,20 @@ func (x *Attempt) GetImexChannel() uint32 {
 		return x.ImexChannel
 	}
 	return 0
+}
+
+func (x *Attempt) GetPublications() []*Revision {
+	if x != nil {
+		return x.Publications
+	}
+	return nil
+}
+
+func (x *Attempt) GetOutputsLost() bool {
+	if x != nil {
+		return x.OutputsLost
+	}
+	return false
 }
 
 // UnpreparedNode is a node that failed to prepare an attempt. The failure counts against the node.
@@ -8625,7 +8643,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
-	"\x05_step\"\x86\f\n" +
+	"\x05_step\"\xe6\f\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -8670,7 +8688,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"suspension\x18\x1f \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
 	"suspension\x12!\n" +
-	"\fimex_channel\x18  \x01(\rR\vimexChannel\"x\n" +
+	"\fimex_channel\x18  \x01(\rR\vimexChannel\x12;\n" +
+	"\fpublications\x18! \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12!\n" +
+	"\foutputs_lost\x18\" \x01(\bR\voutputsLost\"x\n" +
 	"\x0eUnpreparedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x1a\n" +
@@ -9328,109 +9348,110 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	19,  // 76: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
 	83,  // 77: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
 	77,  // 78: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	39,  // 79: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	47,  // 80: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	31,  // 81: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	81,  // 82: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	49,  // 83: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	85,  // 84: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	88,  // 85: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	53,  // 86: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	88,  // 87: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	85,  // 88: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 89: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	83,  // 90: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	83,  // 91: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	52,  // 92: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	57,  // 93: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	83,  // 94: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	83,  // 95: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	21,  // 96: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	55,  // 97: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	56,  // 98: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	52,  // 99: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	31,  // 100: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	32,  // 101: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	88,  // 102: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	85,  // 103: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	89,  // 104: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	36,  // 105: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	43,  // 106: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	68,  // 107: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	90,  // 108: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	61,  // 109: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	82,  // 110: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	53,  // 111: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	91,  // 112: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	89,  // 113: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	36,  // 114: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	68,  // 115: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	90,  // 116: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	53,  // 117: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	85,  // 118: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	36,  // 119: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	68,  // 120: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	85,  // 121: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	21,  // 122: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	24,  // 123: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	66,  // 124: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	30,  // 125: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	85,  // 126: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	66,  // 127: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	12,  // 128: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	40,  // 129: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	92,  // 130: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	83,  // 131: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	83,  // 132: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	83,  // 133: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	41,  // 134: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	12,  // 135: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	67,  // 136: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	83,  // 137: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	83,  // 138: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	20,  // 139: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	37,  // 140: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	25,  // 141: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	66,  // 142: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	68,  // 143: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	61,  // 144: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	85,  // 145: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	89,  // 146: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	68,  // 147: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	61,  // 148: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	90,  // 149: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	85,  // 150: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	89,  // 151: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	90,  // 152: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	83,  // 153: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	83,  // 154: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	83,  // 155: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	83,  // 156: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	46,  // 157: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	50,  // 158: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	54,  // 159: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	59,  // 160: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	62,  // 161: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	64,  // 162: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	69,  // 163: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	71,  // 164: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	73,  // 165: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	75,  // 166: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	48,  // 167: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	51,  // 168: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	58,  // 169: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	60,  // 170: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	63,  // 171: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	65,  // 172: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	70,  // 173: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	72,  // 174: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	74,  // 175: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	76,  // 176: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	167, // [167:177] is the sub-list for method output_type
-	157, // [157:167] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	157, // [157:157] is the sub-list for extension extendee
-	0,   // [0:157] is the sub-list for field type_name
+	85,  // 79: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	39,  // 80: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	47,  // 81: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	31,  // 82: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	81,  // 83: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	49,  // 84: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	85,  // 85: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	88,  // 86: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	53,  // 87: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	88,  // 88: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	85,  // 89: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 90: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	83,  // 91: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	83,  // 92: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	52,  // 93: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	57,  // 94: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	83,  // 95: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	83,  // 96: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	21,  // 97: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	55,  // 98: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	56,  // 99: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	52,  // 100: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	31,  // 101: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	32,  // 102: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	88,  // 103: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	85,  // 104: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	89,  // 105: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	36,  // 106: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	43,  // 107: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	68,  // 108: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	90,  // 109: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	61,  // 110: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	82,  // 111: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	53,  // 112: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	91,  // 113: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	89,  // 114: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	36,  // 115: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	68,  // 116: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	90,  // 117: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	53,  // 118: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	85,  // 119: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	36,  // 120: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	68,  // 121: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	85,  // 122: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	21,  // 123: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	24,  // 124: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	66,  // 125: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	30,  // 126: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	85,  // 127: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	66,  // 128: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	12,  // 129: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	40,  // 130: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	92,  // 131: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	83,  // 132: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	83,  // 133: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	83,  // 134: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	41,  // 135: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	12,  // 136: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	67,  // 137: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	83,  // 138: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	83,  // 139: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	20,  // 140: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	37,  // 141: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	25,  // 142: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	66,  // 143: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	68,  // 144: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	61,  // 145: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	85,  // 146: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	89,  // 147: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	68,  // 148: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	61,  // 149: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	90,  // 150: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	85,  // 151: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	89,  // 152: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	90,  // 153: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	83,  // 154: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	83,  // 155: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	83,  // 156: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	83,  // 157: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	46,  // 158: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	50,  // 159: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	54,  // 160: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	59,  // 161: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	62,  // 162: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	64,  // 163: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	69,  // 164: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	71,  // 165: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	73,  // 166: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	75,  // 167: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	48,  // 168: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	51,  // 169: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	58,  // 170: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	60,  // 171: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	63,  // 172: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	65,  // 173: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	70,  // 174: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	72,  // 175: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	74,  // 176: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	76,  // 177: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	168, // [168:178] is the sub-list for method output_type
+	158, // [158:168] is the sub-list for method input_type
+	158, // [158:158] is the sub-list for extension type_name
+	158, // [158:158] is the sub-list for extension extendee
+	0,   // [0:158] is the sub-list for field type_name
 }
 
 func init() { file_muster_api_v1_job_proto_init() }

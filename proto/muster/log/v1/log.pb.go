@@ -2797,8 +2797,10 @@ type StepEnded struct {
 	StorageFault *v1.StorageFault `protobuf:"bytes,10,opt,name=storage_fault,json=storageFault,proto3" json:"storage_fault,omitempty"`
 	// The tasks had got SIGTERM because a grace period began. Feature level 8.
 	GraceSignalled bool `protobuf:"varint,11,opt,name=grace_signalled,json=graceSignalled,proto3" json:"grace_signalled,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The attempt's publications that the node has heard of; only for the first step. Feature level 8.
+	Publications  []*v1.Revision `protobuf:"bytes,12,rep,name=publications,proto3" json:"publications,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepEnded) Reset() {
@@ -2906,6 +2908,13 @@ func (x *StepEnded) GetGraceSignalled() bool {
 		return x.GraceSignalled
 	}
 	return false
+}
+
+func (x *StepEnded) GetPublications() []*v1.Revision {
+	if x != nil {
+		return x.Publications
+	}
+	return nil
 }
 
 // AttemptReaped reports that no process, mount or device of an attempt is left.
@@ -6372,7 +6381,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05_rank\" \n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
-	"\x04step\x18\x01 \x01(\x04R\x04step\"\xdd\x03\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\"\x9a\x04\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
 	"\x05exits\x18\x02 \x03(\v2\x17.muster.api.v1.TaskExitR\x05exits\x12\x1d\n" +
@@ -6387,7 +6396,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rfirst_failure\x18\t \x01(\v2\x19.muster.api.v1.FailedTaskR\ffirstFailure\x12@\n" +
 	"\rstorage_fault\x18\n" +
 	" \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFault\x12'\n" +
-	"\x0fgrace_signalled\x18\v \x01(\bR\x0egraceSignalled\"\x0f\n" +
+	"\x0fgrace_signalled\x18\v \x01(\bR\x0egraceSignalled\x12;\n" +
+	"\fpublications\x18\f \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\"\x0f\n" +
 	"\rAttemptReaped\"\xb8\x01\n" +
 	"\rPrepareFailed\x12\x1c\n" +
 	"\astep_id\x18\x01 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12\x1a\n" +
@@ -6879,97 +6889,98 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	96,  // 98: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
 	97,  // 99: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
 	98,  // 100: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	98,  // 101: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	99,  // 102: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 103: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	99,  // 104: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	100, // 105: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	101, // 106: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	99,  // 107: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	94,  // 108: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	102, // 109: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	87,  // 110: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	103, // 111: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	104, // 112: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	105, // 113: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	106, // 114: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	107, // 115: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	108, // 116: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	79,  // 117: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	77,  // 118: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	109, // 119: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	110, // 120: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	111, // 121: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	44,  // 122: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	43,  // 123: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	87,  // 124: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	112, // 125: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	61,  // 126: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	109, // 127: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	113, // 128: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	77,  // 129: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	114, // 130: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	115, // 131: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	116, // 132: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	77,  // 133: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	117, // 134: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	118, // 135: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	119, // 136: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	120, // 137: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	121, // 138: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	122, // 139: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	123, // 140: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	115, // 141: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	124, // 142: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	125, // 143: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	126, // 144: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	127, // 145: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	128, // 146: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	129, // 147: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	130, // 148: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	131, // 149: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	132, // 150: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	133, // 151: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	134, // 152: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	135, // 153: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	136, // 154: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	137, // 155: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	138, // 156: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	139, // 157: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	62,  // 158: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 159: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	61,  // 160: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	61,  // 161: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	77,  // 162: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	79,  // 163: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	77,  // 164: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	61,  // 165: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	77,  // 166: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	61,  // 167: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 168: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 169: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	59,  // 170: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	55,  // 171: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	140, // 172: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	141, // 173: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	142, // 174: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	143, // 175: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	111, // 176: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	54,  // 177: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	53,  // 178: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	60,  // 179: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	58,  // 180: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	57,  // 181: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	52,  // 182: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	77,  // 183: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	94,  // 184: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	77,  // 185: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	77,  // 186: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	187, // [187:187] is the sub-list for method output_type
-	187, // [187:187] is the sub-list for method input_type
-	187, // [187:187] is the sub-list for extension type_name
-	187, // [187:187] is the sub-list for extension extendee
-	0,   // [0:187] is the sub-list for field type_name
+	77,  // 101: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	98,  // 102: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	99,  // 103: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 104: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	99,  // 105: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	100, // 106: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	101, // 107: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	99,  // 108: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	94,  // 109: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	102, // 110: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	87,  // 111: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	103, // 112: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	104, // 113: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	105, // 114: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	106, // 115: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	107, // 116: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	108, // 117: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	79,  // 118: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	77,  // 119: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	109, // 120: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	110, // 121: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	111, // 122: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	44,  // 123: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	43,  // 124: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	87,  // 125: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	112, // 126: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	61,  // 127: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	109, // 128: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	113, // 129: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	77,  // 130: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	114, // 131: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	115, // 132: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	116, // 133: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	77,  // 134: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	117, // 135: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	118, // 136: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	119, // 137: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	120, // 138: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	121, // 139: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	122, // 140: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	123, // 141: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	115, // 142: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	124, // 143: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	125, // 144: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	126, // 145: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	127, // 146: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	128, // 147: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	129, // 148: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	130, // 149: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	131, // 150: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	132, // 151: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	133, // 152: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	134, // 153: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	135, // 154: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	136, // 155: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	137, // 156: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	138, // 157: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	139, // 158: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	62,  // 159: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 160: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	61,  // 161: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	61,  // 162: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	77,  // 163: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	79,  // 164: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	77,  // 165: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	61,  // 166: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	77,  // 167: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	61,  // 168: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 169: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 170: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	59,  // 171: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	55,  // 172: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	140, // 173: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	141, // 174: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	142, // 175: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	143, // 176: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	111, // 177: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	54,  // 178: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	53,  // 179: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	60,  // 180: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	58,  // 181: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	57,  // 182: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	52,  // 183: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	77,  // 184: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	94,  // 185: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	77,  // 186: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	77,  // 187: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	188, // [188:188] is the sub-list for method output_type
+	188, // [188:188] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }

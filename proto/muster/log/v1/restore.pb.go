@@ -292,7 +292,7 @@ type AdoptAttempt struct {
 	ImexChannel uint32 `protobuf:"varint,7,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
 	// Steps that run, other than the one that starts with the attempt.
 	Steps []*v1.Step `protobuf:"bytes,8,rep,name=steps,proto3" json:"steps,omitempty"`
-	// The job's script and environment, as far as a node still has them.
+	// The job's script, environment and inputs, as far as a node still has them.
 	Blobs [][]byte `protobuf:"bytes,9,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	// Running jobs that were suspended for it, and lend it their CPUs.
 	Suspends      []uint32 `protobuf:"varint,10,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
@@ -526,7 +526,9 @@ type PastAttempt struct {
 	// Exit code of the batch script if it exited by itself, without an order or a signal.
 	ExitCode *uint32 `protobuf:"varint,6,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
 	// When the node found it ended.
-	EndTime       *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// Its publications of outputs that the node has heard of.
+	Publications  []*v1.Revision `protobuf:"bytes,8,rep,name=publications,proto3" json:"publications,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -610,6 +612,13 @@ func (x *PastAttempt) GetEndTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *PastAttempt) GetPublications() []*v1.Revision {
+	if x != nil {
+		return x.Publications
+	}
+	return nil
+}
+
 // LiveAttempt is one node's part of an attempt that it has started and not cleaned up.
 type LiveAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -631,7 +640,7 @@ type LiveAttempt struct {
 	ImexChannel uint32 `protobuf:"varint,8,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
 	// Started steps whose end the controllers have not taken in, other than the one that starts with the attempt.
 	Steps []*v1.Step `protobuf:"bytes,9,rep,name=steps,proto3" json:"steps,omitempty"`
-	// The job's script and environment, from the first node if it still has them.
+	// The job's script, environment and inputs, from the first node if it still has them.
 	Blobs         [][]byte `protobuf:"bytes,10,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -881,7 +890,7 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x10reports_complete\x18\x01 \x01(\bR\x0freportsComplete\x12\x1f\n" +
 	"\vgap_message\x18\x02 \x01(\tR\n" +
 	"gapMessage\x12\"\n" +
-	"\rjob_ids_above\x18\x03 \x01(\rR\vjobIdsAbove\"\x8e\x02\n" +
+	"\rjob_ids_above\x18\x03 \x01(\rR\vjobIdsAbove\"\xcb\x02\n" +
 	"\vPastAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12 \n" +
@@ -891,7 +900,8 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"arrayIndex\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12 \n" +
 	"\texit_code\x18\x06 \x01(\rH\x00R\bexitCode\x88\x01\x01\x125\n" +
-	"\bend_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\aendTimeB\f\n" +
+	"\bend_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12;\n" +
+	"\fpublications\x18\b \x03(\v2\x17.muster.api.v1.RevisionR\fpublicationsB\f\n" +
 	"\n" +
 	"_exit_code\"\x96\x03\n" +
 	"\vLiveAttempt\x124\n" +
@@ -970,19 +980,20 @@ var file_muster_log_v1_restore_proto_depIdxs = []int32{
 	5,  // 15: muster.log.v1.HoldStarted.attempts:type_name -> muster.log.v1.PastAttempt
 	12, // 16: muster.log.v1.PastAttempt.fence:type_name -> muster.api.v1.Fence
 	8,  // 17: muster.log.v1.PastAttempt.end_time:type_name -> google.protobuf.Timestamp
-	5,  // 18: muster.log.v1.LiveAttempt.attempt:type_name -> muster.log.v1.PastAttempt
-	11, // 19: muster.log.v1.LiveAttempt.job:type_name -> muster.api.v1.Job
-	16, // 20: muster.log.v1.LiveAttempt.share:type_name -> muster.api.v1.NodeGroup
-	8,  // 21: muster.log.v1.LiveAttempt.start_time:type_name -> google.protobuf.Timestamp
-	15, // 22: muster.log.v1.LiveAttempt.steps:type_name -> muster.api.v1.Step
-	6,  // 23: muster.log.v1.Inventory.live:type_name -> muster.log.v1.LiveAttempt
-	5,  // 24: muster.log.v1.Inventory.past:type_name -> muster.log.v1.PastAttempt
-	9,  // 25: muster.log.v1.Inventory.known_since:type_name -> muster.api.v1.Revision
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	9,  // 18: muster.log.v1.PastAttempt.publications:type_name -> muster.api.v1.Revision
+	5,  // 19: muster.log.v1.LiveAttempt.attempt:type_name -> muster.log.v1.PastAttempt
+	11, // 20: muster.log.v1.LiveAttempt.job:type_name -> muster.api.v1.Job
+	16, // 21: muster.log.v1.LiveAttempt.share:type_name -> muster.api.v1.NodeGroup
+	8,  // 22: muster.log.v1.LiveAttempt.start_time:type_name -> google.protobuf.Timestamp
+	15, // 23: muster.log.v1.LiveAttempt.steps:type_name -> muster.api.v1.Step
+	6,  // 24: muster.log.v1.Inventory.live:type_name -> muster.log.v1.LiveAttempt
+	5,  // 25: muster.log.v1.Inventory.past:type_name -> muster.log.v1.PastAttempt
+	9,  // 26: muster.log.v1.Inventory.known_since:type_name -> muster.api.v1.Revision
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_restore_proto_init() }

@@ -1564,7 +1564,9 @@ type DesiredAttempt struct {
 	// Retention and what to report of checkpoints; only on its first node. Unset from controllers that do not tell jobs' checkpoints apart.
 	Retention *DesiredRetention `protobuf:"bytes,32,opt,name=retention,proto3" json:"retention,omitempty"`
 	// IMEX channel that its tasks get; 0 means none.
-	ImexChannel   uint32 `protobuf:"varint,33,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
+	ImexChannel uint32 `protobuf:"varint,33,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
+	// When it last published outputs, in each incarnation; only on its first node, which remembers them for a restore.
+	Publications  []*v1.Revision `protobuf:"bytes,34,rep,name=publications,proto3" json:"publications,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1828,6 +1830,13 @@ func (x *DesiredAttempt) GetImexChannel() uint32 {
 		return x.ImexChannel
 	}
 	return 0
+}
+
+func (x *DesiredAttempt) GetPublications() []*v1.Revision {
+	if x != nil {
+		return x.Publications
+	}
+	return nil
 }
 
 // DesiredRetention is what an attempt's first node is told about retention.
@@ -3958,7 +3967,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xb9\v\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xf6\v\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4000,7 +4009,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tend_class\x18\x1e \x01(\x0e2\x1b.muster.api.v1.FailureClassR\bendClass\x12#\n" +
 	"\rfeature_level\x18\x1f \x01(\rR\ffeatureLevel\x12>\n" +
 	"\tretention\x18  \x01(\v2 .muster.node.v1.DesiredRetentionR\tretention\x12!\n" +
-	"\fimex_channel\x18! \x01(\rR\vimexChannel\"y\n" +
+	"\fimex_channel\x18! \x01(\rR\vimexChannel\x12;\n" +
+	"\fpublications\x18\" \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\x80\a\n" +
@@ -4329,65 +4339,66 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	66, // 43: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
 	64, // 44: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
 	18, // 45: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	61, // 46: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 47: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 48: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 49: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 50: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 51: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	67, // 52: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 53: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 54: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 55: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	68, // 56: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	69, // 57: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	1,  // 58: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 59: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 60: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 61: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	70, // 62: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	70, // 63: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 64: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 65: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	67, // 66: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 67: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	63, // 68: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	67, // 69: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	67, // 70: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	67, // 71: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 72: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	71, // 73: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 74: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 75: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 76: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 77: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 78: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 79: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 80: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 81: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 82: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 83: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 84: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 85: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 86: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 87: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 88: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 89: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 90: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 91: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 92: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 93: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 94: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 95: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 96: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 97: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 98: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 99: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	88, // [88:100] is the sub-list for method output_type
-	76, // [76:88] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	48, // 46: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	61, // 47: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 48: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 49: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 50: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 51: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 52: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	67, // 53: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 54: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 55: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 56: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	68, // 57: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	69, // 58: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	1,  // 59: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 60: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 61: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 62: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	70, // 63: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	70, // 64: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 65: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 66: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	67, // 67: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 68: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	63, // 69: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	67, // 70: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	67, // 71: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	67, // 72: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 73: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	71, // 74: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 75: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 76: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 77: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 78: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 79: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 80: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 81: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 82: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 83: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 84: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 85: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 86: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 87: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 88: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 89: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 90: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 91: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 92: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 93: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 94: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 95: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 96: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 97: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 98: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 99: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 100: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	89, // [89:101] is the sub-list for method output_type
+	77, // [77:89] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -49,7 +49,9 @@ type AttemptRecord struct {
 	// What was heard of its progress.
 	Progress *ProgressRecord `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
 	// Its script ended under a notice that makes the exit count as a preemption. Restored controllers may not know of that notice.
-	LeftOnNotice  bool `protobuf:"varint,10,opt,name=left_on_notice,json=leftOnNotice,proto3" json:"left_on_notice,omitempty"`
+	LeftOnNotice bool `protobuf:"varint,10,opt,name=left_on_notice,json=leftOnNotice,proto3" json:"left_on_notice,omitempty"`
+	// The newest publication of outputs in each incarnation, according to all orders so far.
+	Publications  []*v1.Revision `protobuf:"bytes,11,rep,name=publications,proto3" json:"publications,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +154,13 @@ func (x *AttemptRecord) GetLeftOnNotice() bool {
 		return x.LeftOnNotice
 	}
 	return false
+}
+
+func (x *AttemptRecord) GetPublications() []*v1.Revision {
+	if x != nil {
+		return x.Publications
+	}
+	return nil
 }
 
 // StepRecord is what an agent remembers of a step, in "step" in the step's directory. It is written before the
@@ -846,7 +855,7 @@ var File_muster_node_v1_record_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\x99\x03\n" +
+	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\xd6\x03\n" +
 	"\rAttemptRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x17\n" +
@@ -859,7 +868,8 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x05owner\x18\b \x01(\v2\x17.muster.api.v1.JobOwnerR\x05owner\x12:\n" +
 	"\bprogress\x18\t \x01(\v2\x1e.muster.node.v1.ProgressRecordR\bprogress\x12$\n" +
 	"\x0eleft_on_notice\x18\n" +
-	" \x01(\bR\fleftOnNotice\"\xb7\x02\n" +
+	" \x01(\bR\fleftOnNotice\x12;\n" +
+	"\fpublications\x18\v \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\"\xb7\x02\n" +
 	"\n" +
 	"StepRecord\x124\n" +
 	"\x05order\x18\x01 \x01(\v2\x1e.muster.node.v1.DesiredAttemptR\x05order\x12/\n" +
@@ -945,30 +955,32 @@ var file_muster_node_v1_record_proto_goTypes = []any{
 	(*v1.Fence)(nil),              // 10: muster.api.v1.Fence
 	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 	(*v1.JobOwner)(nil),           // 12: muster.api.v1.JobOwner
-	(*DesiredAttempt)(nil),        // 13: muster.node.v1.DesiredAttempt
-	(v1.CheckpointVerdict)(0),     // 14: muster.api.v1.CheckpointVerdict
-	(*PeerBook)(nil),              // 15: muster.node.v1.PeerBook
-	(*v1.NodeSpec)(nil),           // 16: muster.api.v1.NodeSpec
-	(*v1.Condition)(nil),          // 17: muster.api.v1.Condition
+	(*v1.Revision)(nil),           // 13: muster.api.v1.Revision
+	(*DesiredAttempt)(nil),        // 14: muster.node.v1.DesiredAttempt
+	(v1.CheckpointVerdict)(0),     // 15: muster.api.v1.CheckpointVerdict
+	(*PeerBook)(nil),              // 16: muster.node.v1.PeerBook
+	(*v1.NodeSpec)(nil),           // 17: muster.api.v1.NodeSpec
+	(*v1.Condition)(nil),          // 18: muster.api.v1.Condition
 }
 var file_muster_node_v1_record_proto_depIdxs = []int32{
 	10, // 0: muster.node.v1.AttemptRecord.fence:type_name -> muster.api.v1.Fence
 	11, // 1: muster.node.v1.AttemptRecord.reaped_time:type_name -> google.protobuf.Timestamp
 	12, // 2: muster.node.v1.AttemptRecord.owner:type_name -> muster.api.v1.JobOwner
 	6,  // 3: muster.node.v1.AttemptRecord.progress:type_name -> muster.node.v1.ProgressRecord
-	13, // 4: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
-	3,  // 5: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
-	2,  // 6: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
-	5,  // 7: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
-	14, // 8: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	15, // 9: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
-	16, // 10: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
-	17, // 11: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	13, // 4: muster.node.v1.AttemptRecord.publications:type_name -> muster.api.v1.Revision
+	14, // 5: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
+	3,  // 6: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
+	2,  // 7: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
+	5,  // 8: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
+	15, // 9: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
+	16, // 10: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
+	17, // 11: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
+	18, // 12: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_record_proto_init() }
