@@ -276,10 +276,14 @@ func (m *Machine) enterRunningAttempt(job *apiv1.Job, c *logv1.AdoptAttempt) *ap
 			EndSentence: "its record was lost in a restore",
 		})
 	}
+	hadEnded := state.Ended(job.Status.State)
 	job = m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.State, s.Held, s.Dependency, s.CancelledBy, s.Ahead = jobPending, 0, "", 0, false
 		s.Restarts, s.TimeLimitS = max(s.Restarts, c.Job.Status.Restarts), c.TimeLimitS
 	})
+	if hadEnded {
+		m.reopen(job)
+	}
 	place := &logv1.Place{
 		JobId: job.Id, Attempt: c.Fence.Attempt, PlacementNumber: c.Fence.Placement, Placement: placement, Partition: c.Job.Status.Partition,
 		Suspends: c.Suspends,

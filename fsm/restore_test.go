@@ -507,6 +507,27 @@ func TestALaterRollbackKeepsTheRestore(t *testing.T) {
 	}
 }
 
+func TestADependentWaitsAgainForAFailedJobThatIsAdopted(t *testing.T) {
+	h := newTwoHistories(t)
+	job := h.lost.submit(alice, requeueableSpec())
+	dependent := h.lost.consumer(job)
+	h.lost.start(job, h.lost.placement(1, 0, 1))
+	h.lost.endScript(job, 1)
+	h.takeBackup()
+	requeue := &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}
+	h.lost.must(alice, &logv1.UpdateJobs{Request: requeue})
+	h.lost.start(job, h.lost.placement(1, 0, 1))
+
+	r := h.restore()
+	r.mustAdopt(h.adoption(job))
+	r.finishRestore(true)
+	r.endScript(job, 0)
+
+	if left := r.m.s.Job(dependent).Status.Dependency; left != "" {
+		t.Errorf("the job has completed, and its dependent waits for %q", left)
+	}
+}
+
 func TestAHeldJobCanBeReleasedBeforeItsCleanupIsConfirmed(t *testing.T) {
 	r := newTwoHistories(t).lost
 	job := r.submit(alice, requeueableSpec())
