@@ -25,6 +25,9 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 	if err != nil {
 		return nil, err
 	}
+	if err := awaitLostJobs(view, request.JobId); err != nil {
+		return nil, err
+	}
 	if view, err = s.viewWithJob(ctx, view, request.JobId); err != nil {
 		return nil, err
 	}
@@ -57,6 +60,9 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 	case path.Clean(entry.Path) != entry.Path: // one entry for each path: it must have one spelling
 		return nil, malformed("checkpoint.path", "the path %q is not canonical; use %q", entry.Path, path.Clean(entry.Path))
 	}
+	if err := s.awaitAttemptAdoption(ctx, s.replica.View(), entry.JobId, entry.GetFence().GetAttempt()); err != nil {
+		return nil, err
+	}
 	job := s.replica.View().Job(entry.JobId)
 	if job != nil && job.Owner.GetUid() == rpc.PrincipalOf(ctx).Uid && checkpoint.IsDeclared(job, entry.Path) {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, "CHECKPOINT_INVALID", "checkpoint "+entry.Path, fmt.Sprintf(
@@ -83,6 +89,9 @@ func (s checkpointService) UpdateCheckpoint(ctx context.Context, request *apiv1.
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
+		return nil, err
+	}
+	if err := awaitLostJobs(s.replica.View(), request.JobId); err != nil {
 		return nil, err
 	}
 	if err := s.recallJob(ctx, request.JobId); err != nil {

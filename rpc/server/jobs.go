@@ -25,6 +25,9 @@ func (s jobService) SubmitJobs(ctx context.Context, request *apiv1.SubmitJobsReq
 	if refusal := fsm.CheckOperatorHost(s.replica.View(), rpc.PrincipalOf(ctx)); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
+	if err := awaitLostDependencies(s.replica.View(), request.Jobs); err != nil {
+		return nil, err
+	}
 	return s.submitWithTrace(ctx, request)
 }
 
@@ -35,6 +38,9 @@ func (s jobService) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReq
 	}
 	command, err := stamp(ctx, request.RequestId, request)
 	if err != nil {
+		return nil, err
+	}
+	if err := awaitLostJobs(s.replica.View(), request.Filter.GetJobIds()...); err != nil {
 		return nil, err
 	}
 	jobs, err := s.selected(ctx, request.Filter)
@@ -115,6 +121,9 @@ func (s jobService) UpdateJob(ctx context.Context, request *apiv1.UpdateJobReque
 	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.awaitUpdatedJobs(ctx, request); err != nil {
 		return nil, err
 	}
 	if err := tooMany("lists of elements", len(request.Elements), maxIDsPerCommand); err != nil {

@@ -35,6 +35,9 @@ func (s jobService) ListJobs(ctx context.Context, request *apiv1.ListJobsRequest
 	if err != nil {
 		return nil, err
 	}
+	if err := awaitLostJobs(view, request.Filter.GetJobIds()...); err != nil {
+		return nil, err
+	}
 	match, err := newMatcher(view, rpc.PrincipalOf(ctx), request.Filter)
 	if err != nil {
 		return nil, err

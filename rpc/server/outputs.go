@@ -18,6 +18,9 @@ func (s jobService) PublishOutputs(ctx context.Context, request *apiv1.PublishOu
 	if _, refusal := fsm.MergeOutputs(nil, request.Json); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
+	if err := s.awaitAttemptAdoption(ctx, s.replica.View(), request.JobId, request.Attempt); err != nil {
+		return nil, err
+	}
 	command, err := accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
@@ -44,6 +47,9 @@ func (s jobService) PublishOutputs(ctx context.Context, request *apiv1.PublishOu
 func (s jobService) GetOutputs(ctx context.Context, request *apiv1.GetOutputsRequest) (*apiv1.GetOutputsResponse, error) {
 	view, err := s.view(ctx, request.Read)
 	if err != nil {
+		return nil, err
+	}
+	if err := awaitLostJobs(view, request.JobId); err != nil {
 		return nil, err
 	}
 	if view, err = s.viewWithJobOrElement(ctx, view, request.JobId, request.ArrayIndex); err != nil {

@@ -84,7 +84,41 @@ func inventoryOfOldAgent(restore *logv1.Restore, actual []*nodev1.ActualAttempt)
 	return inventory
 }
 
-// The functions below tell an srun to ask again whose job or step may yet be adopted. A refusal would end it.
+// The functions below tell a caller to ask again whose job or step may yet be adopted. A refusal would end an srun or a script.
+
+// awaitLostJobs refuses for now a request that names a job which an open restore lacks.
+func awaitLostJobs(view *fsm.View, ids ...uint32) error {
+	if fsm.OpenRestore(view) == nil {
+		return nil
+	}
+	for _, id := range ids {
+		if isLostJob(view, id) {
+			return notAdoptedYet(id)
+		}
+	}
+	return nil
+}
+
+// awaitLostDependencies is awaitLostJobs for the dependencies of new jobs.
+func awaitLostDependencies(view *fsm.View, jobs []*apiv1.JobSubmission) error {
+	for _, job := range jobs {
+		for _, dependency := range job.GetSpec().GetDependencies() {
+			if err := awaitLostJobs(view, dependency.GetJobId()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// awaitUpdatedJobs is awaitLostJobs for an update. An update that names an attempt comes from within that attempt.
+func (s *Server) awaitUpdatedJobs(ctx context.Context, request *apiv1.UpdateJobRequest) error {
+	view := s.replica.View()
+	if request.Attempt != 0 && len(request.JobIds) == 1 {
+		return s.awaitAttemptAdoption(ctx, view, request.JobIds[0], request.Attempt)
+	}
+	return awaitLostJobs(view, request.JobIds...)
+}
 
 // awaitJobAdoption refuses for now a question about a job that nodes may run though the state says otherwise.
 func (s *Server) awaitJobAdoption(ctx context.Context, view *fsm.View, id uint32) error {
