@@ -32,10 +32,7 @@ func NodesAwaitingAdoption(v *View) []*apiv1.Node {
 // LateAdoptionObstacle says why a running attempt can never be adopted after the last restore was settled; empty if it may be.
 func LateAdoptionObstacle(v *View, attempt *logv1.PastAttempt) string {
 	restore, fence := LastRestore(v), attempt.GetFence()
-	record := v.Job(attempt.GetJobId())
-	if attempt.GetArrayJobId() != 0 {
-		record = v.Element(attempt.ArrayJobId, attempt.ArrayIndex)
-	}
+	record := recordOf(v, attempt)
 	switch {
 	case fence.GetIncarnation() >= restore.GetIncarnation():
 		return "its attempt is not from before the restore"

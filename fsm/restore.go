@@ -71,7 +71,7 @@ func (m *Machine) checkRestoreSettled(job uint32) *apiv1.ErrorDetail {
 func (m *Machine) settleRestore(c *logv1.SettleRestore) *logv1.Result {
 	restore := LastRestore(&m.s.View)
 	isSettled := restore.GetSettleTime() != nil
-	isTooLate := isSettled && c.GetAdopt() == nil && c.GetHold() == nil
+	isTooLate := isSettled && c.GetAdopt() == nil && c.GetHold() == nil && c.GetRecommit() == nil
 	if m.s.Level() < level.Restores || restore == nil || restore.Incarnation != c.Incarnation || isTooLate {
 		return refused(refuse("RESTORE_SETTLED", "cluster", "no restore of incarnation %d waits for nodes", c.Incarnation))
 	}
@@ -87,6 +87,8 @@ func (m *Machine) settleRestore(c *logv1.SettleRestore) *logv1.Result {
 		refusal = m.endVanishedAttempt(restore, step.End)
 	case *logv1.SettleRestore_Hold:
 		refusal = m.holdStartedJobs(step.Hold.GetAttempts())
+	case *logv1.SettleRestore_Recommit:
+		m.recommit(restore, step.Recommit)
 	case *logv1.SettleRestore_Finish:
 		m.finishRestore(restore, step.Finish)
 	default:
@@ -177,10 +179,7 @@ func (m *Machine) holdStartedJobs(attempts []*logv1.PastAttempt) *apiv1.ErrorDet
 
 // JobToHold returns the record of the job that would run again though a node has started an attempt of it; nil if there is none.
 func JobToHold(v *View, past *logv1.PastAttempt) *apiv1.Job {
-	job := v.Job(past.GetJobId())
-	if past.GetArrayJobId() != 0 {
-		job = v.Element(past.ArrayJobId, past.ArrayIndex)
-	}
+	job := recordOf(v, past)
 	if job == nil || !willRunAgain(v, job) || !isRestoredJob(v, job) {
 		return nil
 	}
@@ -189,6 +188,14 @@ func JobToHold(v *View, past *logv1.PastAttempt) *apiv1.Job {
 		return nil
 	}
 	return job
+}
+
+// recordOf returns the record that stands for the job of a reported attempt; nil if there is none.
+func recordOf(v *View, past *logv1.PastAttempt) *apiv1.Job {
+	if past.GetArrayJobId() != 0 {
+		return v.Element(past.ArrayJobId, past.ArrayIndex)
+	}
+	return v.Job(past.GetJobId())
 }
 
 func describeLostStart(past *logv1.PastAttempt) string {

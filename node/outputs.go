@@ -7,11 +7,9 @@ import (
 	"path/filepath"
 	"strconv"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/proto/publication"
 )
 
 // outputsFile is the name, in a step's directory, of what the jobs published that this one depends on.
@@ -45,24 +43,4 @@ func writeOutputs(dir string, all []environ.Published, who account) (string, err
 		return "", fmt.Errorf("write the outputs of the jobs before: %w", err)
 	}
 	return path, nil
-}
-
-// rememberPublications records when attempts have published outputs. Restored controllers may not know. a.mu is held.
-func (a *Agent) rememberPublications(orders []*nodev1.DesiredAttempt) {
-	for _, order := range orders {
-		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
-		if at != nil && publication.Lacks(at.record.GetPublications(), order.GetPublications()) {
-			at.record.Publications = publication.Merge(at.record.GetPublications(), order.GetPublications())
-			a.records.saveAttempt(at)
-		}
-	}
-}
-
-// publicationsToReport returns the publications for the report of a step's end. a.mu is held.
-func (a *Agent) publicationsToReport(s *step) []*apiv1.Revision {
-	at := a.attempts[s.key]
-	if at == nil || !s.isFirstStep() {
-		return nil
-	}
-	return at.record.GetPublications()
 }

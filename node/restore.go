@@ -161,6 +161,7 @@ func (a *Agent) inventoryIfDue() *logv1.Inventory {
 	if len(inventory.Past) > maxPastAttempts {
 		inventory.Past, inventory.KnownSince, inventory.KnownSinceFirstJoin = inventory.Past[:maxPastAttempts], nil, false
 	}
+	trimCommitted(inventory.Past, restore, blobRoom)
 	return inventory
 }
 
@@ -169,7 +170,8 @@ func (at *attempt) hasStarted() bool { return at.record.GetStartBootNs() != 0 }
 // describePast says which attempt this is, and how its script ended if it did by itself.
 func (at *attempt) describePast() *logv1.PastAttempt {
 	past := &logv1.PastAttempt{
-		JobId: at.record.GetJobId(), Fence: at.record.GetFence(), EndTime: at.record.GetReapedTime(), Publications: at.record.GetPublications(),
+		JobId: at.record.GetJobId(), Fence: at.record.GetFence(), EndTime: at.record.GetReapedTime(),
+		Publications: at.record.GetPublications(), Committed: at.record.GetCommitted(),
 	}
 	status := at.recordedOrder().GetJob().GetStatus()
 	if index, err := strconv.ParseUint(status.GetArrayIndexes(), 10, 32); err == nil {

@@ -184,7 +184,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	if !res.GetUnchanged() {
 		c.desired, c.holds = res.GetDesired(), revision
 		c.hasNewOrders = true
-		a.rememberPublications(c.desired)
+		a.rememberForRestore(c.desired)
 		if c.desiredChanged != nil {
 			close(c.desiredChanged)
 			c.desiredChanged = nil

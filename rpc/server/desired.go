@@ -117,7 +117,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		}
 	}
 	if spot.index == 0 {
-		d.Publications = attempt.Publications
+		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)
 		lookAfter(view, d, attempt)
 	}
 	if d.Want == nodev1.WorkState_WORK_STATE_ENDED {

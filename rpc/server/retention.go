@@ -37,6 +37,21 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt) {
 	d.Prunable = unchecked[:min(len(unchecked), maxCandidates)]
 }
 
+// bestCommitted returns the best checkpoint that a job has committed; nil if there is none. Unlike the others, no scan finds it again
+// after a restore.
+func bestCommitted(view desiredView, job uint32) *apiv1.Checkpoint {
+	ledger := view.Ledger(job)
+	if view.Level() < level.Restores || !slices.ContainsFunc(ledger, checkpoint.IsCommitted) {
+		return nil
+	}
+	for _, candidate := range checkpoint.Candidates(ledger, nil) {
+		if checkpoint.IsCommitted(candidate) {
+			return candidate
+		}
+	}
+	return nil
+}
+
 // exceedsKeep reports whether retention may have anything to remove. It spares most Syncs the cost of a plan.
 func exceedsKeep(ledger []*apiv1.Checkpoint, keep uint32) bool {
 	var present, unprotected uint32

@@ -144,11 +144,7 @@ func (f *findings) startsToHold() []*logv1.PastAttempt {
 	type element struct{ job, index uint32 }
 	latest := map[element]*logv1.PastAttempt{}
 	for _, number := range slices.Sorted(maps.Keys(f.reports)) {
-		started := slices.Clone(f.reports[number].Past)
-		for _, live := range f.reports[number].Live {
-			started = append(started, live.Attempt)
-		}
-		for _, past := range started {
+		for _, past := range f.reports[number].started() {
 			if fsm.JobToHold(f.view, past) == nil {
 				continue
 			}
@@ -158,10 +154,33 @@ func (f *findings) startsToHold() []*logv1.PastAttempt {
 			if known == nil || past.Fence.GetAttempt() > known.Fence.GetAttempt() || addsExit {
 				latest[key] = proto.CloneOf(past)
 				latest[key].Node = f.view.Node(number).GetSpec().GetName()
+				latest[key].Publications, latest[key].Committed = nil, nil // many holds share one log entry
 			}
 		}
 	}
 	return slices.SortedFunc(maps.Values(latest), func(a, b *logv1.PastAttempt) int { return cmp.Compare(a.JobId, b.JobId) })
+}
+
+// started returns the attempts in a report, ended or not.
+func (r nodeReport) started() []*logv1.PastAttempt {
+	started := slices.Clone(r.Past)
+	for _, live := range r.Live {
+		started = append(started, live.Attempt)
+	}
+	return started
+}
+
+// recommits returns the committed checkpoints that nodes remember and that a view lacks.
+func (f *findings) recommits(v *fsm.View) []*logv1.SettleRestore {
+	var steps []*logv1.SettleRestore
+	for _, number := range slices.Sorted(maps.Keys(f.reports)) {
+		for _, past := range f.reports[number].started() {
+			if fsm.IsLostCommit(v, f.restore, past) {
+				steps = append(steps, &logv1.SettleRestore{Step: &logv1.SettleRestore_Recommit{Recommit: past}})
+			}
+		}
+	}
+	return steps
 }
 
 // vanishedAttempts returns the ends of the attempts that run in the state but not on their first node. Those whose node first

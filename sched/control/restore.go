@@ -175,6 +175,9 @@ func (s *settlement) finish(ctx context.Context, f *findings, notAdopted []*logv
 	if !s.proposeAll(ctx, f.restore, holdSteps(f.startsToHold())) {
 		return
 	}
+	if !s.proposeAll(ctx, f.restore, f.recommits(s.cfg.Replica.View())) { // the holds have given array elements their own records
+		return
+	}
 	gap := f.describeGaps()
 	finish := &logv1.FinishRestore{ReportsComplete: gap == "", GapMessage: gap, JobIdsAbove: f.jobIDsAbove()}
 	if !s.proposeAll(ctx, f.restore, []*logv1.SettleRestore{{Step: &logv1.SettleRestore_Finish{Finish: finish}}}) {

@@ -70,6 +70,9 @@ func (s *settlement) adoptLateWork(ctx context.Context, v *fsm.View) {
 	if adoptions := s.withoutRecentRefusals(f.adoptions()); len(adoptions) > 0 {
 		s.proposeAll(ctx, f.restore, adoptions)
 	}
+	if recommits := f.recommits(s.cfg.Replica.View()); len(recommits) > 0 {
+		s.proposeAll(ctx, f.restore, recommits)
+	}
 	s.alarm("late adoption", s.describeLateWork(f, nodes))
 }
 

@@ -156,6 +156,7 @@ type SettleRestore struct {
 	//	*SettleRestore_End
 	//	*SettleRestore_Hold
 	//	*SettleRestore_Finish
+	//	*SettleRestore_Recommit
 	Step          isSettleRestore_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -241,6 +242,15 @@ func (x *SettleRestore) GetFinish() *FinishRestore {
 	return nil
 }
 
+func (x *SettleRestore) GetRecommit() *PastAttempt {
+	if x != nil {
+		if x, ok := x.Step.(*SettleRestore_Recommit); ok {
+			return x.Recommit
+		}
+	}
+	return nil
+}
+
 type isSettleRestore_Step interface {
 	isSettleRestore_Step()
 }
@@ -265,6 +275,11 @@ type SettleRestore_Finish struct {
 	Finish *FinishRestore `protobuf:"bytes,5,opt,name=finish,proto3,oneof"`
 }
 
+type SettleRestore_Recommit struct {
+	// Enter the checkpoint of an attempt again.
+	Recommit *PastAttempt `protobuf:"bytes,6,opt,name=recommit,proto3,oneof"`
+}
+
 func (*SettleRestore_Adopt) isSettleRestore_Step() {}
 
 func (*SettleRestore_End) isSettleRestore_Step() {}
@@ -272,6 +287,8 @@ func (*SettleRestore_End) isSettleRestore_Step() {}
 func (*SettleRestore_Hold) isSettleRestore_Step() {}
 
 func (*SettleRestore_Finish) isSettleRestore_Step() {}
+
+func (*SettleRestore_Recommit) isSettleRestore_Step() {}
 
 // AdoptAttempt describes an attempt that runs. If the state knows it, only its steps and a longer time limit are taken.
 type AdoptAttempt struct {
@@ -528,7 +545,9 @@ type PastAttempt struct {
 	// When the node found it ended.
 	EndTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
 	// Its publications of outputs that the node has heard of.
-	Publications  []*v1.Revision `protobuf:"bytes,8,rep,name=publications,proto3" json:"publications,omitempty"`
+	Publications []*v1.Revision `protobuf:"bytes,8,rep,name=publications,proto3" json:"publications,omitempty"`
+	// The job's committed checkpoint to resume from, as the node last heard of it.
+	Committed     *v1.Checkpoint `protobuf:"bytes,9,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,6 +634,13 @@ func (x *PastAttempt) GetEndTime() *timestamppb.Timestamp {
 func (x *PastAttempt) GetPublications() []*v1.Revision {
 	if x != nil {
 		return x.Publications
+	}
+	return nil
+}
+
+func (x *PastAttempt) GetCommitted() *v1.Checkpoint {
+	if x != nil {
+		return x.Committed
 	}
 	return nil
 }
@@ -850,7 +876,7 @@ var File_muster_log_v1_restore_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/log/v1/restore.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xb3\x03\n" +
+	"\x1bmuster/log/v1/restore.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xb3\x03\n" +
 	"\aRestore\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -862,13 +888,14 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x10last_node_number\x18\a \x01(\rR\x0elastNodeNumber\x12<\n" +
 	"\x0eformer_members\x18\b \x03(\v2\x15.muster.api.v1.MemberR\rformerMembers\x12;\n" +
 	"\vsettle_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"settleTime\"\x88\x02\n" +
+	"settleTime\"\xc2\x02\n" +
 	"\rSettleRestore\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x123\n" +
 	"\x05adopt\x18\x02 \x01(\v2\x1b.muster.log.v1.AdoptAttemptH\x00R\x05adopt\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\x03end\x120\n" +
 	"\x04hold\x18\x04 \x01(\v2\x1a.muster.log.v1.HoldStartedH\x00R\x04hold\x126\n" +
-	"\x06finish\x18\x05 \x01(\v2\x1c.muster.log.v1.FinishRestoreH\x00R\x06finishB\x06\n" +
+	"\x06finish\x18\x05 \x01(\v2\x1c.muster.log.v1.FinishRestoreH\x00R\x06finish\x128\n" +
+	"\brecommit\x18\x06 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\brecommitB\x06\n" +
 	"\x04step\"\xae\x03\n" +
 	"\fAdoptAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
@@ -890,7 +917,7 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x10reports_complete\x18\x01 \x01(\bR\x0freportsComplete\x12\x1f\n" +
 	"\vgap_message\x18\x02 \x01(\tR\n" +
 	"gapMessage\x12\"\n" +
-	"\rjob_ids_above\x18\x03 \x01(\rR\vjobIdsAbove\"\xcb\x02\n" +
+	"\rjob_ids_above\x18\x03 \x01(\rR\vjobIdsAbove\"\x84\x03\n" +
 	"\vPastAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12 \n" +
@@ -901,7 +928,8 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12 \n" +
 	"\texit_code\x18\x06 \x01(\rH\x00R\bexitCode\x88\x01\x01\x125\n" +
 	"\bend_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12;\n" +
-	"\fpublications\x18\b \x03(\v2\x17.muster.api.v1.RevisionR\fpublicationsB\f\n" +
+	"\fpublications\x18\b \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
+	"\tcommitted\x18\t \x01(\v2\x19.muster.api.v1.CheckpointR\tcommittedB\f\n" +
 	"\n" +
 	"_exit_code\"\x96\x03\n" +
 	"\vLiveAttempt\x124\n" +
@@ -959,7 +987,8 @@ var file_muster_log_v1_restore_proto_goTypes = []any{
 	(*v1.Placement)(nil),          // 13: muster.api.v1.Placement
 	(*v1.PreparedNode)(nil),       // 14: muster.api.v1.PreparedNode
 	(*v1.Step)(nil),               // 15: muster.api.v1.Step
-	(*v1.NodeGroup)(nil),          // 16: muster.api.v1.NodeGroup
+	(*v1.Checkpoint)(nil),         // 16: muster.api.v1.Checkpoint
+	(*v1.NodeGroup)(nil),          // 17: muster.api.v1.NodeGroup
 }
 var file_muster_log_v1_restore_proto_depIdxs = []int32{
 	8,  // 0: muster.log.v1.Restore.time:type_name -> google.protobuf.Timestamp
@@ -971,29 +1000,31 @@ var file_muster_log_v1_restore_proto_depIdxs = []int32{
 	5,  // 6: muster.log.v1.SettleRestore.end:type_name -> muster.log.v1.PastAttempt
 	3,  // 7: muster.log.v1.SettleRestore.hold:type_name -> muster.log.v1.HoldStarted
 	4,  // 8: muster.log.v1.SettleRestore.finish:type_name -> muster.log.v1.FinishRestore
-	11, // 9: muster.log.v1.AdoptAttempt.job:type_name -> muster.api.v1.Job
-	12, // 10: muster.log.v1.AdoptAttempt.fence:type_name -> muster.api.v1.Fence
-	13, // 11: muster.log.v1.AdoptAttempt.placement:type_name -> muster.api.v1.Placement
-	14, // 12: muster.log.v1.AdoptAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	8,  // 13: muster.log.v1.AdoptAttempt.start_time:type_name -> google.protobuf.Timestamp
-	15, // 14: muster.log.v1.AdoptAttempt.steps:type_name -> muster.api.v1.Step
-	5,  // 15: muster.log.v1.HoldStarted.attempts:type_name -> muster.log.v1.PastAttempt
-	12, // 16: muster.log.v1.PastAttempt.fence:type_name -> muster.api.v1.Fence
-	8,  // 17: muster.log.v1.PastAttempt.end_time:type_name -> google.protobuf.Timestamp
-	9,  // 18: muster.log.v1.PastAttempt.publications:type_name -> muster.api.v1.Revision
-	5,  // 19: muster.log.v1.LiveAttempt.attempt:type_name -> muster.log.v1.PastAttempt
-	11, // 20: muster.log.v1.LiveAttempt.job:type_name -> muster.api.v1.Job
-	16, // 21: muster.log.v1.LiveAttempt.share:type_name -> muster.api.v1.NodeGroup
-	8,  // 22: muster.log.v1.LiveAttempt.start_time:type_name -> google.protobuf.Timestamp
-	15, // 23: muster.log.v1.LiveAttempt.steps:type_name -> muster.api.v1.Step
-	6,  // 24: muster.log.v1.Inventory.live:type_name -> muster.log.v1.LiveAttempt
-	5,  // 25: muster.log.v1.Inventory.past:type_name -> muster.log.v1.PastAttempt
-	9,  // 26: muster.log.v1.Inventory.known_since:type_name -> muster.api.v1.Revision
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	5,  // 9: muster.log.v1.SettleRestore.recommit:type_name -> muster.log.v1.PastAttempt
+	11, // 10: muster.log.v1.AdoptAttempt.job:type_name -> muster.api.v1.Job
+	12, // 11: muster.log.v1.AdoptAttempt.fence:type_name -> muster.api.v1.Fence
+	13, // 12: muster.log.v1.AdoptAttempt.placement:type_name -> muster.api.v1.Placement
+	14, // 13: muster.log.v1.AdoptAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	8,  // 14: muster.log.v1.AdoptAttempt.start_time:type_name -> google.protobuf.Timestamp
+	15, // 15: muster.log.v1.AdoptAttempt.steps:type_name -> muster.api.v1.Step
+	5,  // 16: muster.log.v1.HoldStarted.attempts:type_name -> muster.log.v1.PastAttempt
+	12, // 17: muster.log.v1.PastAttempt.fence:type_name -> muster.api.v1.Fence
+	8,  // 18: muster.log.v1.PastAttempt.end_time:type_name -> google.protobuf.Timestamp
+	9,  // 19: muster.log.v1.PastAttempt.publications:type_name -> muster.api.v1.Revision
+	16, // 20: muster.log.v1.PastAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	5,  // 21: muster.log.v1.LiveAttempt.attempt:type_name -> muster.log.v1.PastAttempt
+	11, // 22: muster.log.v1.LiveAttempt.job:type_name -> muster.api.v1.Job
+	17, // 23: muster.log.v1.LiveAttempt.share:type_name -> muster.api.v1.NodeGroup
+	8,  // 24: muster.log.v1.LiveAttempt.start_time:type_name -> google.protobuf.Timestamp
+	15, // 25: muster.log.v1.LiveAttempt.steps:type_name -> muster.api.v1.Step
+	6,  // 26: muster.log.v1.Inventory.live:type_name -> muster.log.v1.LiveAttempt
+	5,  // 27: muster.log.v1.Inventory.past:type_name -> muster.log.v1.PastAttempt
+	9,  // 28: muster.log.v1.Inventory.known_since:type_name -> muster.api.v1.Revision
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_restore_proto_init() }
@@ -1006,6 +1037,7 @@ func file_muster_log_v1_restore_proto_init() {
 		(*SettleRestore_End)(nil),
 		(*SettleRestore_Hold)(nil),
 		(*SettleRestore_Finish)(nil),
+		(*SettleRestore_Recommit)(nil),
 	}
 	file_muster_log_v1_restore_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}

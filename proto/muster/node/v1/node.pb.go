@@ -1566,7 +1566,9 @@ type DesiredAttempt struct {
 	// IMEX channel that its tasks get; 0 means none.
 	ImexChannel uint32 `protobuf:"varint,33,opt,name=imex_channel,json=imexChannel,proto3" json:"imex_channel,omitempty"`
 	// When it last published outputs, in each incarnation; only on its first node, which remembers them for a restore.
-	Publications  []*v1.Revision `protobuf:"bytes,34,rep,name=publications,proto3" json:"publications,omitempty"`
+	Publications []*v1.Revision `protobuf:"bytes,34,rep,name=publications,proto3" json:"publications,omitempty"`
+	// The best checkpoint that the job has committed; only on its first node, which remembers it for a restore. Feature level 8.
+	Committed     *v1.Checkpoint `protobuf:"bytes,35,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1835,6 +1837,13 @@ func (x *DesiredAttempt) GetImexChannel() uint32 {
 func (x *DesiredAttempt) GetPublications() []*v1.Revision {
 	if x != nil {
 		return x.Publications
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetCommitted() *v1.Checkpoint {
+	if x != nil {
+		return x.Committed
 	}
 	return nil
 }
@@ -3967,7 +3976,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xf6\v\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xaf\f\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4010,7 +4019,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\rfeature_level\x18\x1f \x01(\rR\ffeatureLevel\x12>\n" +
 	"\tretention\x18  \x01(\v2 .muster.node.v1.DesiredRetentionR\tretention\x12!\n" +
 	"\fimex_channel\x18! \x01(\rR\vimexChannel\x12;\n" +
-	"\fpublications\x18\" \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\"y\n" +
+	"\fpublications\x18\" \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
+	"\tcommitted\x18# \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\x80\a\n" +
@@ -4340,65 +4350,66 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	64, // 44: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
 	18, // 45: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
 	48, // 46: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	61, // 47: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 48: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 49: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 50: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 51: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 52: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	67, // 53: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 54: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 55: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 56: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	68, // 57: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	69, // 58: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	1,  // 59: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 60: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 61: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 62: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	70, // 63: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	70, // 64: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 65: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 66: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	67, // 67: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 68: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	63, // 69: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	67, // 70: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	67, // 71: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	67, // 72: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 73: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	71, // 74: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 75: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 76: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 77: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 78: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 79: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 80: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 81: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 82: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 83: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 84: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 85: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 86: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 87: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 88: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 89: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 90: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 91: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 92: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 93: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 94: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 95: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 96: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 97: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 98: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 99: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 100: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	89, // [89:101] is the sub-list for method output_type
-	77, // [77:89] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	61, // 47: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	61, // 48: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 49: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 50: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 51: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 52: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 53: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	67, // 54: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 55: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 56: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 57: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	68, // 58: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	69, // 59: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	1,  // 60: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 61: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 62: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 63: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	70, // 64: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	70, // 65: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 66: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 67: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	67, // 68: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 69: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	63, // 70: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	67, // 71: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	67, // 72: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	67, // 73: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 74: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	71, // 75: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 76: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 77: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 78: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 79: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 80: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 81: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 82: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 83: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 84: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 85: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 86: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 87: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 88: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 89: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 90: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 91: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 92: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 93: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 94: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 95: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 96: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 97: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 98: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 99: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 100: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 101: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	90, // [90:102] is the sub-list for method output_type
+	78, // [78:90] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -51,7 +51,9 @@ type AttemptRecord struct {
 	// Its script ended under a notice that makes the exit count as a preemption. Restored controllers may not know of that notice.
 	LeftOnNotice bool `protobuf:"varint,10,opt,name=left_on_notice,json=leftOnNotice,proto3" json:"left_on_notice,omitempty"`
 	// The newest publication of outputs in each incarnation, according to all orders so far.
-	Publications  []*v1.Revision `protobuf:"bytes,11,rep,name=publications,proto3" json:"publications,omitempty"`
+	Publications []*v1.Revision `protobuf:"bytes,11,rep,name=publications,proto3" json:"publications,omitempty"`
+	// The committed checkpoint with the highest revision that an order has named.
+	Committed     *v1.Checkpoint `protobuf:"bytes,12,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +161,13 @@ func (x *AttemptRecord) GetLeftOnNotice() bool {
 func (x *AttemptRecord) GetPublications() []*v1.Revision {
 	if x != nil {
 		return x.Publications
+	}
+	return nil
+}
+
+func (x *AttemptRecord) GetCommitted() *v1.Checkpoint {
+	if x != nil {
+		return x.Committed
 	}
 	return nil
 }
@@ -855,7 +864,7 @@ var File_muster_node_v1_record_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\xd6\x03\n" +
+	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\x8f\x04\n" +
 	"\rAttemptRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x17\n" +
@@ -869,7 +878,8 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\bprogress\x18\t \x01(\v2\x1e.muster.node.v1.ProgressRecordR\bprogress\x12$\n" +
 	"\x0eleft_on_notice\x18\n" +
 	" \x01(\bR\fleftOnNotice\x12;\n" +
-	"\fpublications\x18\v \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\"\xb7\x02\n" +
+	"\fpublications\x18\v \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
+	"\tcommitted\x18\f \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"\xb7\x02\n" +
 	"\n" +
 	"StepRecord\x124\n" +
 	"\x05order\x18\x01 \x01(\v2\x1e.muster.node.v1.DesiredAttemptR\x05order\x12/\n" +
@@ -956,11 +966,12 @@ var file_muster_node_v1_record_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 	(*v1.JobOwner)(nil),           // 12: muster.api.v1.JobOwner
 	(*v1.Revision)(nil),           // 13: muster.api.v1.Revision
-	(*DesiredAttempt)(nil),        // 14: muster.node.v1.DesiredAttempt
-	(v1.CheckpointVerdict)(0),     // 15: muster.api.v1.CheckpointVerdict
-	(*PeerBook)(nil),              // 16: muster.node.v1.PeerBook
-	(*v1.NodeSpec)(nil),           // 17: muster.api.v1.NodeSpec
-	(*v1.Condition)(nil),          // 18: muster.api.v1.Condition
+	(*v1.Checkpoint)(nil),         // 14: muster.api.v1.Checkpoint
+	(*DesiredAttempt)(nil),        // 15: muster.node.v1.DesiredAttempt
+	(v1.CheckpointVerdict)(0),     // 16: muster.api.v1.CheckpointVerdict
+	(*PeerBook)(nil),              // 17: muster.node.v1.PeerBook
+	(*v1.NodeSpec)(nil),           // 18: muster.api.v1.NodeSpec
+	(*v1.Condition)(nil),          // 19: muster.api.v1.Condition
 }
 var file_muster_node_v1_record_proto_depIdxs = []int32{
 	10, // 0: muster.node.v1.AttemptRecord.fence:type_name -> muster.api.v1.Fence
@@ -968,19 +979,20 @@ var file_muster_node_v1_record_proto_depIdxs = []int32{
 	12, // 2: muster.node.v1.AttemptRecord.owner:type_name -> muster.api.v1.JobOwner
 	6,  // 3: muster.node.v1.AttemptRecord.progress:type_name -> muster.node.v1.ProgressRecord
 	13, // 4: muster.node.v1.AttemptRecord.publications:type_name -> muster.api.v1.Revision
-	14, // 5: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
-	3,  // 6: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
-	2,  // 7: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
-	5,  // 8: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
-	15, // 9: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	16, // 10: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
-	17, // 11: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
-	18, // 12: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	14, // 5: muster.node.v1.AttemptRecord.committed:type_name -> muster.api.v1.Checkpoint
+	15, // 6: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
+	3,  // 7: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
+	2,  // 8: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
+	5,  // 9: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
+	16, // 10: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
+	17, // 11: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
+	18, // 12: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
+	19, // 13: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_record_proto_init() }
