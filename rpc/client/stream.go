@@ -104,6 +104,7 @@ func (s *serverStream) Receive(msg any) error {
 		case again, wrongPeer:
 		}
 	}
+	s.balancer.relocate(s.ctx) // for the caller's next try
 	if noQuorum != nil {
 		return rpc.Local(noQuorum)
 	}
