@@ -1,13 +1,14 @@
 // Package follow watches one job through everything that becomes of it, over controllers that die and are replaced.
 //
 // Invariants: no change is missed for good: a watch that breaks is opened again where it was, and one that is too old begins anew
-// with the job as it is. Only a refusal that would be repeated ends it before its context does.
+// with the job as it is. Only a refusal that would be repeated, or the loss of the job, ends it before its context does.
 //
 // It is called by commands that live as long as a job or a step (srun, salloc, sbatch --wait). It never changes anything.
 package follow
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -23,8 +24,9 @@ const retry = 200 * time.Millisecond
 // the error says.
 func Changes(ctx context.Context, cluster session.Cluster, id uint32, seen func(*apiv1.WatchJobsResponse)) error {
 	var after *apiv1.Revision
+	job := &presence{cluster: cluster, id: id}
 	for {
-		err := once(ctx, cluster, id, &after, seen)
+		err := once(ctx, job, &after, seen)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -41,8 +43,11 @@ func Changes(ctx context.Context, cluster session.Cluster, id uint32, seen func(
 }
 
 // once follows one connection until it breaks, or must begin anew.
-func once(ctx context.Context, cluster session.Cluster, id uint32, after **apiv1.Revision, seen func(*apiv1.WatchJobsResponse)) error {
-	stream, err := cluster.Jobs().WatchJobs(ctx, &apiv1.WatchJobsRequest{Filter: &apiv1.JobFilter{JobIds: []uint32{id}}, After: *after})
+func once(ctx context.Context, job *presence, after **apiv1.Revision, seen func(*apiv1.WatchJobsResponse)) error {
+	if *after == nil {
+		job.beginListing()
+	}
+	stream, err := job.cluster.Jobs().WatchJobs(ctx, &apiv1.WatchJobsRequest{Filter: &apiv1.JobFilter{JobIds: []uint32{job.id}}, After: *after})
 	if err != nil {
 		return err
 	}
@@ -60,11 +65,17 @@ func once(ctx context.Context, cluster session.Cluster, id uint32, after **apiv1
 			return ctx.Err()
 		}
 		*after = batch.GetRevision()
+		if err := job.check(ctx, batch); err != nil {
+			return err
+		}
 	}
 }
 
 // pointless tells whether asking again would be answered in the same way.
 func pointless(err error) bool {
+	if errors.Is(err, errLost) {
+		return true
+	}
 	switch connect.CodeOf(err) {
 	case connect.CodePermissionDenied, connect.CodeInvalidArgument, connect.CodeUnimplemented, connect.CodeUnauthenticated:
 		return true
