@@ -165,7 +165,7 @@ func (m *Machine) holdStartedJobs(attempts []*logv1.PastAttempt) *apiv1.ErrorDet
 			continue
 		}
 		hold := func(one *apiv1.Job) *apiv1.ErrorDetail {
-			m.holdAfterRestore(one, holdStarted, describeLostStart(past))
+			m.holdAfterRestore(m.countLostAttempts(one, past), holdStarted, describeLostStart(past))
 			return nil
 		}
 		if past.ArrayJobId == 0 {
@@ -175,6 +175,14 @@ func (m *Machine) holdStartedJobs(attempts []*logv1.PastAttempt) *apiv1.ErrorDet
 		}
 	}
 	return nil
+}
+
+// countLostAttempts lets the job's script see that it has run before, in SLURM_RESTART_COUNT. An attempt that runs may yet be adopted.
+func (m *Machine) countLostAttempts(job *apiv1.Job, past *logv1.PastAttempt) *apiv1.Job {
+	if past.EndTime == nil || job.Status.Completing {
+		return job
+	}
+	return m.changeJob(job, func(s *apiv1.JobStatus) { s.Restarts = max(s.Restarts, past.Fence.GetAttempt()) })
 }
 
 // JobToHold returns the record of the job that would run again though a node has started an attempt of it; nil if there is none.
@@ -222,7 +230,8 @@ func isRestoredJob(v *View, job *apiv1.Job) bool {
 // holdAfterRestore holds a job so that its owner may release it. A hold by an operator stays one.
 func (m *Machine) holdAfterRestore(job *apiv1.Job, hold apiv1.RestoreHold, message string) {
 	m.stopKeeping(m.lastAttempt(job))
-	m.changeJob(job, func(s *apiv1.JobStatus) {
+	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
+		spec.OpenAppend = !spec.OpenTruncate // its next attempt may count as the first, which would truncate the output of the lost one
 		s.Held, s.RestoreHold = max(s.Held, heldByUser), hold
 		s.Sentence, s.EligibleTime, s.Ahead = message, nil, false
 		if !s.Completing {
@@ -232,7 +241,10 @@ func (m *Machine) holdAfterRestore(job *apiv1.Job, hold apiv1.RestoreHold, messa
 }
 
 // showRestoreHold keeps the mark and the reason of a hold after a restore in step with the hold itself.
-func showRestoreHold(s *apiv1.JobStatus) {
+func showRestoreHold(before, s *apiv1.JobStatus) {
+	if s.RestoreHold != apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED && s.Held != 0 && s.State == jobPending && s.Sentence == "" {
+		s.Sentence = before.Sentence
+	}
 	switch {
 	case s.RestoreHold == apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED:
 	case s.Held == 0:

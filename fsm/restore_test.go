@@ -540,3 +540,21 @@ func TestAHeldJobCanBeReleasedBeforeItsCleanupIsConfirmed(t *testing.T) {
 	r.reapEverywhere(job)
 	r.expectJob(job, jobPending, 0)
 }
+
+func TestAHoldAfterARestoreKeepsItsReasonWhenADependencyIsMet(t *testing.T) {
+	h := newTwoHistories(t)
+	first := h.lost.submit(alice, batchSpec())
+	second := h.lost.consumer(first)
+	h.lost.start(first, h.lost.placement(1, 0, 1))
+	h.takeBackup()
+	r := h.restore()
+	r.finishRestore(false)
+	reason := r.m.s.Job(second).Status.Sentence
+
+	r.endScript(first, 0)
+
+	r.expectJob(second, jobPending, holdUnknown)
+	if got := r.m.s.Job(second).Status.Sentence; got != reason || got == "" {
+		t.Errorf("the reason is %q, and was %q", got, reason)
+	}
+}

@@ -41,7 +41,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	next.Status = state.CopyJobStatus(job.Status)
 	next.Revision = m.rev
 	change(next.Status)
-	showRestoreHold(next.Status)
+	showRestoreHold(job.Status, next.Status)
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)
 	m.s.PutJob(next)

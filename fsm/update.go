@@ -95,6 +95,7 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 	next.Spec, next.Status = state.CopyJobSpec(job.Spec), state.CopyJobStatus(job.Status)
 	next.Revision = m.rev
 	change(next.Spec, next.Status)
+	showRestoreHold(job.Status, next.Status)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
 	m.emitJobEvents(job, next)
