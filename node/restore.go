@@ -211,14 +211,13 @@ func (a *Agent) describeLive(at *attempt, blobRoom *int) *logv1.LiveAttempt {
 	ranFor := a.boot() - time.Duration(at.record.GetStartBootNs())
 	live.Job, live.NodeList, live.NodeIndex, live.Share = order.GetJob(), order.GetNodeList(), order.GetNodeIndex(), a.shareOf(order)
 	live.StartTime, live.TimeLimitS, live.ImexChannel = timestamppb.New(time.Now().Add(-ranFor)), order.GetTimeLimitS(), order.GetImexChannel()
-	kind, ended := order.GetJob().GetSpec().GetKind(), 0
+	ended := 0
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(at.steps))) {
 		s := at.steps[id]
 		if s.phase == PhaseRunning && s.limitS != 0 {
 			live.TimeLimitS = s.limitS
 		}
-		isFirstStep := id == environ.BatchStep || (id == 0 && kind == apiv1.JobKind_JOB_KIND_RUN)
-		if isFirstStep || (s.phase != PhaseStarting && s.phase != PhaseRunning && s.phase != PhaseEnded) {
+		if s.isFirstStep() || (s.phase != PhaseStarting && s.phase != PhaseRunning && s.phase != PhaseEnded) {
 			continue
 		}
 		step := proto.CloneOf(s.record.GetOrder().GetSteps()[0].GetStep())

@@ -33,16 +33,21 @@ func (s accountService) ListAccounts(ctx context.Context, request *apiv1.ListAcc
 		}
 		return response, nil
 	}
-	for e := range view.Entries(state.EntryAccount) {
-		response.Accounts = append(response.Accounts, e.GetAccount())
-	}
-	for e := range view.Entries(state.EntryUser) {
-		response.Users = append(response.Users, e.GetUser())
-	}
-	for e := range view.Entries(state.EntryQos) {
-		response.Qos = append(response.Qos, e.GetQos())
-	}
+	response.Accounts, response.Users, response.Qos = accountEntries(view)
 	return response, nil
+}
+
+func accountEntries(view *state.View) (accounts []*apiv1.Account, users []*apiv1.User, qos []*apiv1.Qos) {
+	for entry := range view.Entries(state.EntryAccount) {
+		accounts = append(accounts, entry.GetAccount())
+	}
+	for entry := range view.Entries(state.EntryUser) {
+		users = append(users, entry.GetUser())
+	}
+	for entry := range view.Entries(state.EntryQos) {
+		qos = append(qos, entry.GetQos())
+	}
+	return accounts, users, qos
 }
 
 // ChangeAccounts changes them. Apply checks everything.

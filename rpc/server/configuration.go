@@ -40,15 +40,7 @@ func (s configurationService) GetConfiguration(ctx context.Context, request *api
 		History:               fsm.ConfigurationHistory(view),
 		Info:                  s.info(view),
 	}
-	for e := range view.Entries(state.EntryAccount) {
-		response.Accounts = append(response.Accounts, e.GetAccount())
-	}
-	for e := range view.Entries(state.EntryUser) {
-		response.Users = append(response.Users, e.GetUser())
-	}
-	for e := range view.Entries(state.EntryQos) {
-		response.Qos = append(response.Qos, e.GetQos())
-	}
+	response.Accounts, response.Users, response.Qos = accountEntries(view)
 	return response, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/ops/version"
 )
@@ -20,8 +21,14 @@ import (
 // Parser names the dialect.
 const Parser = "v0.0.42"
 
-// Speaks tells whether a value of --json asks for this dialect.
-func Speaks(name string) bool { return name == Parser || name == "data_parser/"+Parser }
+// CheckParser returns an error if --json names a data parser other than Parser.
+func CheckParser(options *option.Set) error {
+	requested, _ := options.Get("json")
+	if requested.Given && strings.TrimPrefix(requested.Text, "data_parser/") != Parser {
+		return fmt.Errorf("--json=%s: only %s is supported", requested.Text, Parser)
+	}
+	return nil
+}
 
 // Pair is a member of an object.
 type Pair struct {

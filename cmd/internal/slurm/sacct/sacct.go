@@ -189,8 +189,8 @@ func parse(s *session.Session, o *option.Set) (*query, error) {
 		}
 		q.units = strings.ToUpper(v.Text)[0]
 	}
-	if v, ok := o.Get("json"); ok && v.Given && !document.Speaks(v.Text) {
-		return nil, fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err := document.CheckParser(o); err != nil {
+		return nil, err
 	}
 	q.components = componentsOfID
 	if v, ok := o.Get("whole-hetjob"); ok {

@@ -115,8 +115,8 @@ func Run(ctx context.Context, s *session.Session) int {
 	if s.Texts(table, o, operands, purpose) {
 		return 0
 	}
-	if v, ok := o.Get("json"); ok && v.Given && !document.Speaks(v.Text) {
-		s.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err := document.CheckParser(o); err != nil {
+		s.Errorf("%v", err)
 		return 1
 	}
 	if o.Has("verbose") {

@@ -97,11 +97,10 @@ func (c *call) print(records [][]string, tail string) error {
 }
 
 func (c *call) wantsJSON() (bool, error) {
-	v, ok := c.options.Get("json")
-	if ok && v.Given && !document.Speaks(v.Text) {
-		return false, fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err := document.CheckParser(c.options); err != nil {
+		return false, err
 	}
-	return ok, nil
+	return c.options.Has("json"), nil
 }
 
 // notFoundStream is where to say that a name is unknown: stdout as in Slurm, unless stdout has to stay valid JSON.

@@ -67,8 +67,8 @@ func Run(ctx context.Context, s *session.Session) int {
 	if s.Texts(table, options, "", "Shows counters of jobs, of the scheduler and of calls.") {
 		return 0
 	}
-	if parser, ok := options.Get("json"); ok && parser.Given && !document.Speaks(parser.Text) {
-		return s.Wrong(fmt.Errorf("--json=%s: only %s is supported", parser.Text, document.Parser))
+	if err := document.CheckParser(options); err != nil {
+		return s.Wrong(err)
 	}
 	environment, err := table.Environment(s.Lookup)
 	if err != nil {

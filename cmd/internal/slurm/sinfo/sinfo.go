@@ -159,8 +159,8 @@ func (q *query) parse() error {
 		}
 		q.every = time.Duration(n) * time.Second
 	}
-	if v, ok := o.Get("json"); ok && v.Given && !document.Speaks(v.Text) {
-		return fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err := document.CheckParser(o); err != nil {
+		return err
 	}
 	if v, ok := o.Get("Format"); ok && !namesAllFields(v.Text) {
 		if err := q.useNames(v.Text); err != nil {

@@ -172,8 +172,8 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err == nil {
 		keys, err = format.SortKeys(o.Text("sort"), func(letter byte) bool { return fields[letter].Value != nil || number[letter|0x20] != nil })
 	}
-	if v, ok := o.Get("json"); err == nil && ok && v.Given && !document.Speaks(v.Text) {
-		err = fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err == nil {
+		err = document.CheckParser(o)
 	}
 	if err != nil {
 		s.Errorf("%v", err)

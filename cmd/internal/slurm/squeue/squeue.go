@@ -145,8 +145,8 @@ func parse(ctx context.Context, s *session.Session, o *option.Set, operands []st
 		}
 		q.every = time.Duration(n) * time.Second
 	}
-	if v, ok := o.Get("json"); ok && v.Given && !document.Speaks(v.Text) {
-		return nil, fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err := document.CheckParser(o); err != nil {
+		return nil, err
 	}
 	return q, nil
 }

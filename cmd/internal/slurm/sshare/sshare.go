@@ -136,8 +136,8 @@ func Run(ctx context.Context, s *session.Session) int {
 		fmt.Fprint(s.Stderr, table.Describe(o))
 	}
 	layout, err := format.NewList(columns(), fields, o)
-	if v, ok := o.Get("json"); err == nil && ok && v.Given && !document.Speaks(v.Text) {
-		err = fmt.Errorf("--json=%s: only %s is spoken", v.Text, document.Parser)
+	if err == nil {
+		err = document.CheckParser(o)
 	}
 	if err != nil {
 		s.Errorf("%v", err)
