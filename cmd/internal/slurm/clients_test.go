@@ -12,7 +12,7 @@ import (
 func TestClientsFindWhatTheyParse(t *testing.T) {
 	for client, cases := range map[string]map[string]string{
 		"submitit": {
-			"sacct -o JobID,State,NodeList --parsable2 -j 2 -j 3": "JobID|State|NodeList 2|FAILED|n1 3_[3-6%2]|PENDING|None assigned 3_1|RUNNING|n1 3_2|RUNNING|n1",
+			"sacct -o JobID,State,NodeList --parsable2 -j 2 -j 3": "JobID|State|NodeList 2|FAILED|n1 3_1|RUNNING|n1 3_2|RUNNING|n1 3_[3-6%2]|PENDING|None assigned",
 		},
 		"snakemake": {
 			"sinfo -o %P": "PARTITION main* low",

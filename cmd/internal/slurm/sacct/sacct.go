@@ -473,7 +473,6 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 			detail.Steps = append(detail.Steps, step)
 		}
 	}
-	slices.SortFunc(jobs, func(a, b *apiv1.Job) int { return int(int64(a.GetId()) - int64(b.GetId())) })
 	if err := q.complete(ctx, cluster, view, jobs); err != nil {
 		return nil, nil, err
 	}
@@ -484,6 +483,7 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 			rows = append(rows, r)
 		}
 	}
+	sortRows(rows)
 	details := make([]*apiv1.GetJobResponse, len(rows))
 	for i, r := range rows {
 		details[i] = steps[r.Job.GetId()]

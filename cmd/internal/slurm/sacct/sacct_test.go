@@ -215,7 +215,7 @@ func TestWhatTheSchedulerKnowsIsTold(t *testing.T) {
 		"-j 33":                   "33+0 33+1",
 		"-j 33+1":                 "33+1",
 		"-j 33 --whole-hetjob=no": "33+0",
-		"-j 3_1,3":                "3_[3-6%2] 3_1 3_2",
+		"-j 3_1,3":                "3_1 3_2 3_[3-6%2]",
 		"-C fast,ib":              "30",
 		"-C fast,slow":            "",
 		"-r low":                  "30 32",
