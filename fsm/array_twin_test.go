@@ -80,9 +80,6 @@ func (w *arrayTwin) judge(u *unit, c *dependency.Condition) int {
 	case apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_ANY:
 		return verdict(all((*unit).ended), false)
 	case apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_NOT_OK:
-		if anyFailed {
-			c.Kind = apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_ANY
-		}
 		return verdict(anyFailed && all((*unit).ended), !anyFailed && all((*unit).ended))
 	default:
 		return verdict(all((*unit).ended), anyFailed)

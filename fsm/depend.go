@@ -273,8 +273,7 @@ func standOfJob(v *View, job *apiv1.Job) stand {
 	return s
 }
 
-// verdictOn says whether a condition is fulfilled, and from when on. A condition may become another one: once an element has failed, who waits for that
-// waits only for the others to end.
+// verdictOn says whether a condition is fulfilled, and from when on.
 func verdictOn(v *View, job *apiv1.Job, c *dependency.Condition) (verdict, *timestamppb.Timestamp) {
 	if c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON {
 		if v.Predecessor(job) == nil {
@@ -310,7 +309,9 @@ func verdictOn(v *View, job *apiv1.Job, c *dependency.Condition) (verdict, *time
 			return fulfilled, nil
 		case s.ended:
 			return impossible, nil
-		case s.failed:
+		case s.failed && v.Level() < level.Archive:
+			// The failed element may be pruned before the array ends, so the condition remembers the failure. From level.Archive
+			// on, an active array keeps all its records, and a requeue can undo the failure.
 			c.Kind = apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_ANY
 		}
 	default: // afterok, aftercorr
