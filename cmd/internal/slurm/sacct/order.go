@@ -3,19 +3,18 @@ package sacct
 import (
 	"cmp"
 	"slices"
-
-	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 )
 
-// sortRows orders jobs by id, and keeps an array's records together, by index. The elements' own ids depend on when they started.
-func sortRows(rows []*record.Row) {
-	firstIndex := make(map[*record.Row]uint32)
-	for _, row := range rows {
-		if elements := row.Elements(); !elements.Empty() {
-			firstIndex[row] = elements.First()
+// sortLines orders jobs by id, and keeps an array's elements together, by index. The elements' own ids depend on when they started,
+// and one record can stand for elements that are not adjacent. The lines of a job's attempts and steps keep their order.
+func sortLines(lines []*line) {
+	firstIndex := make(map[*line]uint32)
+	for _, l := range lines {
+		if elements := l.Elements(); !elements.Empty() {
+			firstIndex[l] = elements.First()
 		}
 	}
-	slices.SortFunc(rows, func(a, b *record.Row) int {
+	slices.SortStableFunc(lines, func(a, b *line) int {
 		if a.ArrayID() != b.ArrayID() {
 			return cmp.Compare(a.ArrayID(), b.ArrayID())
 		}

@@ -1,6 +1,7 @@
 package sacct
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -12,13 +13,26 @@ func TestAnArrayIsListedInOnePlaceByIndex(t *testing.T) {
 	row := func(id, array uint32, indexes string) *record.Row {
 		return &record.Row{Job: &apiv1.Job{Id: id, Status: &apiv1.JobStatus{ArrayJobId: array, ArrayIndexes: indexes}}}
 	}
-	rows := []*record.Row{row(2, 0, ""), row(3, 3, "11-20"), row(4, 3, "10"), row(5, 0, ""), row(6, 3, "2"), row(7, 3, "0")}
-	sortRows(rows)
-	var got []uint32
+	step := row(6, 3, "2")
+	step.Step = &apiv1.Step{}
+	rows := []*record.Row{row(5, 0, ""), row(2, 0, ""), row(3, 3, "11-20"), row(4, 3, "10"), row(6, 3, "2"), step}
+	rows = append(rows, row(7, 3, "0,5").Each()...) // as with --array
+	var lines []*line
 	for _, row := range rows {
-		got = append(got, row.Job.GetId())
+		lines = append(lines, &line{Row: row})
 	}
-	if want := []uint32{2, 7, 6, 4, 3, 5}; !slices.Equal(got, want) {
-		t.Errorf("got the jobs %v, want %v", got, want)
+
+	sortLines(lines)
+
+	var got []string
+	for _, l := range lines {
+		name := fmt.Sprintf("%d_%s", l.ArrayID(), l.Elements())
+		if l.Step != nil {
+			name += ".step"
+		}
+		got = append(got, name)
+	}
+	if want := []string{"2_", "3_0", "3_2", "3_2.step", "3_5", "3_10", "3_11-20", "5_"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -483,7 +483,6 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 			rows = append(rows, r)
 		}
 	}
-	sortRows(rows)
 	details := make([]*apiv1.GetJobResponse, len(rows))
 	for i, r := range rows {
 		details[i] = steps[r.Job.GetId()]
@@ -506,6 +505,7 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 	for i, r := range rows {
 		lines = append(lines, q.splitComponents(r, details[i], q.expand(r, details[i]))...)
 	}
+	sortLines(lines)
 	return lines, view, nil
 }
 
