@@ -63,6 +63,7 @@ func TestVerbsInTheWordsOfSlurm(t *testing.T) {
 		{"-r delete account bio", 1, "readonly"},
 		{"-nP show tres", 0, "cpu||1\nmem||2\nnode||4\nbilling||5\ngres|gpu|1001\n"},
 		{"-nP show cluster", 0, "base|127.0.0.11|6817|10752|1|"},
+		{"--json show cluster", 0, `"name": "base"`},
 		{"-P show user alice withassoc", 0, "User|Def Acct|Admin|Cluster|Account|Partition|Share|Priority|MaxJobs|MaxNodes|MaxCPUs|MaxSubmit|"},
 		{"-nP show account physics withassoc", 0, "physics|physics|uni|base|root||7||3|"},
 		{"-nP show assoc user=alice wolimits withdeleted", 0, "base|physics|alice|\n"},

@@ -421,6 +421,10 @@ func (c *call) json(entity string, rows []*row) int {
 			records = append(records, r.user)
 		case "qos":
 			records = append(records, r.qos)
+		case "clusters":
+			cluster := proto.CloneOf(r.account) // The cluster's limits are those of the root account.
+			cluster.Name, cluster.Description = r.cluster, ""
+			records = append(records, cluster)
 		default:
 			records = append(records, r.account)
 		}
