@@ -14,7 +14,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 2da8c61f27d01e14b01870c56045f5ab19b1ff5b
+RELEASE := 18c92ab68fd72cfd4fd19c84cef20be7e7997bf4
 
 .DEFAULT_GOAL := help
 
