@@ -109,8 +109,9 @@ func checkSameCluster(config hostctl.Config, token enroll.Token) error {
 	if err != nil || token.CAPin.Find(authorities) != nil {
 		return err
 	}
-	return fmt.Errorf("this host belongs to another cluster: the CA in %s is not the one that the token pins. If the CA was rotated, "+
-		"create a new token. To move the host, see docs/operator/install.md", config.TLSDir())
+	return fmt.Errorf("the CA in %s is not the one that the token pins. If the CA was rotated after the token was created, create a new token. "+
+		"If this host missed a rotation, see docs/operator/certificates.md. If it belongs to another cluster, see docs/operator/install.md",
+		config.TLSDir())
 }
 
 // loadIdentity returns nil if the daemon has no usable certificate.
