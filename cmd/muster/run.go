@@ -137,11 +137,15 @@ func (a *app) run(ctx context.Context, r *request, spec *apiv1.JobSpec, o launch
 		return nil
 	}
 	defer a.impatient(ctx, c, &o, time.Duration(waitSeconds)*time.Second)()
-	return a.follow(ctx, c, o)
+	var replay *launch.Replay
+	if spec.Requeue {
+		replay = launch.NewReplay(o.Stdin)
+	}
+	return a.follow(ctx, c, o, replay)
 }
 
-// follow attaches to each attempt of a job until it has ended for good.
-func (a *app) follow(ctx context.Context, c *client.Client, o launch.Options) error {
+// follow attaches to each attempt of a job until it has ended for good. replay is nil if the job cannot restart.
+func (a *app) follow(ctx context.Context, c *client.Client, o launch.Options, replay *launch.Replay) error {
 	said := ""
 	for o.Attempt = 1; ; o.Attempt++ {
 		job, err := awaitAttempt(ctx, c, o.Job, o.Attempt, func(j *apiv1.Job) {
@@ -155,6 +159,12 @@ func (a *app) follow(ctx context.Context, c *client.Client, o launch.Options) er
 		}
 		if job.Status.Attempt < o.Attempt || job.Status.StartTime == nil {
 			return a.ending(job)
+		}
+		if replay != nil {
+			if o.Stdin, err = replay.NextAttempt(); err != nil {
+				fmt.Fprintln(a.errOut, "muster run:", err)
+				return a.interrupted(ctx, c, o.Job, err)
+			}
 		}
 		outcome, err := launch.Attach(ctx, c, o)
 		if err != nil {
@@ -191,7 +201,8 @@ func (a *app) ending(job *apiv1.Job) error {
 
 // interrupted ends the job if the user interrupted the command; a job is never left behind by accident.
 func (a *app) interrupted(ctx context.Context, c *client.Client, job uint32, cause error) error {
-	if ctx.Err() == nil && !errors.Is(cause, launch.ErrOutput) {
+	hasLostStream := errors.Is(cause, launch.ErrOutput) || errors.Is(cause, launch.ErrInputNotKept)
+	if ctx.Err() == nil && !hasLostStream {
 		return cause
 	}
 	cancelContext, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)

@@ -33,6 +33,9 @@ type streams struct {
 	// further part; an empty one stands for the step's.
 	differsByPart          bool
 	partStdout, partStderr []string
+
+	// replay repeats the input if the job restarts; nil before the first attempt, and if the job cannot restart.
+	replay *launch.Replay
 }
 
 // target is where one stream goes.
@@ -265,16 +268,36 @@ func (r *run) awaitFiles(step *apiv1.Step, shares []*apiv1.NodeShare, pass func(
 	}
 }
 
+// openStdin sets the input of an attempt. path is that of --input, or empty.
+func (r *run) openStdin(f *files, path string) (err error) {
+	mayRestart := r.spec.GetRequeue()
+	if path != "" && r.streams.replay == nil {
+		file, err := os.Open(path)
+		if err != nil {
+			return fmt.Errorf("Could not open stdin file: %w", err)
+		}
+		f.stdin = file
+		if !mayRestart || launch.IsRegularFile(file) { // A further attempt opens it again.
+			f.open = append(f.open, file)
+			return nil
+		}
+	}
+	if !mayRestart {
+		return nil
+	}
+	if r.streams.replay == nil {
+		r.streams.replay = launch.NewReplay(f.stdin)
+	}
+	f.stdin, err = r.streams.replay.NextAttempt()
+	return err
+}
+
 // openFiles opens the files that --input, --output and --error name. appendTo keeps what is there: an earlier attempt wrote it.
 func (r *run) openFiles(step *apiv1.Step, shares []*apiv1.NodeShare, appendTo bool) (*files, error) {
 	f := &files{stdin: r.s.Stdin, stdout: r.s.Stdout, stderr: r.s.Stderr}
 	names := r.fileNames(step)
-	if r.streams.stdinFile != "" {
-		in, err := os.Open(names.Expand(r.streams.stdinFile))
-		if err != nil {
-			return nil, fmt.Errorf("Could not open stdin file: %w", err)
-		}
-		f.open, f.stdin = append(f.open, in), in
+	if err := r.openStdin(f, names.Expand(r.streams.stdinFile)); err != nil {
+		return nil, err
 	}
 	mode := os.O_WRONLY | os.O_CREATE | os.O_TRUNC
 	if r.spec.GetOpenAppend() || appendTo {
