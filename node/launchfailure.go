@@ -14,7 +14,7 @@ import (
 // appendsOutput reports whether a step keeps what its output files already hold.
 func appendsOutput(order *nodev1.DesiredAttempt, src source) bool {
 	isLaterAttempt := order.GetFence().GetAttempt() > 1
-	return src.openAppend || (isLaterAttempt && !order.GetJob().GetSpec().GetOpenTruncate())
+	return src.openAppend || (isLaterAttempt && !src.openTruncate)
 }
 
 // writeLaunchFailure puts the reason why a batch script never starts into the job's error file, where users look first. Other steps

@@ -243,7 +243,8 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 type source struct {
 	scriptBlob, environmentBlob, workDir string
 	stdinPath, stdoutPath, stderrPath    string
-	openAppend, batch, workDirAbsent     bool
+	openAppend, openTruncate             bool
+	batch, workDirAbsent                 bool
 	umask                                uint32
 	options                              *apiv1.TaskOptions
 }
@@ -255,13 +256,14 @@ func sourceOf(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) source {
 		return source{
 			environmentBlob: own.GetEnvironmentBlob(), workDir: own.GetWorkDir(),
 			stdinPath: own.GetStdinPath(), stdoutPath: own.GetStdoutPath(), stderrPath: own.GetStderrPath(),
-			openAppend: own.GetOpenAppend(), umask: own.GetUmask(), options: own.GetTaskOptions(),
+			openAppend: own.GetOpenAppend(), openTruncate: own.GetOpenTruncate() || job.GetOpenTruncate(),
+			umask: own.GetUmask(), options: own.GetTaskOptions(),
 		}
 	}
 	src := source{
 		environmentBlob: job.GetEnvironmentBlob(), workDir: job.GetWorkDir(), batch: batch,
 		stdinPath: job.GetStdinPath(), stdoutPath: job.GetStdoutPath(), stderrPath: job.GetStderrPath(),
-		openAppend: job.GetOpenAppend(), umask: job.GetUmask(), options: job.GetTaskOptions(),
+		openAppend: job.GetOpenAppend(), openTruncate: job.GetOpenTruncate(), umask: job.GetUmask(), options: job.GetTaskOptions(),
 	}
 	if batch {
 		src.scriptBlob = job.GetScriptBlob()

@@ -162,7 +162,6 @@ func (a *app) follow(ctx context.Context, c *client.Client, o launch.Options, re
 		}
 		if replay != nil {
 			if o.Stdin, err = replay.NextAttempt(); err != nil {
-				fmt.Fprintln(a.errOut, "muster run:", err)
 				return a.interrupted(ctx, c, o.Job, err)
 			}
 		}
@@ -204,6 +203,9 @@ func (a *app) interrupted(ctx context.Context, c *client.Client, job uint32, cau
 	hasLostStream := errors.Is(cause, launch.ErrOutput) || errors.Is(cause, launch.ErrInputNotKept)
 	if ctx.Err() == nil && !hasLostStream {
 		return cause
+	}
+	if hasLostStream {
+		fmt.Fprintln(a.errOut, "muster run:", cause)
 	}
 	cancelContext, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()

@@ -320,6 +320,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.StorageFault.directory":      8,
 	"muster.api.v1.StorageFault.message":        8,
 
+	"muster.api.v1.StepSpec.open_truncate": 8,
+
 	"muster.api.v1.TaskOptions.container":        Containers,
 	"muster.api.v1.JobSpec.component_containers": Containers,
 	"muster.api.v1.Partition.container_image":    Containers,

@@ -31,6 +31,11 @@ func readInput(ctx context.Context, input io.Reader, buffer []byte) (int, error)
 	return 0, ctx.Err()
 }
 
+// isInputFailure reports whether a read has lost input. nohup leaves a stdin that is not open for reading, and means an empty one.
+func isInputFailure(err error) bool {
+	return err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, unix.EBADF)
+}
+
 // readWithoutStopping blocks SIGTTIN, so that a read from the background fails with EIO. Ignoring the signal would do the same, but
 // child processes would inherit that.
 func readWithoutStopping(terminal *os.File, buffer []byte) (int, error) {

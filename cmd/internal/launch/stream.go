@@ -164,8 +164,13 @@ func refused(err error) bool {
 func (a *attachment) feed(ctx context.Context) {
 	buffer := make([]byte, inputPiece)
 	offset := uint64(0)
+	isTerminal := OpenTerminal(a.options.Stdin) != nil
 	for ctx.Err() == nil {
 		n, err := readInput(ctx, a.options.Stdin, buffer)
+		if isInputFailure(err) && !isTerminal && ctx.Err() == nil {
+			a.inputCut.Store(true)
+			a.printer.message("error: cannot read the input of tasks: %v", err)
+		}
 		if n > 0 || err != nil {
 			a.targetsMu.Lock()
 			targets := slices.Clone(a.targets)

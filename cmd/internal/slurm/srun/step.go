@@ -56,12 +56,14 @@ func (r *run) stepSpec() (*apiv1.StepSpec, error) {
 		}
 		spec.TaskOptions.Programs = programs
 	}
+	nodesWriteFiles := spec.GetStdoutPath() != "" || spec.GetStderrPath() != ""
 	return &apiv1.StepSpec{
 		Name: spec.GetName(), Args: spec.GetArgs(), WorkDir: spec.GetWorkDir(), StdinPath: spec.GetStdinPath(),
 		StdoutPath: spec.GetStdoutPath(), StderrPath: spec.GetStderrPath(), OpenAppend: spec.GetOpenAppend(),
 		Umask: spec.GetUmask(), Resources: withoutPreference(spec.GetResources()), TaskOptions: spec.GetTaskOptions(),
 		TimeLimitS: spec.GetTimeLimitS(), SubmitHost: spec.GetSubmitHost(), Parts: r.parts,
 		WarnSignal: spec.GetWarnSignal(), NoKill: spec.GetNoKill(),
+		OpenTruncate: spec.GetOpenTruncate() && nodesWriteFiles && r.attempt != 1, // A first attempt truncates at every feature level.
 	}, nil
 }
 
@@ -77,6 +79,12 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 			RequestId: r.s.RequestID(), JobId: r.job, Attempt: r.attempt, Environment: r.env, Spec: spec, ZeroUmask: spec.GetUmask() == 0,
 		}
 		created, err := r.requestStep(ctx, cluster, step)
+		isClusterTooOld := rpc.Reason(err) == "UNKNOWN_FIELD" || rpc.Reason(err) == "LEVEL_TOO_LOW"
+		if spec.OpenTruncate && isClusterTooOld {
+			r.s.Line("warning: below feature level 8, a restarted job appends to its tasks' own files unless sbatch had --open-mode=truncate")
+			step.RequestId, spec.OpenTruncate = r.s.RequestID(), false
+			created, err = r.requestStep(ctx, cluster, step)
+		}
 		if !step.ZeroUmask || rpc.Reason(err) != "UNKNOWN_FIELD" {
 			return created, err
 		}

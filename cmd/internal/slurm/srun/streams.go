@@ -292,15 +292,15 @@ func (r *run) openStdin(f *files, path string) (err error) {
 	return err
 }
 
-// openFiles opens the files that --input, --output and --error name. appendTo keeps what is there: an earlier attempt wrote it.
-func (r *run) openFiles(step *apiv1.Step, shares []*apiv1.NodeShare, appendTo bool) (*files, error) {
+// openFiles opens the files that --input, --output and --error name. By default a later attempt appends to them.
+func (r *run) openFiles(step *apiv1.Step, shares []*apiv1.NodeShare, isLaterAttempt bool) (*files, error) {
 	f := &files{stdin: r.s.Stdin, stdout: r.s.Stdout, stderr: r.s.Stderr}
 	names := r.fileNames(step)
 	if err := r.openStdin(f, names.Expand(r.streams.stdinFile)); err != nil {
 		return nil, err
 	}
 	mode := os.O_WRONLY | os.O_CREATE | os.O_TRUNC
-	if r.spec.GetOpenAppend() || appendTo {
+	if r.spec.GetOpenAppend() || (isLaterAttempt && !r.spec.GetOpenTruncate()) {
 		mode = os.O_WRONLY | os.O_CREATE | os.O_APPEND
 	}
 	outputs := &outputFiles{files: f, mode: mode, byPath: make(map[string]*os.File)}

@@ -6898,7 +6898,9 @@ type StepSpec struct {
 	// Signal before the step's time limit.
 	WarnSignal *WarnSignal `protobuf:"bytes,15,opt,name=warn_signal,json=warnSignal,proto3" json:"warn_signal,omitempty"`
 	// The step survives the loss of nodes.
-	NoKill        bool `protobuf:"varint,16,opt,name=no_kill,json=noKill,proto3" json:"no_kill,omitempty"`
+	NoKill bool `protobuf:"varint,16,opt,name=no_kill,json=noKill,proto3" json:"no_kill,omitempty"`
+	// Truncate output files also in a job that has restarted. Ignored with open_append. Needs feature level 8.
+	OpenTruncate  bool `protobuf:"varint,17,opt,name=open_truncate,json=openTruncate,proto3" json:"open_truncate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7041,6 +7043,13 @@ func (x *StepSpec) GetWarnSignal() *WarnSignal {
 func (x *StepSpec) GetNoKill() bool {
 	if x != nil {
 		return x.NoKill
+	}
+	return false
+}
+
+func (x *StepSpec) GetOpenTruncate() bool {
+	if x != nil {
+		return x.OpenTruncate
 	}
 	return false
 }
@@ -8863,7 +8872,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05steps\x18\x02 \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x18\n" +
 	"\aremoved\x18\x03 \x03(\rR\aremoved\x123\n" +
 	"\brevision\x18\x04 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x16\n" +
-	"\x06relist\x18\x05 \x01(\bR\x06relist\"\xd4\x04\n" +
+	"\x06relist\x18\x05 \x01(\bR\x06relist\"\xf9\x04\n" +
 	"\bStepSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12)\n" +
@@ -8888,7 +8897,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05parts\x18\x0e \x03(\v2\x17.muster.api.v1.StepSpecR\x05parts\x12:\n" +
 	"\vwarn_signal\x18\x0f \x01(\v2\x19.muster.api.v1.WarnSignalR\n" +
 	"warnSignal\x12\x17\n" +
-	"\ano_kill\x18\x10 \x01(\bR\x06noKill\"\xdb\x01\n" +
+	"\ano_kill\x18\x10 \x01(\bR\x06noKill\x12#\n" +
+	"\ropen_truncate\x18\x11 \x01(\bR\fopenTruncate\"\xdb\x01\n" +
 	"\tStepUsage\x12\x14\n" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x17\n" +
 	"\auser_ms\x18\x02 \x01(\x04R\x06userMs\x12\x1b\n" +
