@@ -55,7 +55,8 @@ var table = []rewording{
 	{"job %d may not begin again: it was submitted with --no-requeue, or somebody waits for it and did not say --on-failure; submit it anew",
 		"job %d cannot be requeued: it was submitted with --no-requeue, or runs attached to a client without --on-failure; submit it again"},
 	{"job %d was submitted with --no-requeue: it never begins again; submit it anew",
-		"job %d was submitted with --no-requeue, or through the API without spec.requeue, and cannot be requeued; submit a new job"},
+		"job %d was submitted with --no-requeue, or through the API without spec.requeue, or was adopted after a restore, " +
+			"and cannot be requeued; submit a new job"},
 	{"jobs of partition %s would have %d s to make way; at most %d are possible",
 		"partition %s has a preemption grace time of %d s; the maximum is %d"},
 	{"jobs with quality of service %q may not use partition %s", "jobs with QOS %q may not use partition %s"},
