@@ -14,7 +14,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 18c92ab68fd72cfd4fd19c84cef20be7e7997bf4
+RELEASE := 34f45343fb9c59f9c9bfbab3a3613e9540172121
 
 .DEFAULT_GOAL := help
 
