@@ -217,9 +217,6 @@ func TestAsRootTasksAreTheUser(t *testing.T) {
 	if err != nil || string(b) != "65533\n65532\n65532 65531\n" {
 		t.Errorf("output %q, error %v", b, err)
 	}
-	if got := s.file("err.0"); got != "again\n" {
-		t.Errorf("stderr %q", got)
-	}
 	if out, err := exec.Command("stat", "-c", "%u %g %a", filepath.Join(own, "out"), filepath.Join(own, "file")).Output(); err != nil ||
 		string(out) != "65533 65532 600\n65533 65532 600\n" {
 		t.Errorf("files: %s, error %v", out, err)
@@ -228,6 +225,10 @@ func TestAsRootTasksAreTheUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantExit(t, s.ended(), 0, "0:9")
+	// The spool is copied from a pipe, so it is complete only once the step has ended.
+	if got := s.file("err.0"); got != "again\n" {
+		t.Errorf("stderr %q", got)
+	}
 
 	// What root may write, but not the user, stays untouched.
 	plan = shell("true")
