@@ -50,7 +50,7 @@ func (r *rig) tidy(n int) []*agent {
 }
 
 // lose has a node of a running job die, and the leader at the given point of a decision (0: never), and returns all points and how long it took
-// until the next attempt ran.
+// from the later death until the next attempt ran.
 func lose(t *testing.T, at int32, faults Faults) (points []string, took time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil, faults)
@@ -75,11 +75,12 @@ func lose(t *testing.T, at int32, faults Faults) (points []string, took time.Dur
 		})
 		agents[1].stop()
 		died := time.Now()
+		lastDeath := died
 		for r.job(id).Status.Attempt != 2 || !r.running(id)() {
 			select {
 			case <-killed:
 				r.depose()
-				killed = nil
+				killed, lastDeath = nil, time.Now()
 				r.lead()
 			case <-time.After(10 * time.Millisecond):
 			}
@@ -87,7 +88,7 @@ func lose(t *testing.T, at int32, faults Faults) (points []string, took time.Dur
 				t.Fatalf("killed at %d of %v: the job is %v", at, points, r.job(id).Status)
 			}
 		}
-		took = time.Since(died)
+		took = time.Since(lastDeath)
 		time.Sleep(5 * time.Minute)
 		v, all := r.log.View(), r.attempts(id)
 		if len(all) != 2 || all[0].State != apiv1.AttemptState_ATTEMPT_STATE_ENDED || all[0].Failure != apiv1.FailureClass_FAILURE_CLASS_HARDWARE || all[0].FaultNode != "n2" {
@@ -127,8 +128,8 @@ func TestALeaderThatDiesAtAnyStepOfARecoveryLeavesExactlyOneNewAttempt(t *testin
 		}
 	}
 	for at := range int32(len(points)) {
-		// The next leader gives every node a fresh lease, and is blind no longer than that.
-		if _, took := lose(t, at+1, Faults{}); took > 17*time.Second+10*time.Second {
+		// The next leader gives every node a fresh lease, so it waits for one lease and one window at most.
+		if _, took := lose(t, at+1, Faults{}); took > 17*time.Second {
 			t.Errorf("killed at %s: it took %v", points[at], took)
 		}
 	}
