@@ -119,6 +119,7 @@ func TestARestartedAgentRaisesNoFalseAlarmAndStillFindsTheHang(t *testing.T) {
 	play(t, func(s *scene) {
 		s.w.Tend(Attempt{Name: "a", Rules: Rules{Hang: byRhythm}})
 		s.beat(10, 40*time.Second)
+		synctest.Wait()
 		memory = s.memory
 	})
 	play(t, func(s *scene) {
