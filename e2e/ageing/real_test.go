@@ -40,10 +40,13 @@ var (
 	// The slack of memory and snapshots is for the 65,536 tombstones of removed jobs, which take about 4 MiB and may still be filling
 	// up, and for the garbage collector's headroom.
 	residentMemory = gauge{warmUp: realWarmUp, slack: 12 << 10}
+	// The log's file keeps its largest size. That depends on when compaction comes, which Raft delays by up to a minute at random, so the
+	// slack is about a minute of entries. A log that is never compacted grows by several times as much.
+	raftLog = gauge{warmUp: realWarmUp, slack: 8 << 10}
 
 	directoriesByRole = map[string]map[string]gauge{
 		"controller": {
-			"raft":      {warmUp: realWarmUp},
+			"raft":      raftLog,
 			"snapshots": {warmUp: realWarmUp, slack: 1 << 10},
 			"history":   {growsByDesign: true},
 		},
