@@ -40,8 +40,8 @@ var (
 	// The slack of memory and snapshots is for the 65,536 tombstones of removed jobs, which take about 4 MiB and may still be filling
 	// up, and for the garbage collector's headroom.
 	residentMemory = gauge{warmUp: realWarmUp, slack: 12 << 10}
-	// The log's file keeps its largest size. That depends on when compaction comes, which Raft delays by up to a minute at random, so the
-	// slack is about a minute of entries. A log that is never compacted grows by several times as much.
+	// The log's file keeps its largest size. That depends on when compaction comes, which Raft delays by up to a minute at random. The
+	// slack holds a minute of entries of 1.1 KiB at 120 a second. A log that is never compacted grows by about nine minutes of entries.
 	raftLog = gauge{warmUp: realWarmUp, slack: 8 << 10}
 
 	directoriesByRole = map[string]map[string]gauge{
