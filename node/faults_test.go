@@ -75,6 +75,11 @@ func TestASupervisorKilledOrStoppedAnywhereLeavesTheTruthOrAFailure(t *testing.T
 				f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 				l := f.begin(dir, func(c *Config) { c.Supervisor = faulty(t, point, signal, "once") })
 				l.a.timeouts.ping = pingTimeouts{300 * time.Millisecond, 500 * time.Millisecond, 20 * time.Second}
+				t.Cleanup(func() { // Nobody continues a supervisor that is stopped after it has written its result.
+					if _, err := killSupervisor(filepath.Join(stepsDir(dir), label(attemptKey{job: 4, attempt: 1}, environ.BatchStep))); err != nil {
+						t.Error(err)
+					}
+				})
 				f.batch(4, work, "#!/bin/sh\necho once >> count\nexit 5\n", nil)
 				f.patiently("prepared, or said why not", func() bool { return f.state(4, environ.BatchStep) == prepared || f.failed(4) != nil })
 				f.want(4, running)
