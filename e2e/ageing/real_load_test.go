@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/cookiejar"
@@ -110,11 +111,9 @@ func (s site) apiReaders() func() {
 	}
 }
 
-// consoleReaders logs in once, and loads pages over a new connection in each round.
+// consoleReaders loads pages over a new connection in each round. It logs in when asked to, because a login lasts at most an hour.
 func (s site) consoleReaders() func() {
-	var link struct{ URL string }
-	check(s.t, json.Unmarshal([]byte(s.Must(s.Dir, "muster", "--json", "console")), &link))
-	origin, _, _ := strings.Cut(link.URL, "/login#")
+	origin, _, _ := strings.Cut(s.consoleLink(), "/login#")
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(s.Vouch().CaPem)
 	jar, err := cookiejar.New(nil)
@@ -124,19 +123,32 @@ func (s site) consoleReaders() func() {
 		// A redirect to the login page must not pass for the page that was asked for.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	login, err := http.NewRequest(http.MethodPost, origin+"/login", strings.NewReader(url.Values{"link": {link.URL}}.Encode()))
+	return func() {
+		defer browser.CloseIdleConnections()
+		for _, path := range []string{"/", "/jobs", "/nodes", "/jobs/" + s.endlessJob, "/jobs/" + s.endlessJob + "/log"} {
+			_, err := fetch(browser, origin+path)
+			if errors.Is(err, errNotLoggedIn) {
+				s.logIn(browser, origin)
+				_, err = fetch(browser, origin+path)
+			}
+			check(s.t, err)
+		}
+	}
+}
+
+func (s site) consoleLink() string {
+	var link struct{ URL string }
+	check(s.t, json.Unmarshal([]byte(s.Must(s.Dir, "muster", "--json", "console")), &link))
+	return link.URL
+}
+
+func (s site) logIn(browser *http.Client, origin string) {
+	login, err := http.NewRequest(http.MethodPost, origin+"/login", strings.NewReader(url.Values{"link": {s.consoleLink()}}.Encode()))
 	check(s.t, err)
 	login.Header = http.Header{"Origin": {origin}, "Content-Type": {"application/x-www-form-urlencoded"}}
 	response, err := browser.Do(login)
 	check(s.t, err)
 	check(s.t, response.Body.Close())
-	return func() {
-		defer browser.CloseIdleConnections()
-		for _, path := range []string{"/", "/jobs", "/nodes", "/jobs/" + s.endlessJob, "/jobs/" + s.endlessJob + "/log"} {
-			_, err := fetch(browser, origin+path)
-			check(s.t, err)
-		}
-	}
 }
 
 // containerImages runs a new image in each round, so that the caches must evict.

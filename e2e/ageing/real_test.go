@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// realWarmUp covers what no setting shortens: request ids are kept for 15 minutes. At full rate the spools have reached their 1,000
-	// steps by then, and the Raft log has been compacted.
+	// realWarmUp covers the 15 minutes for which request ids are kept. At full rate the spools have reached their 1,000 steps by then,
+	// and the Raft log has been compacted.
 	realWarmUp = 16 * time.Minute
 	// quickWarmUp is for what follows the number of open calls, and for the image cache.
 	quickWarmUp = time.Minute
@@ -37,8 +37,8 @@ const (
 var (
 	descriptors = gauge{warmUp: quickWarmUp, slack: 10}
 	goroutines  = gauge{warmUp: quickWarmUp, slack: 20}
-	// The slack of memory and snapshots is for the 65,536 tombstones of removed jobs, which take about 4 MiB and may still be filling
-	// up, and for the garbage collector's headroom.
+	// The slack of memory and snapshots is for the garbage collector's headroom, and for two tables that fill after the warm-up: the
+	// 65,536 tombstones of removed jobs, about 4 MiB, and the steps' environments, which are kept for an hour, about 27 MiB.
 	residentMemory = gauge{warmUp: realWarmUp, slack: 12 << 10}
 	// The log's file keeps its largest size. That depends on when compaction comes, which Raft delays by up to a minute at random. The
 	// slack holds a minute of entries of 1.1 KiB at 120 a second. A log that is never compacted grows by about nine minutes of entries.
@@ -177,12 +177,17 @@ func diskUsage(top string) (int64, error) {
 	return total, err
 }
 
+var errNotLoggedIn = errors.New("not logged in")
+
 func fetch(client *http.Client, address string) ([]byte, error) {
 	response, err := client.Get(address)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusUnauthorized {
+		return nil, fmt.Errorf("GET %s: %w", address, errNotLoggedIn)
+	}
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("GET %s: %s", address, response.Status)
 	}
