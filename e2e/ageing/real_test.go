@@ -37,8 +37,9 @@ const (
 var (
 	descriptors = gauge{warmUp: quickWarmUp, slack: 10}
 	goroutines  = gauge{warmUp: quickWarmUp, slack: 20}
-	// The slack of memory and snapshots is for the garbage collector's headroom, and for two tables that fill after the warm-up: the
-	// 65,536 tombstones of removed jobs, about 4 MiB, and the steps' environments, which are kept for an hour, about 27 MiB.
+	// Two tables still fill after the warm-up: the 65,536 tombstones of removed jobs, and the steps' environments, which are kept for an
+	// hour. The slack of memory and snapshots is for what they gain between the early and the late samples, and for the garbage
+	// collector's headroom.
 	residentMemory = gauge{warmUp: realWarmUp, slack: 12 << 10}
 	// The log's file keeps its largest size. That depends on when compaction comes, which Raft delays by up to a minute at random. The
 	// slack holds a minute of entries of 1.1 KiB at 120 a second. A log that is never compacted grows by about nine minutes of entries.
