@@ -16,7 +16,8 @@ const benchSlurmHelp = `Run the same work on Slurm and on Muster, one cluster at
 Needs root and Debian's slurm-wlm, munge, libslurm-dev and gcc. A Slurm cluster that this machine belongs to is not used.
 
 Both clusters have 4 declared nodes of 16 CPUs and 8 GPUs on loopback. Slurm has one controller and default scheduler
-settings; Muster has three controllers with production timing. Without arguments, all rows are measured:
+settings; Muster has three controllers with production timing. The last two columns are of Muster with one controller,
+and show what replication costs; no ratio is required of them. Without arguments, all rows are measured:
 
   srun          srun -N4 -n4 hostname, median of 11 runs
   sinfo         sinfo, median of 30 runs
@@ -29,7 +30,8 @@ settings; Muster has three controllers with production timing. Without arguments
                 Slurm's queue takes minutes
 
 With --json: {"slurm_version", "muster_version", "cpus", "rounds", "quick", "rows": [{"name", "work", "unit", "slurm",
-"muster", "slurm_values", "muster_values", "ratio", "required_ratio", "sufficient_rate", "met"}]}.
+"muster", "slurm_values", "muster_values", "ratio", "required_ratio", "sufficient_rate", "met", "one_controller",
+"one_controller_values", "one_controller_ratio"}]}.
 Exit code 1 if a required ratio is missed, except with --quick.`
 
 func (a *app) benchSlurmCommand() *cobra.Command {

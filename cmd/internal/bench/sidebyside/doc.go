@@ -1,7 +1,8 @@
 // Package sidebyside runs the same user-level work on Slurm and on Muster, on one machine: `muster bench slurm`.
 //
 // Both clusters have 4 declared nodes of 16 CPUs and 8 GPUs on loopback. Slurm has one controller and its default
-// scheduler settings. Muster has three controllers with production timing.
+// scheduler settings. Muster has three controllers with production timing. It is measured again with one controller,
+// which shows what replication costs on shared cores; no ratio is required of that.
 //
 // Invariants:
 //   - Only one cluster runs at a time, and every round starts fresh clusters.

@@ -26,10 +26,16 @@ const (
 
 // muster is the contender Muster.
 type muster struct {
-	bin string
+	bin         string
+	controllers int
 }
 
-func (muster) name() string { return "Muster" }
+func (m muster) name() string {
+	if m.controllers == 1 {
+		return "Muster with one controller"
+	}
+	return "Muster"
+}
 
 func (m muster) start(ctx context.Context, dir string) (_ *cluster, err error) {
 	stop := func() error {
@@ -48,7 +54,7 @@ func (m muster) start(ctx context.Context, dir string) (_ *cluster, err error) {
 		}
 	}()
 	local, _, err := dev.Up(ctx, dev.Options{
-		Dir: dir, Bin: m.bin, Controllers: 3, Timing: "production",
+		Dir: dir, Bin: m.bin, Controllers: m.controllers, Timing: "production",
 		Nodes: nodeCount, CPUs: cpusPerNode, GPUs: gpusPerNode,
 	})
 	if err != nil {

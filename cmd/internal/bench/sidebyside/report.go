@@ -39,9 +39,14 @@ type Result struct {
 	// SufficientRate, if set, meets the requirement whatever the ratio.
 	SufficientRate float64 `json:"sufficient_rate,omitempty"`
 	Met            bool    `json:"met"`
+	// OneController is the median of OneControllerValues, which are of Muster without replication. OneControllerRatio
+	// compares it with Slurm.
+	OneController       float64   `json:"one_controller"`
+	OneControllerValues []float64 `json:"one_controller_values"`
+	OneControllerRatio  float64   `json:"one_controller_ratio"`
 }
 
-func newReport(options Options, slurmVersion string, rows []row, slurm, muster samples) *Report {
+func newReport(options Options, slurmVersion string, rows []row, slurm, muster, oneController samples) *Report {
 	report := &Report{
 		SlurmVersion:  slurmVersion,
 		MusterVersion: version.Version,
@@ -50,12 +55,12 @@ func newReport(options Options, slurmVersion string, rows []row, slurm, muster s
 		Quick:         options.Quick,
 	}
 	for _, row := range rows {
-		report.Rows = append(report.Rows, compare(row, slurm[row.name], muster[row.name]))
+		report.Rows = append(report.Rows, compare(row, slurm[row.name], muster[row.name], oneController[row.name]))
 	}
 	return report
 }
 
-func compare(row row, slurm, muster []float64) Result {
+func compare(row row, slurm, muster, oneController []float64) Result {
 	result := Result{
 		Name:           row.name,
 		Work:           row.work,
@@ -66,14 +71,23 @@ func compare(row row, slurm, muster []float64) Result {
 		MusterValues:   muster,
 		RequiredRatio:  row.requiredRatio,
 		SufficientRate: row.sufficientRate,
+
+		OneController:       median(oneController),
+		OneControllerValues: oneController,
 	}
-	result.Ratio = result.Muster / result.Slurm
-	if row.unit == milliseconds {
-		result.Ratio = result.Slurm / result.Muster
-	}
+	result.Ratio = result.ratioToSlurm(result.Muster)
+	result.OneControllerRatio = result.ratioToSlurm(result.OneController)
 	reachesRate := row.sufficientRate > 0 && result.Muster >= row.sufficientRate
 	result.Met = reachesRate || result.Ratio >= row.requiredRatio
 	return result
+}
+
+// ratioToSlurm returns how many times better than Slurm's a value is.
+func (r Result) ratioToSlurm(value float64) float64 {
+	if r.Unit == milliseconds {
+		return r.Slurm / value
+	}
+	return value / r.Slurm
 }
 
 func median(values []float64) float64 {
@@ -94,10 +108,10 @@ func (r *Report) Missed() []string {
 
 // Print writes the report as a table.
 func (r *Report) Print(out io.Writer) error {
-	const layout = "%-24s %-4s %9s %9s %7s  %-12s %s\n"
+	const layout = "%-24s %-4s %9s %9s %7s  %-12s %-6s %14s %7s\n"
 	var table strings.Builder
 	fmt.Fprintf(&table, "Slurm %s, Muster %s, CPUs: %d, rounds: %d\n", r.SlurmVersion, r.MusterVersion, r.CPUs, r.Rounds)
-	fmt.Fprintf(&table, layout, "WORK", "UNIT", "SLURM", "MUSTER", "RATIO", "REQUIRED", "RESULT")
+	fmt.Fprintf(&table, layout, "WORK", "UNIT", "SLURM", "MUSTER", "RATIO", "REQUIRED", "RESULT", "ONE CONTROLLER", "RATIO")
 	for _, row := range r.Rows {
 		required := fmt.Sprint(row.RequiredRatio)
 		if row.SufficientRate > 0 {
@@ -107,9 +121,8 @@ func (r *Report) Print(out io.Writer) error {
 		if row.Met {
 			verdict = "met"
 		}
-		// Rounded down, so that a missed ratio never reads like the required one.
-		ratio := fmt.Sprintf("%.2f", math.Floor(row.Ratio*100)/100)
-		fmt.Fprintf(&table, layout, row.Work, row.Unit, fmt.Sprintf("%.1f", row.Slurm), fmt.Sprintf("%.1f", row.Muster), ratio, required, verdict)
+		fmt.Fprintf(&table, layout, row.Work, row.Unit, formatValue(row.Slurm), formatValue(row.Muster), formatRatio(row.Ratio),
+			required, verdict, formatValue(row.OneController), formatRatio(row.OneControllerRatio))
 	}
 	if r.Quick {
 		table.WriteString("This quick run only checks the setup. The required ratios apply to the full amounts of work.\n")
@@ -117,3 +130,8 @@ func (r *Report) Print(out io.Writer) error {
 	_, err := io.WriteString(out, table.String())
 	return err
 }
+
+func formatValue(value float64) string { return fmt.Sprintf("%.1f", value) }
+
+// formatRatio rounds down, so that a missed ratio never reads like the required one.
+func formatRatio(ratio float64) string { return fmt.Sprintf("%.2f", math.Floor(ratio*100)/100) }

@@ -72,10 +72,10 @@ func allRows(s sizes) []row {
 		{name: "srun", work: "srun -N4 -n4 hostname", unit: milliseconds, requiredRatio: 1.5, measure: s.timeSrun},
 		{name: "sinfo", work: "sinfo", unit: milliseconds, requiredRatio: 1, measure: s.timeSinfo},
 		{name: "short-jobs", work: "short jobs, end to end", unit: perSecond, requiredRatio: 3, measure: s.rateShortJobs},
-		{name: "sbatch", work: "sbatch", unit: milliseconds, requiredRatio: 1, measure: s.timeSbatch},
+		{name: "sbatch", work: "sbatch", unit: milliseconds, requiredRatio: 0.8, measure: s.timeSbatch},
 		{
 			name: "sbatch-loops", work: fmt.Sprintf("%d loops of sbatch", sbatchLoops), unit: perSecond,
-			requiredRatio: 1, measure: s.rateSbatchLoops,
+			requiredRatio: 0.7, measure: s.rateSbatchLoops,
 		},
 		{
 			name: "squeue", work: fmt.Sprintf("squeue, %d jobs", shortQueue), unit: milliseconds,

@@ -31,7 +31,7 @@ type Options struct {
 	Progress func(string)
 }
 
-// contender is one of the two workload managers.
+// contender is a workload manager in one configuration.
 type contender interface {
 	name() string
 	// start starts a cluster in an empty directory. On an error it leaves nothing running.
@@ -68,8 +68,8 @@ func Run(ctx context.Context, options Options) (report *Report, err error) {
 		return nil, err
 	}
 
-	contenders := []contender{slurm, muster{bin: options.Bin}}
-	results := []samples{{}, {}}
+	contenders := []contender{slurm, muster{bin: options.Bin, controllers: 3}, muster{bin: options.Bin, controllers: 1}}
+	results := []samples{{}, {}, {}}
 	for round := 1; round <= options.Rounds; round++ {
 		roundRows := rowsOfRound(rows, round == options.Rounds)
 		if len(roundRows) == 0 {
@@ -85,7 +85,7 @@ func Run(ctx context.Context, options Options) (report *Report, err error) {
 			}
 		}
 	}
-	return newReport(options, slurm.version, rows, results[0], results[1]), nil
+	return newReport(options, slurm.version, rows, results[0], results[1], results[2]), nil
 }
 
 // measureRound starts a fresh cluster in dir, measures the rows on it, and removes it.

@@ -26,8 +26,9 @@ func TestARatioAboveOneMeansThatMusterIsBetter(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := compare(rows[0], c.slurm, c.muster); got.Ratio != c.ratio || got.Met != c.met {
-			t.Errorf("%+v: got ratio %v, met %v", c, got.Ratio, got.Met)
+		// One controller is as fast as Slurm here, which must not change the verdict.
+		if got := compare(rows[0], c.slurm, c.muster, c.slurm); got.Ratio != c.ratio || got.Met != c.met || got.OneControllerRatio != 1 {
+			t.Errorf("%+v: got %+v", c, got)
 		}
 	}
 }
