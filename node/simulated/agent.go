@@ -49,11 +49,23 @@ type Status struct {
 	// HasStandby is set once a second controller has answered.
 	HasStandby      bool
 	RunningAttempts int
+	// Newest describes the running attempt that arrived last; zero if none runs.
+	Newest AttemptStatus
+}
+
+// AttemptStatus is a snapshot of a running attempt on one node.
+type AttemptStatus struct {
+	Number uint32
+	// RunsTasks is set while a step other than the batch script runs.
+	RunsTasks bool
+	// LastStart is when the attempt or one of its steps was last started.
+	LastStart time.Time
 }
 
 // Agent is one simulated node. It is safe for concurrent use.
 type Agent struct {
 	spec     *apiv1.NodeSpec
+	dir      string
 	instance *apiv1.Instance
 	booted   time.Time
 	members  *membership.Membership
@@ -75,6 +87,8 @@ type Agent struct {
 	answered             map[string]bool
 	counters             Counters
 	leastLease           time.Duration
+	// workChanged is closed and replaced at each change of work.
+	workChanged chan struct{}
 }
 
 // New returns a node that has not joined yet.
@@ -88,13 +102,16 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a := &Agent{
 		spec:     cfg.Spec,
+		dir:      cfg.Dir,
 		instance: &apiv1.Instance{BootId: "simulated", Nonce: cfg.Spec.GetName()},
 		booted:   time.Now(),
 		members:  members,
 		news:     wake.NewSignal(),
 		leased:   make(chan struct{}),
 		answered: map[string]bool{},
+		work:     work{taskAddress: cfg.Spec.GetTaskAddress()},
 
+		workChanged:    make(chan struct{}),
 		keepsAddresses: cfg.KeepsAddresses,
 	}
 	a.lease = lease.New(a.uptime, noKeeper{})
@@ -130,7 +147,8 @@ func (a *Agent) Status() Status {
 		LeastLease:      min(a.leastLease, a.leaseEnd-a.uptime()),
 		RenewedAt:       a.booted.Add(a.lease.RenewedAt()),
 		HasStandby:      len(a.answered) > 1,
-		RunningAttempts: len(a.work.running),
+		RunningAttempts: a.work.countRunning(),
+		Newest:          a.work.newestRunning(),
 	}
 }
 
@@ -202,11 +220,12 @@ func (a *Agent) newSync(address string) contact.Sync {
 		Epoch:           a.admission.GetEpoch(),
 		Sequence:        a.lease.BeginSync(),
 		LastGrant:       a.lease.LastGrant(),
-		HoldMs:          uint32(lease.HoldTime(length, window, a.work.selfFences).Milliseconds()),
+		HoldMs:          uint32(lease.HoldTime(length, window, a.work.selfFences()).Milliseconds()),
 		Seen:            a.seen,
 		Holds:           a.holds,
 		Position:        a.members.PositionFor(address),
 		Actual:          a.work.actual,
+		Reports:         a.work.reports,
 		ConditionsKnown: true,
 		PeerBook:        a.peerBook,
 		HostAccess:      a.hostAccess,
@@ -220,6 +239,7 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 	defer a.mu.Unlock()
 	a.answered[address] = true
 	a.applyGrant(res.GetGrant())
+	acknowledged := a.work.acknowledge(res.GetAcknowledged())
 	if res.GetRejoin() {
 		a.mustRejoin = true
 		return false
@@ -234,20 +254,25 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 		a.applyMembership(membership.Response{Address: address, Position: res.GetPosition(), Members: res.GetMembers()})
 	}
 	if membership.CompareRevisions(res.GetRevision(), a.seen) < 0 {
-		return true
+		return !acknowledged
 	}
 	a.seen = res.GetRevision()
-	if res.GetUnchanged() {
-		return true
+	if !res.GetUnchanged() {
+		a.holds, a.work.desired = res.GetRevision(), res.GetDesired()
 	}
-	a.holds = res.GetRevision()
-	next := followOrders(res.GetDesired(), a.spec.GetTaskAddress())
-	a.counters.EndedAttempts += a.work.countEnded(next)
-	a.work = next
-	if len(next.actual) > len(next.running) {
-		a.news.Notify() // the start waits for the report that the attempt is prepared
+	a.followOrders() // also when unchanged: a start may have waited for the lease
+	return res.GetUnchanged() && !acknowledged
+}
+
+// followOrders does what the controllers desire, and tells them and the readers of output. a.mu is held.
+func (a *Agent) followOrders() {
+	changed, ended := a.work.reconcile(a.admission.GetNumber(), a.lease.IsValid())
+	a.counters.EndedAttempts += ended
+	if changed {
+		a.news.Notify()
+		close(a.workChanged)
+		a.workChanged = make(chan struct{})
 	}
-	return false
 }
 
 // applyGrant renews the lease and notes how close it came to its end. a.mu is held.
@@ -269,7 +294,7 @@ func (a *Agent) applyGrant(grant *nodev1.Grant) {
 	if !renewal.WasValid {
 		a.counters.ExpiredLeases++
 	}
-	if renewal.DeadlineHadPassed && a.work.selfFences {
+	if renewal.DeadlineHadPassed && a.work.selfFences() {
 		a.counters.SelfFenced++
 	}
 }

@@ -34,3 +34,39 @@ func TestLateRenewalsAndEndedAttemptsAreCounted(t *testing.T) {
 		}
 	})
 }
+
+func TestAStepAndItsCleanupAreReportedUntilAcknowledged(t *testing.T) {
+	a, err := New(Config{Spec: &apiv1.NodeSpec{Name: "v1"}, Dir: t.TempDir(), Client: client.OpenDirect(client.Direct{})})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// order answers a Sync, and returns the next one.
+	order := func(want nodev1.WorkState, acknowledged uint64) *nodev1.SyncRequest {
+		step := &nodev1.DesiredStep{Want: want, Ranks: []uint32{7}, Step: &apiv1.Step{Spec: &apiv1.StepSpec{Args: []string{"true"}}}}
+		sync := a.newSync("c1")
+		sync.Apply(&nodev1.SyncResponse{
+			Grant:        &nodev1.Grant{Sequence: sync.Request.Sequence, LeaseMs: 600_000},
+			Desired:      []*nodev1.DesiredAttempt{{Job: &apiv1.Job{Id: 1}, Want: want, Steps: []*nodev1.DesiredStep{step}}},
+			Acknowledged: acknowledged,
+		})
+		return a.newSync("c1").Request
+	}
+	if sync := order(nodev1.WorkState_WORK_STATE_PREPARED, 0); sync.Actual[0].Steps[0].State != nodev1.WorkState_WORK_STATE_PREPARED {
+		t.Fatalf("the step is not prepared: %v", sync)
+	}
+	for range 2 {
+		if sync := order(nodev1.WorkState_WORK_STATE_RUNNING, 0); len(sync.Reports) != 1 || sync.Reports[0].GetStepEnded() == nil {
+			t.Fatalf("the step's end is not reported: %v", sync)
+		}
+	}
+	if sync := order(nodev1.WorkState_WORK_STATE_ENDED, 1); len(sync.Reports) != 1 || sync.Reports[0].GetAttemptReaped() == nil {
+		t.Fatalf("cleanup is not confirmed: %v", sync)
+	}
+	if sync := order(nodev1.WorkState_WORK_STATE_ENDED, 2); len(sync.Reports)+len(sync.Actual) != 0 {
+		t.Fatalf("something is left: %v", sync)
+	}
+
+	if step, _ := (host{a}).Step(1, 0, 0); !step.Over || step.Exits[0].FirstRank != 7 || step.Exits[0].Signal != 0 {
+		t.Errorf("a late srun reads %+v", step)
+	}
+}

@@ -1,6 +1,7 @@
 // Package simulated is a node agent without a machine, for benchmarks that run thousands of agents against real controllers.
 //
 // It joins, chooses controllers, retries and keeps its lease with the real agent's own packages (contact, membership and lease).
-// It reports each attempt as prepared or running as soon as that is ordered. It starts no process, writes no file and serves no
-// port, so it neither relays Syncs nor asks peers about their leases.
+// It follows orders with node.Reconcile, and answers srun with package serve. Every action succeeds at once: a step of the command
+// `true` exits with 0 as it starts, and any other step runs until it is ended. It starts no process and writes no file, and it neither
+// relays Syncs nor asks peers about their leases.
 package simulated

@@ -2,48 +2,240 @@ package simulated
 
 import (
 	"slices"
+	"syscall"
+	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/environ"
 )
 
-// attemptID names an attempt of a job.
-type attemptID struct{ job, attempt uint32 }
+// keptAttempts bounds the attempts that are remembered after their cleanup. An srun may ask for the exits of its tasks that late.
+const keptAttempts = 16
 
-// work is what a node pretends to run. It is replaced, never changed.
-type work struct {
-	actual  []*nodev1.ActualAttempt
-	running []attemptID
-	// selfFences is set if an attempt ends at the fencing deadline. Each counts as having a step on the node, as under srun.
+// attempt is an attempt that a node pretends to run.
+type attempt struct {
+	node.LocalAttempt
+	owner *apiv1.JobOwner
+	// selfFences is set if the attempt ends at the fencing deadline. It counts as having a step on the node, as under srun.
 	selfFences bool
+	// tasks has an entry for each of Steps, by id.
+	tasks     map[uint32]*tasks
+	lastStart time.Time
 }
 
-// followOrders returns the work of a node that has done all that it was told. Cleanup of an ended attempt is never confirmed.
-func followOrders(desired []*nodev1.DesiredAttempt, taskAddress string) work {
-	var w work
-	for _, order := range desired {
-		if order.GetWant() == nodev1.WorkState_WORK_STATE_ENDED {
+// tasks are a step's tasks on the node.
+type tasks struct {
+	ranks []uint32
+	// execTime is nil before the start, and exits before the end.
+	execTime *timestamppb.Timestamp
+	exits    []*apiv1.TaskExit
+}
+
+// work is what a node pretends to run. The real agent's node.Reconcile decides, and each action succeeds at once.
+type work struct {
+	taskAddress string
+	desired     []*nodev1.DesiredAttempt
+	// attempts are in the order of their arrival.
+	attempts []*attempt
+	// actual and reports go into each Sync, which may still be in flight: their elements are never changed.
+	actual  []*nodev1.ActualAttempt
+	reports []*logv1.TaskReport
+	// lastReport is the journal id of the newest report.
+	lastReport uint64
+}
+
+// reconcile carries out the orders. It returns whether anything was to be done, and how many running attempts were ended.
+func (w *work) reconcile(number uint32, isLeased bool) (changed bool, ended int) {
+	for {
+		local := node.Local{Node: number, Leased: isLeased, Told: true, Now: time.Now()}
+		for _, at := range w.attempts {
+			local.Attempts = append(local.Attempts, at.LocalAttempt)
+		}
+		actions := node.Reconcile(w.desired, local)
+		if len(actions) == 0 {
+			break
+		}
+		changed = true
+		for _, action := range actions {
+			at := w.find(action.Job, action.Fence)
+			if action.Kind == node.ActionReap && at.isRunning() {
+				ended++
+			}
+			w.carryOut(at, action)
+		}
+	}
+	ended += w.forgetOldAttempts()
+	if changed || ended > 0 {
+		w.actual = w.describe()
+	}
+	return changed, ended
+}
+
+func (w *work) find(job uint32, fence *apiv1.Fence) *attempt {
+	for _, at := range w.attempts {
+		if at.Job == job && node.CompareFences(at.Fence, fence) == 0 {
+			return at
+		}
+	}
+	return nil
+}
+
+// carryOut does one action. at is nil for an admission.
+func (w *work) carryOut(at *attempt, action node.Action) {
+	switch action.Kind {
+	case node.ActionAdmit:
+		w.attempts = append(w.attempts, &attempt{
+			LocalAttempt: node.LocalAttempt{Job: action.Job, Fence: action.Fence},
+			owner:        action.Order.GetJob().GetOwner(), selfFences: action.Order.GetStopsItself(), tasks: map[uint32]*tasks{},
+		})
+	case node.ActionBegin:
+		at.Started, at.lastStart = true, time.Now()
+	case node.ActionPrepare:
+		at.addStep(action.StepOrder)
+	case node.ActionStart:
+		at.step(action.Step).Phase = node.PhaseRunning
+		at.lastStart = time.Now()
+		at.tasks[action.Step].execTime = timestamppb.New(at.lastStart)
+		if slices.Equal(action.StepOrder.GetStep().GetSpec().GetArgs(), []string{"true"}) {
+			w.endStep(at, action.Step, 0)
+		}
+	case node.ActionEnd:
+		w.endStep(at, action.Step, syscall.SIGTERM)
+	case node.ActionReportMissing:
+		at.addStep(action.StepOrder)
+		w.endStep(at, action.Step, syscall.SIGTERM)
+	case node.ActionReap:
+		at.Reaped = true
+		w.report(at, &logv1.TaskReport{Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}})
+	case node.ActionSignal:
+		at.step(action.Step).SignalsDelivered = action.Signal.GetOrdinal()
+	case node.ActionLimit:
+		step := at.step(action.Step)
+		step.LimitS, step.OwnLimitS = action.Order.GetTimeLimitS(), action.StepOrder.GetStep().GetSpec().GetTimeLimitS()
+	case node.ActionSuspend, node.ActionResume:
+		step := at.step(action.Step)
+		step.Suspend = action.Kind == node.ActionSuspend
+		step.Suspended = step.Suspend
+	case node.ActionReportReaped, node.ActionReportEnded:
+		// Never asked for: Repeat is not set, because no benchmark restores an earlier state under simulated nodes.
+	}
+}
+
+// endStep ends the tasks of a step: by a signal, or with exit code 0 if that is 0.
+func (w *work) endStep(at *attempt, id uint32, signal syscall.Signal) {
+	step, own := at.step(id), at.tasks[id]
+	step.Phase, step.Reported = node.PhaseEnded, true
+	for _, rank := range own.ranks {
+		own.exits = append(own.exits, &apiv1.TaskExit{FirstRank: rank, Count: 1, Signal: uint32(signal), EndedBySupervisor: signal != 0})
+	}
+	end := &logv1.StepEnded{StepId: id, Exits: own.exits, ExecTime: own.execTime}
+	if own.execTime != nil {
+		end.ElapsedMs = uint64(max(1, time.Since(own.execTime.AsTime()).Milliseconds()))
+		end.Usage = &apiv1.StepUsage{Tasks: uint32(len(own.ranks))}
+	}
+	w.report(at, &logv1.TaskReport{Event: &logv1.TaskReport_StepEnded{StepEnded: end}})
+}
+
+// report queues a report, which every Sync then carries until it is acknowledged.
+func (w *work) report(at *attempt, report *logv1.TaskReport) {
+	w.lastReport++
+	report.JournalId, report.JobId, report.Fence = w.lastReport, at.Job, at.Fence
+	w.reports = append(w.reports, report)
+}
+
+// acknowledge drops the reports up to a journal id, and returns whether there were any.
+func (w *work) acknowledge(id uint64) bool {
+	waiting := len(w.reports)
+	for len(w.reports) > 0 && w.reports[0].JournalId <= id {
+		w.reports = w.reports[1:]
+	}
+	return len(w.reports) < waiting
+}
+
+// forgetOldAttempts drops the attempts that no order names, except the newest that were cleaned up. It returns how many of them
+// were running: the controllers have gone on without this node.
+func (w *work) forgetOldAttempts() (withdrawn int) {
+	surplus := len(w.attempts) - keptAttempts
+	w.attempts = slices.DeleteFunc(w.attempts, func(at *attempt) bool {
+		isOrdered := slices.ContainsFunc(w.desired, func(order *nodev1.DesiredAttempt) bool { return order.GetJob().GetId() == at.Job })
+		switch {
+		case isOrdered:
+			return false
+		case at.isRunning():
+			withdrawn++
+			return true
+		}
+		surplus--
+		return surplus >= 0
+	})
+	return withdrawn
+}
+
+// describe returns the actual state for a Sync.
+func (w *work) describe() []*nodev1.ActualAttempt {
+	var all []*nodev1.ActualAttempt
+	for _, at := range w.attempts {
+		if at.Reaped {
 			continue
 		}
-		attempt := &nodev1.ActualAttempt{JobId: order.GetJob().GetId(), Fence: order.GetFence(), State: order.GetWant(), Address: taskAddress}
-		for _, step := range order.GetSteps() {
-			attempt.Steps = append(attempt.Steps, &nodev1.ActualStep{StepId: step.GetStep().GetId(), State: step.GetWant()})
+		actual := &nodev1.ActualAttempt{JobId: at.Job, Fence: at.Fence, State: workState(at.Started), Address: w.taskAddress}
+		for _, step := range at.Steps {
+			if step.Phase != node.PhaseEnded {
+				actual.Steps = append(actual.Steps, &nodev1.ActualStep{StepId: step.ID, State: workState(step.Phase == node.PhaseRunning)})
+			}
 		}
-		w.selfFences = w.selfFences || order.GetStopsItself()
-		w.actual = append(w.actual, attempt)
-		if order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING {
-			w.running = append(w.running, attemptID{attempt.JobId, attempt.Fence.GetAttempt()})
-		}
+		all = append(all, actual)
 	}
-	return w
+	return all
 }
 
-// countEnded counts the running attempts that do not run in next.
-func (w work) countEnded(next work) int {
-	ended := 0
-	for _, id := range w.running {
-		if !slices.Contains(next.running, id) {
-			ended++
+func workState(isStarted bool) nodev1.WorkState {
+	if isStarted {
+		return nodev1.WorkState_WORK_STATE_RUNNING
+	}
+	return nodev1.WorkState_WORK_STATE_PREPARED
+}
+
+// selfFences reports whether an attempt on the node ends at the fencing deadline.
+func (w *work) selfFences() bool {
+	return slices.ContainsFunc(w.attempts, func(at *attempt) bool { return at.selfFences && !at.Reaped })
+}
+
+func (w *work) countRunning() int {
+	running := 0
+	for _, at := range w.attempts {
+		if at.isRunning() {
+			running++
 		}
 	}
-	return ended
+	return running
+}
+
+func (w *work) newestRunning() AttemptStatus {
+	for _, at := range slices.Backward(w.attempts) {
+		if at.isRunning() {
+			runsTasks := func(step node.LocalStep) bool { return step.ID != environ.BatchStep && step.Phase == node.PhaseRunning }
+			return AttemptStatus{Number: at.Fence.GetAttempt(), RunsTasks: slices.ContainsFunc(at.Steps, runsTasks), LastStart: at.lastStart}
+		}
+	}
+	return AttemptStatus{}
+}
+
+func (at *attempt) isRunning() bool { return at.Started && !at.Reaped }
+
+func (at *attempt) addStep(order *nodev1.DesiredStep) {
+	id := order.GetStep().GetId()
+	at.Steps = append(at.Steps, node.LocalStep{ID: id, Phase: node.PhasePrepared})
+	at.tasks[id] = &tasks{ranks: order.GetRanks()}
+}
+
+// step returns a step that the attempt has.
+func (at *attempt) step(id uint32) *node.LocalStep {
+	return &at.Steps[slices.IndexFunc(at.Steps, func(step node.LocalStep) bool { return step.ID == id })]
 }

@@ -13,8 +13,10 @@ import (
 )
 
 const (
-	// agentsPerProcess keeps garbage collections short, which hold up all agents of a process, and bounds its open files.
-	agentsPerProcess = 1000
+	// agentsPerProcess keeps a process below 20,000 open files: an agent has a port, and connections to controllers, peers and srun.
+	agentsPerProcess = 500
+	// lightAgentsPerProcess keeps garbage collections short, which hold up all agents of a process.
+	lightAgentsPerProcess = 1000
 	// joinsAtOnce bounds the agents that have begun to join and have no lease yet.
 	joinsAtOnce = 128
 	// censusInterval is the pause between two looks at the agents, and agentsPatience how long the last agent is waited for.
@@ -60,9 +62,13 @@ func (f *fleet) start(ctx context.Context, r *run) error {
 			config.Controllers = append(config.Controllers, p.Address)
 		}
 	}
+	perProcess := agentsPerProcess
+	if f.isLight {
+		perProcess = lightAgentsPerProcess
+	}
 	for config.Last < f.agents {
 		config.First = config.Last + 1
-		config.Last = min(config.Last+agentsPerProcess, f.agents)
+		config.Last = min(config.Last+perProcess, f.agents)
 		config.JoinsAtOnce = max(1, joinsAtOnce*(config.Last-config.First+1)/f.agents)
 		if err := f.startHost(config); err != nil {
 			return fmt.Errorf("start a process for simulated agents: %w", err)

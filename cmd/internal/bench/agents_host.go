@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
@@ -33,6 +34,8 @@ const (
 	simulatedFeature = "simulated"
 	// nodesPerBlock and nodesPerSwitch shape the network of nodes with GPUs.
 	nodesPerBlock, nodesPerSwitch = 32, 256
+	// agentHeaderTimeout and agentIdleTimeout are those of muster-agent's port.
+	agentHeaderTimeout, agentIdleTimeout = 10 * time.Second, 2 * time.Minute
 )
 
 // hostConfig is the first message to a process that hosts agents.
@@ -43,7 +46,7 @@ type hostConfig struct {
 	// The agents are named vFirst to vLast.
 	First, Last int
 	JoinsAtOnce int
-	// IsLight gives each agent one connection, to the only address in Controllers, and no poll for certificates.
+	// IsLight gives each agent one connection, to the only address in Controllers, no port of its own and no poll for certificates.
 	IsLight bool
 	// GPUs of each node. Nodes with GPUs are also in blocks and at switches.
 	GPUs int
@@ -52,6 +55,8 @@ type hostConfig struct {
 // censusRequest is each further message. It is answered with a census.
 type censusRequest struct {
 	RenewedSince time.Time
+	// Attempt is the number of the attempts that InAttempt, WithTasks and LastStart are about.
+	Attempt uint32
 	// Reset begins a new period of measurement after this census.
 	Reset bool
 }
@@ -61,6 +66,9 @@ type census struct {
 	simulated.Counters
 	Leased, WithStandby, Running, Renewed int
 	LeastLease                            time.Duration
+	// InAttempt counts the agents that run the attempt, and WithTasks those that run a step of srun in it.
+	InAttempt, WithTasks int
+	LastStart            time.Time
 }
 
 func newCensus() census { return census{LeastLease: math.MaxInt64} }
@@ -77,6 +85,11 @@ func (c *census) add(other census) {
 	c.Running += other.Running
 	c.Renewed += other.Renewed
 	c.LeastLease = min(c.LeastLease, other.LeastLease)
+	c.InAttempt += other.InAttempt
+	c.WithTasks += other.WithTasks
+	if other.LastStart.After(c.LastStart) {
+		c.LastStart = other.LastStart
+	}
 }
 
 // agentHost runs simulated agents in this process.
@@ -84,8 +97,8 @@ type agentHost struct {
 	hostConfig
 	ca    *pki.CA
 	group *errgroup.Group
-	// port is the address of all the agents.
-	port net.Listener
+	// sharedPort is the address of all light agents.
+	sharedPort net.Listener
 
 	mu     sync.Mutex
 	leased []*simulated.Agent
@@ -102,7 +115,7 @@ func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
 	if h.ca, err = pki.LoadCA(h.CADir); err != nil {
 		return err
 	}
-	if h.port, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	if h.sharedPort, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		return fmt.Errorf("open a port for the simulated agents: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -120,15 +133,15 @@ func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	err = h.answerRequests(ctx, requests, json.NewEncoder(out))
 	cancel()
-	h.port.Close()
+	h.sharedPort.Close()
 	_ = h.group.Wait() // answerRequests has returned the first failure
 	return err
 }
 
-// closeConnections turns away the controllers' calls for logs and GPU samples, which simulated agents do not have.
+// closeConnections turns away the controllers' calls for logs and GPU samples, which light agents do not have.
 func (h *agentHost) closeConnections() error {
 	for {
-		connection, err := h.port.Accept()
+		connection, err := h.sharedPort.Accept()
 		if err != nil {
 			return err
 		}
@@ -153,17 +166,28 @@ func (h *agentHost) answerRequests(ctx context.Context, requests *json.Decoder, 
 	}
 }
 
-// startAgent returns when the agent has a lease. Its connections and its poll for certificates are those of muster-agent.
+// startAgent returns when the agent has a lease. Its port, its connections and its poll for certificates are those of muster-agent.
 func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	name := simulatedName(number)
 	identity, err := h.issueIdentity(name)
 	if err != nil {
 		return err
 	}
+	port := h.sharedPort
+	if !h.IsLight {
+		if port, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+			return fmt.Errorf("open a port for agent %s: %w", name, err)
+		}
+		context.AfterFunc(ctx, func() { port.Close() })
+	}
+	spec := h.nodeSpec(number, port.Addr().String())
 	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
-	agent, err := simulated.New(simulated.Config{Dir: identity.Dir(), Client: calls, Spec: h.nodeSpec(number), KeepsAddresses: h.IsLight})
+	agent, err := simulated.New(simulated.Config{Dir: identity.Dir(), Client: calls, Spec: spec, KeepsAddresses: h.IsLight})
 	if err != nil {
 		return err
+	}
+	if !h.IsLight {
+		h.group.Go(func() error { return fmt.Errorf("port of agent %s: %w", name, serveAgent(agent, identity, port)) })
 	}
 	h.group.Go(func() error {
 		defer calls.Close()
@@ -188,13 +212,23 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	return nil
 }
 
+// serveAgent serves the agent's API with its own certificate until port is closed.
+func serveAgent(agent *simulated.Agent, identity *pki.Live, port net.Listener) error {
+	server := &http.Server{
+		Handler: agent.Handler(identity.Roots), TLSConfig: identity.ServerTLS(),
+		ReadHeaderTimeout: agentHeaderTimeout, IdleTimeout: agentIdleTimeout, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
+	}
+	defer server.Close()
+	return server.ServeTLS(port, "", "")
+}
+
 func simulatedName(number int) string { return fmt.Sprintf("v%d", number) }
 
-func (h *agentHost) nodeSpec(number int) *apiv1.NodeSpec {
+func (h *agentHost) nodeSpec(number int, address string) *apiv1.NodeSpec {
 	spec := &apiv1.NodeSpec{
 		Name: simulatedName(number), Declared: true, Features: []string{simulatedFeature},
 		Cpus: simulatedCPUs, Sockets: 1, CoresPerSocket: simulatedCPUs, ThreadsPerCore: 1, MemoryMb: 512 << 10,
-		TaskAddress: "127.0.0.1", AgentAddress: h.port.Addr().String(), AgentVersion: "virtual",
+		TaskAddress: "127.0.0.1", AgentAddress: address, AgentVersion: "virtual",
 	}
 	for index := range uint32(h.GPUs) {
 		spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: index, Type: "h100"})
@@ -236,6 +270,12 @@ func (h *agentHost) takeCensus(request censusRequest) census {
 		}
 		if status.RenewedAt.After(request.RenewedSince) {
 			one.Renewed = 1
+		}
+		if newest := status.Newest; newest.Number != 0 && newest.Number == request.Attempt {
+			one.InAttempt, one.LastStart = 1, newest.LastStart
+			if newest.RunsTasks {
+				one.WithTasks = 1
+			}
 		}
 		total.add(one)
 		if request.Reset {
