@@ -35,7 +35,8 @@ These take minutes and run only when named:
                memory and restart time compared with a tenth of the jobs, and the rate at which jobs are archived
   steady       full load for --minutes; counts leader elections
   wide         one task on each of --nodes declared nodes (100 per process), started by srun and by a batch script on
-               --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component
+               --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component.
+               With --simulated: srun on --nodes simulated agents, and the restart of a --requeue job after a node fails
   plan         scheduler CPU time with 10,000 nodes of 8 GPUs and 10,000 pending jobs: a plain pass, a pass with 100
                backfill reservations, a pass after a job ends, and a pass over 1,000,000 jobs
   agents       --agents simulated agents, each with its own certificate, TLS connections and a job with --requeue: CPU per
@@ -98,11 +99,12 @@ func (a *app) benchCommand() *cobra.Command {
 	c.Flags().IntVar(&o.Jobs, "jobs", 1_000_000, "number of job `records` (backup, queue)")
 	c.Flags().IntVar(&o.Archived, "archived", 5_000_000, "number of finished `jobs`, about 1.5 KB of disk each (history)")
 	c.Flags().IntVar(&o.Minutes, "minutes", 10, "duration in `minutes` (steady)")
-	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared `nodes` (wide)")
+	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared or simulated `nodes` (wide)")
 	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "number of `nodes` for the batch script (wide)")
+	c.Flags().BoolVar(&o.Simulated, "simulated", false, "launch on simulated agents, and restart a job on them (wide)")
 	c.Flags().IntVar(&o.Agents, "agents", 10_000, "number of virtual `agents` (agents, console)")
 	c.Flags().BoolVar(&o.Idle, "idle", false, "run no jobs on the simulated nodes (agents)")
-	c.Flags().IntVar(&o.Stretch, "stretch", 1, "`factor` for the lease and fence window, for a machine with too few cores (agents)")
+	c.Flags().IntVar(&o.Stretch, "stretch", 1, "`factor` for the lease and fence window, for a machine with too few cores (agents, wide --simulated)")
 	c.Flags().IntVar(&o.Ranks, "ranks", 64, "number of `tasks` (output)")
 	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of each task's output (output) or of the large image (container), where M means MiB")
 	c.Flags().StringVar(&o.Screenshots, "screenshots", "", "existing `directory` for a PNG of each page (console)")

@@ -39,11 +39,13 @@ type Options struct {
 	Nodes int
 	// BatchNodes is over how many the script of "wide" calls srun; default 500, at most Nodes.
 	BatchNodes int
+	// Simulated makes the nodes of "wide" simulated agents.
+	Simulated bool
 	// Agents is how many virtual agents "agents" runs; default 10,000.
 	Agents int
 	// Idle leaves the nodes of "agents" without jobs.
 	Idle bool
-	// Stretch multiplies the lease and the timeouts of "agents", which divides the rate of Syncs; default 1.
+	// Stretch multiplies the lease and the timeouts of simulated agents, which divides the rate of Syncs; default 1.
 	Stretch int
 	// Ranks is how many tasks write in "output"; default 64.
 	Ranks int

@@ -24,6 +24,9 @@ const nodesPerProcess = 100
 // wideCluster has the declared nodes. Its controllers have the calmer timeouts, because a thousand nodes and their tasks share the
 // machine with them.
 func wideCluster(o Options) dev.Options {
+	if o.Simulated {
+		return agentsCluster(o)
+	}
 	return dev.Options{Nodes: o.Nodes, AgentsPerProcess: nodesPerProcess, CPUs: 8, Timing: "production"}
 }
 
@@ -34,6 +37,9 @@ func wide(ctx context.Context, r *run) error {
 		return err
 	}
 	defer api.Close()
+	if r.Simulated {
+		return r.wideSimulated(ctx, api)
+	}
 	var runs []wideRun
 	for i := range r.Repeat {
 		w, err := r.wideSrun(ctx, api, fmt.Sprintf("wide-%d", i))
@@ -71,7 +77,7 @@ type wideRun struct {
 }
 
 // wideSrun runs one task on each node and checks that all exit codes were collected.
-func (r *run) wideSrun(ctx context.Context, api *client.Client, name string) (w wideRun, err error) {
+func (r *run) wideSrun(ctx context.Context, api *client.Client, name string, options ...string) (w wideRun, err error) {
 	path, err := r.find("srun")
 	if err != nil {
 		return w, err
@@ -82,7 +88,8 @@ func (r *run) wideSrun(ctx context.Context, api *client.Client, name string) (w 
 	}
 	nodes := strconv.Itoa(r.Nodes)
 	forgetPeak()
-	cmd := exec.CommandContext(ctx, path, "-J", name, "-N", nodes, "-n", nodes, "true")
+	options = append(options, "-J", name, "-N", nodes, "-n", nodes)
+	cmd := exec.CommandContext(ctx, path, append(options, "true")...)
 	var text strings.Builder
 	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, &text, &text
 	begin := time.Now()

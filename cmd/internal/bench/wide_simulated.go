@@ -1,0 +1,212 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// spareNodes is how many simulated nodes the jobs leave free. One takes the place of the node that fails.
+const spareNodes = 1
+
+// simulatedWide is the benchmark "wide" on simulated agents.
+type simulatedWide struct {
+	*run
+	api   *client.Client
+	fleet *fleet
+	// figures are in the order of their first value.
+	figures []*Figure
+}
+
+// wideSimulated measures a real srun on simulated nodes, and the restart of a job on them.
+func (r *run) wideSimulated(ctx context.Context, api *client.Client) error {
+	f := &fleet{agents: r.Nodes + spareNodes, say: r.say, saidAt: time.Now()}
+	defer f.stop()
+	if err := f.start(ctx, r); err != nil {
+		return err
+	}
+	if err := f.awaitAll(ctx, censusRequest{}, "have a lease", func(c census) int { return c.Leased }); err != nil {
+		return err
+	}
+	// The handshakes of the standby connections would count as work of the launch.
+	if err := f.awaitAll(ctx, censusRequest{}, "have a standby connection", func(c census) int { return c.WithStandby }); err != nil {
+		return err
+	}
+	r.say("%d simulated agents are connected", f.agents)
+	w := &simulatedWide{run: r, api: api, fleet: f}
+	for i := range r.Repeat {
+		if err := w.measureSrun(ctx, fmt.Sprintf("wide-%d", i)); err != nil {
+			return err
+		}
+		if err := w.measureRestart(ctx, fmt.Sprintf("restart-%d", i)); err != nil {
+			return err
+		}
+	}
+	for _, figure := range w.figures {
+		r.tell(figure.Name, figure.Unit, figure.Values...)
+	}
+	cluster, err := r.usages(ctx)
+	r.tell("memory_of_controllers", "MB", peak(cluster, isController))
+	return err
+}
+
+// record adds the value of one run to a figure.
+func (w *simulatedWide) record(name, unit string, value float64) {
+	for _, figure := range w.figures {
+		if figure.Name == name {
+			figure.Values = append(figure.Values, value)
+			return
+		}
+	}
+	w.figures = append(w.figures, &Figure{Name: name, Unit: unit, Values: []float64{value}})
+}
+
+// recordCPU records the CPU time of the controllers and of the simulation during action.
+func (w *simulatedWide) recordCPU(ctx context.Context, name string, action func() error) error {
+	before, err := w.sampleLoad(ctx, w.fleet)
+	if err != nil {
+		return err
+	}
+	if err := action(); err != nil {
+		return err
+	}
+	after, err := w.sampleLoad(ctx, w.fleet)
+	if err != nil {
+		return err
+	}
+	controllers, _ := spent(before.cluster, after.cluster, isController)
+	w.record(name+"_cpu_controllers", "CPU s", controllers)
+	w.record(name+"_cpu_simulation", "CPU s", after.agents.cpu-before.agents.cpu)
+	w.record(name+"_log_entries", "", float64(after.index-before.index))
+	w.say("%s on %d nodes: %.1f s, %.1f CPU s of the controllers, %d of %d Syncs failed, %d leases expired", name, w.Nodes,
+		after.at.Sub(before.at).Seconds(), controllers, after.census.FailedSyncs, after.census.Syncs, after.census.ExpiredLeases)
+	return nil
+}
+
+// measureSrun runs `true` on all nodes. The CPU time counts until every node has confirmed cleanup.
+func (w *simulatedWide) measureSrun(ctx context.Context, name string) error {
+	return w.recordCPU(ctx, "srun", func() error {
+		launch, err := w.wideSrun(ctx, w.api, name, "--constraint", simulatedFeature)
+		if err != nil {
+			return err
+		}
+		w.record("srun_last_exec", "s", launch.lastExec)
+		w.record("srun_exit", "s", launch.exit)
+		w.record("srun_cpu_srun", "CPU s", launch.srun)
+		w.record("memory_of_srun", "MB", launch.srunMB)
+		return w.awaitCleanup(ctx, name)
+	})
+}
+
+// measureRestart takes a node from a job with --requeue that runs a step on all its nodes.
+func (w *simulatedWide) measureRestart(ctx context.Context, name string) error {
+	_, out, err := w.command(ctx, "sbatch", "--parsable", "--requeue", "-J", name, "-N", strconv.Itoa(w.Nodes), "--constraint", simulatedFeature,
+		"--wrap", "srun sleep infinity")
+	if err != nil {
+		return err
+	}
+	job := strings.TrimSpace(out)
+	if _, err := w.awaitAttempt(ctx, 1); err != nil {
+		return err
+	}
+	// A simulated node runs no script, so this program calls the script's srun.
+	stopSrun, err := w.startStep(ctx, job)
+	if err != nil {
+		return err
+	}
+	defer stopSrun()
+	failed, err := w.lastNodeOf(ctx, job)
+	if err != nil {
+		return err
+	}
+	err = w.recordCPU(ctx, "restart", func() error {
+		begin := time.Now()
+		if _, _, err := w.command(ctx, "scontrol", "update", "nodename="+failed, "state=down", "reason=benchmark"); err != nil {
+			return err
+		}
+		lastStart, err := w.awaitAttempt(ctx, 2)
+		w.record("restart_all_nodes_run", "s", lastStart.Sub(begin).Seconds())
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if _, _, err := w.command(ctx, "scancel", job); err != nil {
+		return err
+	}
+	if _, _, err := w.command(ctx, "scontrol", "update", "nodename="+failed, "state=resume"); err != nil {
+		return err
+	}
+	return w.awaitCleanup(ctx, name)
+}
+
+func (w *simulatedWide) lastNodeOf(ctx context.Context, job string) (string, error) {
+	_, list, err := w.command(ctx, "squeue", "--noheader", "--format=%N", "--jobs", job)
+	if err != nil {
+		return "", err
+	}
+	names, err := notation.Expand(strings.TrimSpace(list))
+	if err != nil || len(names) == 0 {
+		return "", fmt.Errorf("squeue prints %q as the nodes of job %s", list, job)
+	}
+	return names[len(names)-1], nil
+}
+
+// awaitAttempt returns when the last node started the attempt with this number.
+func (w *simulatedWide) awaitAttempt(ctx context.Context, number uint32) (lastStart time.Time, err error) {
+	what := fmt.Sprintf("run attempt %d or are spare", number)
+	err = w.fleet.awaitAll(ctx, censusRequest{Attempt: number}, what, func(c census) int {
+		lastStart = c.LastStart
+		return c.InAttempt + spareNodes
+	})
+	return lastStart, err
+}
+
+// startStep starts an srun in the first attempt of a job, and returns when its tasks run on all nodes.
+func (w *simulatedWide) startStep(ctx context.Context, job string) (stop func(), err error) {
+	path, err := w.find("srun")
+	if err != nil {
+		return nil, err
+	}
+	srun := exec.CommandContext(ctx, path, "--jobid", job, "-N", strconv.Itoa(w.Nodes), "sleep", "infinity")
+	srun.Dir, srun.Env = w.dir, w.env
+	if err := srun.Start(); err != nil {
+		return nil, err
+	}
+	stop = func() {
+		_ = srun.Process.Kill() // It has usually ended with its step.
+		_ = srun.Wait()
+	}
+	err = w.fleet.awaitAll(ctx, censusRequest{Attempt: 1}, "run a task or are spare", func(c census) int { return c.WithTasks + spareNodes })
+	if err != nil {
+		stop()
+		return nil, err
+	}
+	return stop, nil
+}
+
+// awaitCleanup waits until the job with this name has its final state, which follows the cleanup on its last node.
+func (w *simulatedWide) awaitCleanup(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, agentsPatience)
+	defer cancel()
+	for {
+		answer, err := w.api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Names: []string{name}}, Brief: true})
+		if err != nil {
+			return fmt.Errorf("wait for the end of job %s: %w", name, err)
+		}
+		if len(answer.Jobs) == 0 || state.Ended(answer.Jobs[0].Status.State) {
+			return nil
+		}
+		if err := rest(ctx, censusInterval); err != nil {
+			return fmt.Errorf("wait for the end of job %s: %w", name, err)
+		}
+	}
+}
