@@ -79,8 +79,8 @@ func Run(ctx context.Context, options Options) (report *Report, err error) {
 			progress := func(step string) {
 				options.Progress(fmt.Sprintf("round %d of %d, %s: %s", round, options.Rounds, contender.name(), step))
 			}
-			err := measureRound(ctx, contender, filepath.Join(dir, "cluster"), roundRows, results[i], progress)
-			if err != nil {
+			clusterDir := filepath.Join(dir, fmt.Sprintf("%d.%d", round, i))
+			if err := measureRound(ctx, contender, clusterDir, roundRows, results[i], progress); err != nil {
 				return nil, fmt.Errorf("%s: %w", contender.name(), err)
 			}
 		}
@@ -88,12 +88,12 @@ func Run(ctx context.Context, options Options) (report *Report, err error) {
 	return newReport(options, slurm.version, rows, results[0], results[1], results[2]), nil
 }
 
-// measureRound starts a fresh cluster in dir, measures the rows on it, and removes it.
+// measureRound starts a fresh cluster in dir, measures the rows on it, and stops it. Its files stay until the end of the run:
+// ext4 without a journal creates files slowly for minutes after many were deleted, which the next contender would pay for.
 func measureRound(ctx context.Context, contender contender, dir string, rows []row, results samples, progress func(string)) (err error) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	progress("starting the cluster")
 	cluster, err := contender.start(ctx, dir)
 	if err != nil {
