@@ -216,6 +216,20 @@ func ReadStarted(dir string) (Started, error) {
 	return s, nil
 }
 
+// createStarted creates the file "started" exclusively. Where it can, it makes it a link to the empty lock file, because allocating
+// an inode is the slowest part of a start.
+func createStarted(dir string) (*os.File, error) {
+	path := filepath.Join(dir, StartedFile)
+	if os.Link(filepath.Join(dir, LockFile), path) != nil {
+		return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(path))
+	}
+	return f, nil
+}
+
 // MarkStarted records durably that tasks are about to be executed. ErrStarted if that was recorded before. After any
 // other error the caller must not execute; it may try again (and gets ErrStarted if the record could not be removed).
 func MarkStarted(dir string) (Started, error) {
@@ -225,7 +239,7 @@ func MarkStarted(dir string) (Started, error) {
 	}
 	s := Started{BootID: id, BootNS: BootNow(), Time: time.Now()}
 	path := filepath.Join(dir, StartedFile)
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := createStarted(dir)
 	if errors.Is(err, fs.ErrExist) {
 		return Started{}, ErrStarted
 	}

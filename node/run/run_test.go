@@ -76,6 +76,28 @@ func TestStartedWithoutPlanIsConcludedOnlyWhenLeftoversCanBeFound(t *testing.T) 
 	}
 }
 
+func TestTheStartIsRecordedOnceAndLeavesTheLockHeld(t *testing.T) {
+	dir := t.TempDir()
+	lock, err := run.Lock(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	first, err := run.MarkStarted(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := run.MarkStarted(dir); !errors.Is(err, run.ErrStarted) {
+		t.Errorf("second start: %v", err)
+	}
+	if got, err := run.ReadStarted(dir); err != nil || got.BootID != first.BootID || got.BootNS != first.BootNS {
+		t.Errorf("read %v, want %v; error %v", got, first, err)
+	}
+	if alive, err := run.Alive(dir); err != nil || !alive {
+		t.Errorf("the lock is not held; error %v", err)
+	}
+}
+
 func TestResultReplacesAnOlderOneWhole(t *testing.T) {
 	dir := t.TempDir()
 	for _, want := range []*supervisorv1.StepState{
