@@ -42,7 +42,10 @@ func parseTable(text string) Table {
 		if len(fields) < 4 || strings.HasPrefix(fields[0], "#") {
 			continue
 		}
-		point, kind, options := filepath.Clean(unescape.Replace(fields[1])), fields[2], strings.Split(fields[3], ",")
+		if strings.Contains(fields[1], `\`) { // the replacer builds its tables on first use, which sbatch would pay for
+			fields[1] = unescape.Replace(fields[1])
+		}
+		point, kind, options := filepath.Clean(fields[1]), fields[2], strings.Split(fields[3], ",")
 		switch {
 		case !filepath.IsAbs(point), isNodeLocal(point), slices.ContainsFunc(options, isOptional):
 		case kind == "autofs":

@@ -4,11 +4,12 @@ import "regexp"
 
 // These warnings are for jobs that may start over after a restart although they have saved.
 
-var (
+// The patterns are compiled on use, which few submissions reach.
+const (
 	// elementField is a field of a filename pattern that differs between the elements of an array.
-	elementField = regexp.MustCompile(`%\d*[ajJ]`)
+	elementField = `%\d*[ajJ]`
 	// argumentUse is a shell's reference to its arguments.
-	argumentUse = regexp.MustCompile(`\$\{?[@*1-9]`)
+	argumentUse = `\$\{?[@*1-9]`
 )
 
 func warnOfSharedCheckpointDirectory(j *job) error {
@@ -17,7 +18,7 @@ func warnOfSharedCheckpointDirectory(j *job) error {
 		return nil
 	}
 	for _, directory := range j.GetCheckpoint().GetDirectories() {
-		if !elementField.MatchString(directory) {
+		if !regexp.MustCompile(elementField).MatchString(directory) {
 			j.warn("the array's elements share --checkpoint-dir=%s, and one that cannot tell its own checkpoints starts over; put %%a in the path", directory)
 			break
 		}
@@ -27,7 +28,7 @@ func warnOfSharedCheckpointDirectory(j *job) error {
 
 func warnOfUnusedResumeArguments(j *job) error {
 	hasArguments := len(j.GetCheckpoint().GetResumeArgs()) > 0
-	if hasArguments && j.options.Has("wrap") && !argumentUse.MatchString(j.options.Text("wrap")) {
+	if hasArguments && j.options.Has("wrap") && !regexp.MustCompile(argumentUse).MatchString(j.options.Text("wrap")) {
 		j.warn(`--resume-args does not reach the command of --wrap, so a restart begins anew; add "$@" to the command`)
 	}
 	return nil
