@@ -271,9 +271,7 @@ func TestSupervisorThatCannotReadItsPlanIsSeen(t *testing.T) {
 	if err != nil || state.GetPhase() != supervisorv1.Phase_PHASE_FAILED {
 		t.Errorf("state %v, error %v", state, err)
 	}
-	if log := s.file(run.LogFile); !strings.Contains(log, "task 0 has no program") {
-		t.Errorf("log %s", log)
-	}
+	eventually(t, "the log has the cause", func() bool { return strings.Contains(s.file(run.LogFile), "task 0 has no program") })
 }
 
 func TestUndismissedSupervisorLeavesByItself(t *testing.T) {
