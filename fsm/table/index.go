@@ -2,19 +2,17 @@ package table
 
 import (
 	"iter"
-
-	"github.com/google/btree"
 )
 
 // Index is an ordered set of keys derived from tables: it has no part in the digest. The rules of Table about
 // goroutines hold for it too.
 type Index[K any] struct {
-	tree *btree.BTreeG[K]
+	tree tree[K]
 }
 
 // NewIndex returns an empty index ordered by less.
 func NewIndex[K any](less func(a, b K) bool) *Index[K] {
-	return &Index[K]{tree: btree.NewG(degree, btree.LessFunc[K](less))}
+	return &Index[K]{tree: newTree(less)}
 }
 
 // Put adds a key, replacing an equal one.
@@ -33,14 +31,14 @@ func (x *Index[K]) Len() int { return x.tree.Len() }
 func (x *Index[K]) First() (K, bool) { return x.tree.Min() }
 
 // Clone returns a copy that never changes, in constant time.
-func (x *Index[K]) Clone() *Index[K] { return &Index[K]{tree: x.tree.Clone()} }
+func (x *Index[K]) Clone() *Index[K] { return &Index[K]{tree: x.tree.clone()} }
 
 // From yields the keys not below from, ascending.
 func (x *Index[K]) From(from K) iter.Seq[K] {
-	return func(yield func(K) bool) { x.tree.AscendGreaterOrEqual(from, btree.ItemIteratorG[K](yield)) }
+	return func(yield func(K) bool) { x.tree.ascendFrom(from, yield) }
 }
 
 // All yields every key, ascending.
 func (x *Index[K]) All() iter.Seq[K] {
-	return func(yield func(K) bool) { x.tree.Ascend(btree.ItemIteratorG[K](yield)) }
+	return func(yield func(K) bool) { x.tree.ascend(yield) }
 }

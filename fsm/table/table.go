@@ -2,8 +2,6 @@ package table
 
 import (
 	"iter"
-
-	"github.com/google/btree"
 )
 
 // degree is the branching of the trees: the measured compromise between the size of the nodes copied after a clone and
@@ -25,7 +23,7 @@ type entry[K, V any] struct {
 
 // Table maps keys to immutable records in key order. The zero value is not usable: see New.
 type Table[K, V any] struct {
-	tree  *btree.BTreeG[entry[K, V]]
+	tree  tree[entry[K, V]]
 	hash  func(V) uint64
 	sum   uint64
 	fresh []*row[V] // rows put since the last Seal
@@ -35,7 +33,7 @@ type Table[K, V any] struct {
 // differ between tables that are summed together.
 func New[K, V any](less func(a, b K) bool, hash func(V) uint64) *Table[K, V] {
 	return &Table[K, V]{
-		tree: btree.NewG(degree, func(a, b entry[K, V]) bool { return less(a.key, b.key) }),
+		tree: newTree(func(a, b entry[K, V]) bool { return less(a.key, b.key) }),
 		hash: hash,
 	}
 }
@@ -85,7 +83,7 @@ func (t *Table[K, V]) Seal() {
 func (t *Table[K, V]) Reseal() {
 	t.Seal()
 	t.sum = 0
-	t.tree.Ascend(func(e entry[K, V]) bool {
+	t.tree.ascend(func(e entry[K, V]) bool {
 		e.row.hash = t.hash(e.row.value)
 		t.sum += e.row.hash
 		return true
@@ -98,7 +96,7 @@ func (t *Table[K, V]) Digest() uint64 { return t.sum }
 // Rehash computes the digest from the records alone with the given hash, to check Digest.
 func (t *Table[K, V]) Rehash(hash func(V) uint64) uint64 {
 	var sum uint64
-	t.tree.Ascend(func(e entry[K, V]) bool {
+	t.tree.ascend(func(e entry[K, V]) bool {
 		sum += hash(e.row.value)
 		return true
 	})
@@ -108,7 +106,7 @@ func (t *Table[K, V]) Rehash(hash func(V) uint64) uint64 {
 // Clone seals the table and returns a copy that never changes. It takes constant time after the sealing.
 func (t *Table[K, V]) Clone() *Table[K, V] {
 	t.Seal()
-	return &Table[K, V]{tree: t.tree.Clone(), hash: t.hash, sum: t.sum}
+	return &Table[K, V]{tree: t.tree.clone(), hash: t.hash, sum: t.sum}
 }
 
 // Get returns the record under a key.
@@ -137,14 +135,14 @@ func (t *Table[K, V]) First() (K, V, bool) {
 // From yields the records with keys not below from, ascending.
 func (t *Table[K, V]) From(from K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		t.tree.AscendGreaterOrEqual(entry[K, V]{key: from}, func(e entry[K, V]) bool { return yield(e.key, e.row.value) })
+		t.tree.ascendFrom(entry[K, V]{key: from}, func(e entry[K, V]) bool { return yield(e.key, e.row.value) })
 	}
 }
 
 // All yields every record, ascending.
 func (t *Table[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		t.tree.Ascend(func(e entry[K, V]) bool { return yield(e.key, e.row.value) })
+		t.tree.ascend(func(e entry[K, V]) bool { return yield(e.key, e.row.value) })
 	}
 }
 
@@ -155,7 +153,7 @@ func (t *Table[K, V]) Before(at K) (K, V, bool) {
 		value V
 		found bool
 	)
-	t.tree.DescendLessOrEqual(entry[K, V]{key: at}, func(e entry[K, V]) bool {
+	t.tree.descendFrom(entry[K, V]{key: at}, func(e entry[K, V]) bool {
 		key, value, found = e.key, e.row.value, true
 		return false
 	})
