@@ -190,7 +190,7 @@ func (w Writer) ranAt(t time.Time, slack time.Duration) bool {
 // mayHaveRunCutOff reports whether the job may have saved at that time on a node that it had lost. Such a node makes no last scan.
 func (w Writer) mayHaveRunCutOff(t time.Time) bool {
 	return slices.ContainsFunc(w.Attempts, func(a *apiv1.Attempt) bool {
-		lostNode := a.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_HARDWARE
+		lostNode := a.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_HARDWARE || a.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
 		return lostNode && startedBy(a, t) && !t.After(a.GetEndTime().AsTime().Add(cutOffSave))
 	})
 }

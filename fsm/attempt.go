@@ -21,6 +21,8 @@ const (
 	classPreemption = apiv1.FailureClass_FAILURE_CLASS_PREEMPTION
 	classRequeued   = apiv1.FailureClass_FAILURE_CLASS_REQUEUED
 	classHang       = apiv1.FailureClass_FAILURE_CLASS_HANG
+	// classControlPlane has the consequences of classHardware for the job, and none for its budgets or the node.
+	classControlPlane = apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
 	// nodeLaunchFailures is the number of consecutive launch failures of its own after which a node is drained.
 	nodeLaunchFailures = 3
 )
@@ -186,7 +188,7 @@ type exit struct{ code, signal uint32 }
 // again is the requeue rule: whether a job is queued again after an attempt that ended like this.
 func again(spec *apiv1.JobSpec, e ending) bool {
 	switch e.class {
-	case classHardware, classPreemption:
+	case classHardware, classControlPlane, classPreemption:
 		return spec.Requeue && !e.survived && !e.cancelled
 	case classRequeued:
 		return true
@@ -202,7 +204,7 @@ func outcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 	switch e.class {
 	case apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED:
 		return apiv1.JobState_JOB_STATE_COMPLETED, apiv1.WaitReason_WAIT_REASON_UNSPECIFIED
-	case classHardware:
+	case classHardware, classControlPlane:
 		return apiv1.JobState_JOB_STATE_NODE_FAIL, apiv1.WaitReason_WAIT_REASON_NODE_DOWN
 	case classLaunch:
 		return apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_JOB_LAUNCH_FAILURE

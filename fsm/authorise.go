@@ -60,7 +60,7 @@ func (m *Machine) authorise(cmd *logv1.Command) *apiv1.ErrorDetail {
 	case *logv1.Command_Place, *logv1.Command_StartAttempt, *logv1.Command_EndAttempt, *logv1.Command_StartStep,
 		*logv1.Command_EndStep, *logv1.Command_LoseNode, *logv1.Command_AnnounceMember, *logv1.Command_Tick,
 		*logv1.Command_ExplainJobs, *logv1.Command_Prune, *logv1.Command_Bootstrap, *logv1.Command_SuspectNode,
-		*logv1.Command_ReleaseNodes, *logv1.Command_SettleRestore, *logv1.Command_NoticeAttempt:
+		*logv1.Command_ReleaseNodes, *logv1.Command_SettleRestore, *logv1.Command_NoticeAttempt, *logv1.Command_AssignWitnesses:
 		allowed = p.Kind == memberKind
 	case *logv1.Command_UpdateNodes:
 		allowed = IsOperator(&m.s.View, p) || isEvictionNotice(&m.s.View, p, op.UpdateNodes.GetRequest())

@@ -72,6 +72,8 @@ func (m *Machine) dispatch(cmd *logv1.Command) (*logv1.Result, error) {
 		return m.reportHealth(op.ReportHealth), nil
 	case *logv1.Command_SuspectNode:
 		return m.suspectNode(op.SuspectNode), nil
+	case *logv1.Command_AssignWitnesses:
+		return m.assignWitnesses(op.AssignWitnesses), nil
 	case *logv1.Command_CommitCheckpoint:
 		return m.commitCheckpoint(op.CommitCheckpoint), nil
 	case *logv1.Command_UpdateCheckpoint:

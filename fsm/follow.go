@@ -91,7 +91,7 @@ func (m *Machine) reconsider(a *apiv1.Attempt) {
 		return
 	}
 	switch a.Failure {
-	case classLaunch, classRequeued, classPreemption:
+	case classLaunch, classRequeued, classPreemption, classControlPlane:
 		return
 	}
 	f := followUp{again: true, Decision: m.decide(job, a, a.Failure, a.EndSentence, a.EndTime)}

@@ -46,12 +46,12 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	}
 	if refusal := m.gate(cmd, term, needs); refusal != nil {
 		if m.s.Bootstrapped() {
-			m.s.Advance(m.rev, m.proposed(cmd))
+			m.advance(m.proposed(cmd))
 		}
 		return &logv1.Result{Refusal: refusal, Revision: m.rev}, nil
 	}
 	if !begins {
-		m.s.Advance(m.rev, cmd.ProposedAt)
+		m.advance(cmd.ProposedAt)
 	}
 	m.expire()
 	m.expireKeys(keysExpiredPerCommand)

@@ -276,5 +276,8 @@ func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
 	if t.GetCharge() {
 		m.chargeRunning()
 	}
+	if t.GetOutage() {
+		m.recordOutage(m.now())
+	}
 	return &logv1.Result{}
 }

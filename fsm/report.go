@@ -191,7 +191,8 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		a = m.s.Attempt(a.JobId, a.Number)
 	}
 	if e.Deadline {
-		next = m.stoppedItself(a, next, node)
+		m.endIfSelfFencedInOutage(a, next, node, e)
+		next = m.stoppedItself(m.s.Attempt(a.JobId, a.Number), m.s.Step(next.JobId, next.Attempt, next.Id), node)
 	} else if e.StorageFault != nil {
 		m.requeueForStorage(m.s.Attempt(a.JobId, a.Number), node, e.StorageFault)
 		next = m.s.Step(next.JobId, next.Attempt, next.Id)

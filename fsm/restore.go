@@ -139,7 +139,7 @@ func (m *Machine) recordScriptExit(a *apiv1.Attempt, end ending) {
 // attempt may have completed long ago, so the job is held, and no node is blamed.
 func (m *Machine) doubtEnding(a *apiv1.Attempt, e ending) ending {
 	restore := OpenRestore(&m.s.View)
-	outcomeUnknown := e.class == classHardware || e.class == classPreemption
+	outcomeUnknown := e.class == classHardware || e.class == classControlPlane || e.class == classPreemption
 	if restore == nil || a.Fence.Incarnation >= restore.Incarnation || a.StartTime == nil || !outcomeUnknown {
 		return e
 	}

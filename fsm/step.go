@@ -189,7 +189,7 @@ func stepStateFor(class apiv1.FailureClass) apiv1.StepState {
 	switch class {
 	case apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:
 		return apiv1.StepState_STEP_STATE_TIMEOUT
-	case classHardware:
+	case classHardware, classControlPlane:
 		return apiv1.StepState_STEP_STATE_NODE_FAIL
 	case classLaunch:
 		return apiv1.StepState_STEP_STATE_FAILED

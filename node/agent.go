@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/handover"
 	"github.com/muster-hpc/muster/node/internal/imagecache"
@@ -63,6 +64,10 @@ type Config struct {
 	Detour Detour
 	// Peers speaks with other agents; nil means that nobody is asked.
 	Peers witness.Peers
+	// Witnesses calls the node's witnesses; nil means that the node has none and polls its peers.
+	Witnesses Witnesses
+	// Wakeups receives when the controller that let the agent rest has news, or is gone; nil means that the agent never rests.
+	Wakeups <-chan struct{}
 	// Witness is the program that supervisors run when the agent does not move their deadline, and its first arguments; empty means none.
 	Witness []string
 	// KeeperSetup says how a lease keeper is left behind for the time that the agent is away; nil means that none is.
@@ -140,6 +145,10 @@ type Agent struct {
 	hostAccess *hostAccess
 	poller     *peers.Poller
 	prober     *peers.Prober
+	// extender asks the node's witnesses. register has the extensions of other nodes, with extensionFile as its memory.
+	extender      *extension.Extender
+	register      *witness.Register
+	extensionFile *extension.File
 
 	// Launching steps and watching jobs. ledger is nil if the agent does not look at checkpoints.
 	blobs       *blobs.Fetcher
@@ -270,13 +279,19 @@ func (a *Agent) serve(ctx context.Context) error {
 	a.mu.Lock()
 	a.busyNow()
 	a.mu.Unlock()
+	startWindow := a.peerBook.FenceWindow()
+	if a.handover.Inherited() {
+		startWindow = 0 // the deadline may be close
+	}
 	if a.cfg.Peers != nil {
-		startWindow := a.peerBook.FenceWindow()
-		if a.handover.Inherited() {
-			startWindow = 0 // the deadline may be close
-		}
 		a.wg.Go(func() { a.poller.Run(ctx, startWindow) })
 		start(a.prober.Run)
+	}
+	if a.cfg.Witnesses != nil {
+		a.wg.Go(func() {
+			wake.Sleep(ctx, startWindow/3) // An agent that knows nothing of its lease normally gets one in that time.
+			a.extender.Run(ctx)
+		})
 	}
 	if err := a.join(ctx); err != nil {
 		return quiet(ctx, err)
@@ -334,7 +349,7 @@ func (a *Agent) Close() error {
 	if a.journal != nil {
 		errs = append(errs, a.journal.Close())
 	}
-	errs = append(errs, a.handover.Close())
+	errs = append(errs, a.extensionFile.Close(), a.handover.Close())
 	if a.lock != nil {
 		errs = append(errs, flock.Release(a.lock))
 	}

@@ -82,6 +82,9 @@ func (a *Agent) deadlineOver(s *step) {
 			if !a.stopped && !s.phase.over() {
 				a.armDeadline(s, later)
 			}
+			if _, ok := a.lease.ExtendDeadline(later); ok {
+				a.extender.WorkChanged() // The agent asks again from here on.
+			}
 			return
 		}
 	}

@@ -57,6 +57,7 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	c.joins++
 	c.number, c.epoch, c.cluster = res.GetNumber(), res.GetEpoch(), res.GetClusterName()
 	c.settings, c.joinLevel = res.GetSettings(), res.GetFeatureLevel()
+	c.level = c.joinLevel
 	a.observer().SettingsChanged(c.settings)
 	c.holds, c.rejoin, c.withdrawn = nil, false, false
 	if membership.CompareRevisions(res.GetRevision(), c.seen) > 0 {

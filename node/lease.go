@@ -47,6 +47,7 @@ func (a *Agent) applyGrant(controller string, grant *nodev1.Grant) {
 	if !renewal.WasValid {
 		a.work.Notify() // steps may be waiting for a lease
 		a.poller.LeaseRenewed()
+		a.extender.WorkChanged()
 	}
 	if renewal.Regained {
 		a.log.Info("contact with the control plane is regained, the node has a lease again", "controller", controller, "away_for", renewal.Gap)
@@ -78,7 +79,7 @@ func (a *Agent) checkLeaseExpiry() {
 		a.poller.LeaseLost()
 		a.observer().LeaseExpired()
 		a.log.Warn("the lease is lost: no controller renewed it; nothing starts until one does, and self-fencing steps are killed "+
-			"at the deadline unless other nodes have no lease either",
+			"at the deadline unless other nodes extend it",
 			"since_last_grant", (a.boot() - a.lease.RenewedAt()).Round(time.Millisecond),
 			"deadline_in", (a.lease.Deadline() - a.boot()).Round(time.Millisecond),
 			"tried", a.lease.FailedControllers(), "asks_now", a.members.InUse())
@@ -89,7 +90,7 @@ func (a *Agent) checkLeaseExpiry() {
 func (a *Agent) nextPeerPoll() (peers.Poll, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	needed := !a.lease.IsValid() && a.hasSelfFencingSteps()
+	needed := !a.lease.IsValid() && a.hasSelfFencingSteps() && !a.extender.HasWitnesses()
 	return peers.Poll{Peers: a.peerBook.Peers(), FenceWindow: a.peerBook.FenceWindow()}, needed
 }
 

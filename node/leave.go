@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/membership"
@@ -42,7 +43,7 @@ func Leave(dir string) error {
 	}
 	// The cluster goes last: an interrupted call leaves the node in its old cluster.
 	for _, name := range []string{
-		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, runlog.File, gpuwatch.DrainedFile, WitnessFile,
+		"instance", "steps", "attempts", "journal", "ledger", "notices", highestFile, runlog.File, gpuwatch.DrainedFile, WitnessFile, extension.FileName,
 		membership.PositionFile, membership.ClusterFile,
 	} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {

@@ -113,6 +113,7 @@ func (a *Agent) open() error {
 		return err
 	}
 	a.interruptRunLogAfterReboot()
+	a.openWitnesses()
 	if a.journal, err = openJournal(a.reportsDir(), a.log); err != nil {
 		return err
 	}
@@ -149,6 +150,7 @@ func (a *Agent) openContact() error {
 	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, a.log)
 	a.client = contact.New(contact.Config{
 		Direct: cfg.Controllers, Relay: cfg.Detour, HasPeers: a.peerBook.HasPeers, Refusal: cfg.Refusal, Members: a.members, Now: a.boot, Log: a.log,
+		Wakeups: cfg.Wakeups,
 	})
 	a.blobs = &blobs.Fetcher{Cache: &cfg.Blobs.cache, GetBlob: a.client.GetBlob, Refusal: cfg.Refusal, Log: a.log}
 	return nil

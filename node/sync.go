@@ -30,8 +30,8 @@ type control struct {
 	// rejoin is set when the node must join again. joins counts the admissions.
 	rejoin bool
 	joins  int
-	// joinLevel is the feature level at the last admission.
-	joinLevel uint32
+	// joinLevel is the feature level at the last admission, and level the present one.
+	joinLevel, level uint32
 	// withdrawn is set from a reboot order or the node's removal until the next admission.
 	withdrawn bool
 }
@@ -92,12 +92,19 @@ func (a *Agent) newSync(address string) contact.Sync {
 	req.ImageJobs = a.imageJobs()
 	a.health.addTo(req)
 	req.HostAccess = a.hostAccess.version()
+	if a.usesWitnesses() {
+		req.Witnesses = a.extender.Report()
+	}
 	sent := sentSync{address: address, joins: c.joins}
 	if n := len(req.Reports); n > 0 {
 		sent.lastReport = req.Reports[n-1].GetJournalId()
 	}
 	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(sent, res) }
-	return contact.Sync{Request: req, LeaseLeft: a.lease.Remaining(), Apply: apply}
+	next := contact.Sync{Request: req, LeaseLeft: a.lease.Remaining(), Apply: apply}
+	if req.Witnesses != nil && a.extender.HasWitnesses() {
+		next.Pace = contact.PaceFor(c.leaseLength(), a.peerBook.Peers().GetNodes())
+	}
+	return next
 }
 
 // holdTime is how long a controller may hold a Sync. a.mu is held.
@@ -177,6 +184,8 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	if !wasOvertaken(res) {
 		a.followRestore(res.GetRestore(), res.GetPosition())
 		a.health.retest.SetWanted(res.GetTestWanted())
+		c.level = res.GetFeatureLevel()
+		changed = a.applyWitnesses(res)
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended
 			a.health.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
 		}
@@ -190,9 +199,10 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 			c.desiredChanged = nil
 		}
 		a.observer().OrdersChanged(c.desired)
+		a.extender.WorkChanged()
 	}
 	a.work.Notify() // also when unchanged: a report may be due again
-	return !res.GetUnchanged()
+	return changed || !res.GetUnchanged()
 }
 
 // acknowledge settles the journal's lines up to id; false if none waited.

@@ -128,6 +128,9 @@ func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, obs
 	defer calls.Close()
 	peers := client.OpenPeers(direct.NodeTLS)
 	defer peers.Close()
+	witnesses := client.OpenWitnesses(direct.NodeTLS)
+	defer witnesses.Close()
+	cfg.Witnesses, cfg.Wakeups = witnesses, calls.Wakeups()
 	var agent *node.Agent // nobody is called before it runs
 	around := openDetour(direct, func() []*nodev1.Peer { return agent.Ways() })
 	defer around.Turn()
@@ -281,4 +284,5 @@ func (h host) Place(job, attempt uint32) (serve.Place, bool, error) {
 }
 
 var _ serve.Host = host{}
+var _ serve.Witness = hostWithOperators{}
 var _ node.Controllers = controllers{}

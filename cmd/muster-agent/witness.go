@@ -26,9 +26,8 @@ const witnessVerb = "witness"
 
 const witnessUsage = `Usage: muster-agent witness --dir DIR [--for DURATION]
 
-Ask other nodes whether they hold a lease, as the agent does when its own has expired. If so many have none that the
-controllers will not replace any node, print a new lease deadline for this node's jobs (nanoseconds on the boot-time clock)
-and exit 0; otherwise exit 1.
+Ask this node's witnesses, or below feature level 9 its peers, whether they hold a lease. If enough have none, print a new
+fencing deadline for this node's jobs (nanoseconds on the boot-time clock) and exit 0; otherwise exit 1.
 
 Supervisors run this command when their agent stops extending the deadline. The agent's certificate and the addresses of
 other nodes are read from DIR.
@@ -82,6 +81,11 @@ func askAround(ctx context.Context, dir string, limit time.Duration) (time.Durat
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	if len(record.GetWitnesses().GetWitnesses()) > 0 {
+		witnesses := client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, ""))
+		defer witnesses.Close()
+		return node.AskWitnesses(ctx, dir, witnesses)
+	}
 	peers := client.OpenPeers(identity.ClientTLS(pki.RoleNode, ""))
 	defer peers.Close()
 	deadline, ok := witness.GoOn(ctx, peers, record.GetBook(), window, clock)

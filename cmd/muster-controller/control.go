@@ -6,9 +6,10 @@ import (
 )
 
 // newControl makes the leader's hands.
-func newControl(c *controller, peers *server.Peers) *control.Control {
+func newControl(c *controller, peers *server.Peers, witnesses control.Witnesses) *control.Control {
 	return control.New(control.Config{
 		Replica: historyGuardedMember{c.member, c.history}, Archives: true, Peers: peers, Block: c.block, Leaderless: c.member.Leaderless, Observer: c.monitoring.observer, Log: c.log,
+		Witnesses: witnesses,
 	})
 }
 

@@ -109,7 +109,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	c.mayFound.Store(o.bootstrap != nil && c.former.ClusterID == "")
 	c.peers = client.OpenDirect(client.Direct{Controllers: o.join, TLS: identity.ClientTLS(pki.RoleController, ""), Log: log})
 	peers := server.NewPeers(c.peers, member, c.seeds())
-	c.control = newControl(c, peers)
+	c.control = newControl(c, peers, client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, "")))
 	c.server = server.New(server.Config{
 		Replica:       historyGuardedMember{member, c.history},
 		Control:       c.control,
@@ -130,7 +130,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 	raftPeers.server.Store(c.server)
 	c.server.ObserveCalls(monitoring.observer)
 	c.http = server.NewHTTPServer(c.server.HandlerWithMetrics(monitoring.Provider), log)
-	c.http.TLSConfig = server.PaceHandshakes(identity.ServerTLS())
+	c.http.TLSConfig = c.server.AdmitHandshakes(identity.ServerTLS())
 	c.renewer = &renewal.Renewer{Identity: identity, Issuer: c.server, Log: log}
 	c.http.ConnState = c.renewer.Track
 	return c.serve(ctx, listener, stdout)

@@ -40,7 +40,7 @@ These take minutes and run only when named:
   plan         scheduler CPU time with 10,000 nodes of 8 GPUs and 10,000 pending jobs: a plain pass, a pass with 100
                backfill reservations, a pass after a job ends, and a pass over 1,000,000 jobs
   agents       --agents simulated agents, each with its own certificate, TLS connections and a job with --requeue: CPU per
-               agent-minute, memory and log entries; then the leader is killed: expired leases and ended attempts
+               agent-minute, memory and log entries; then three leaders and all controllers are killed: leases and attempts lost
   output       --ranks tasks on 4 nodes each write --bytes through srun --label, and every byte is verified: throughput
                and peak memory of agents, supervisors, controllers and srun
   container    a step in a cached small image, and in one of --bytes, compared with a plain step; needs mksquashfs and a runtime

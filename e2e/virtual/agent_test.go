@@ -48,6 +48,7 @@ type machine struct {
 	supervisors []*supervisor
 
 	standIn
+	witnessing
 
 	// The agent, or the lease keeper in its place; lost when it is killed.
 	up   bool
@@ -147,6 +148,7 @@ func (a *attempt) step(id uint32) *step {
 // boot powers the node up.
 func (m *machine) boot() {
 	m.powered, m.boots = true, m.boots+1
+	m.lastEnd = 0
 	m.s.trace("node boots", uint64(m.idx), uint64(m.boots))
 	m.startAgent()
 }
@@ -185,6 +187,7 @@ func (m *machine) startProcess() {
 		instance: &apiv1.Instance{BootId: fmt.Sprintf("boot-%d-%d", m.idx, m.boots), Nonce: fmt.Sprintf("%d.%d", m.idx, m.boots)},
 		at:       m.idx % members, sequence: uint64(m.s.now / time.Microsecond), sent: map[uint64]time.Duration{},
 	}
+	m.startWitness()
 	m.s.trace("agent starts", uint64(m.idx), uint64(len(m.attempts)), uint64(len(m.journal)))
 	for _, a := range m.attempts {
 		a.reaping, a.ended, a.report, a.settled = false, false, 0, 0
@@ -334,7 +337,7 @@ func (m *machine) sync() {
 	request := &nodev1.SyncRequest{
 		Node: m.number, Instance: m.instance, Epoch: m.epoch, Sequence: m.sequence, Seen: m.seen, Holds: m.holds, Actual: m.actual(),
 		Reports: slices.Clone(m.journal[:min(len(m.journal), maxReports)]), LastGrant: m.granted, HoldMs: uint32(hold / time.Millisecond),
-		Tested: m.tested, Findings: m.findings, Conditions: m.conditions(),
+		Tested: m.tested, Findings: m.findings, Conditions: m.conditions(), Witnesses: m.witnessReport(),
 	}
 	m.out = m.sequence
 	m.sent[m.sequence] = s.now
@@ -389,7 +392,7 @@ func (m *machine) take(request *nodev1.SyncRequest, r *nodev1.SyncResponse) {
 	}
 	m.acknowledge(request, r.Acknowledged)
 	m.grant(r.Grant)
-	if r.Grant != nil && r.Grant.Sequence == m.granted {
+	if r.PeerBook != nil && r.Grant.GetSequence() == m.granted {
 		m.book = r.PeerBook
 	}
 	m.lookFor(r.Questions)
@@ -407,6 +410,9 @@ func (m *machine) take(request *nodev1.SyncRequest, r *nodev1.SyncResponse) {
 	}
 	if !r.Rejoin && compareRevisions(r.Revision, m.seen) >= 0 {
 		m.seen = r.Revision
+		if r.Witnesses != nil {
+			m.list = r.Witnesses
+		}
 		if !r.Unchanged {
 			m.desired, m.holds = r.Desired, r.Revision
 		}
@@ -468,6 +474,7 @@ func (m *machine) grant(g *nodev1.Grant) {
 		m.s.outages.grants++
 	}
 	m.deadline = max(m.deadline, end+time.Duration(g.FenceWindowMs)*time.Millisecond)
+	m.sharedDeadline = max(m.sharedDeadline, m.deadline)
 	for _, a := range m.attempts {
 		for _, x := range a.steps {
 			switch {

@@ -92,7 +92,7 @@ func (c *controller) reign() {
 	c.ticking = false
 	c.manual = control.NewManual(c.principal().Name, c.disk.term, c.wall(), c.s.bugs.control)
 	c.every(planEvery, c.duties)
-	c.every(watchEvery, func() { c.decide(c.manual.Watch(c.view, c.wall())) })
+	c.every(watchEvery, c.watchNodes)
 	c.every(expireEvery, func() { c.decide(c.manual.Expire(c.view, c.wall())) })
 	c.duties()
 }
@@ -473,6 +473,7 @@ func (c *controller) answer(x *session, acknowledged uint64) {
 	} else {
 		response.Unchanged = true
 	}
+	response.Witnesses = server.WitnessesFor(c.view, h.request.Node, h.request.Witnesses)
 	response.Questions = questions(c.view, h.request.Node)
 	if x.granted > x.delivered {
 		x.delivered, x.deliveredAt = x.granted, c.s.now
@@ -486,7 +487,7 @@ func (c *controller) answer(x *session, acknowledged uint64) {
 // beat queues the liveness of a Sync for the leader.
 func (c *controller) beat(request *nodev1.SyncRequest) {
 	b := &peerv1.Beat{Node: request.Node, Epoch: request.Epoch, Instance: request.Instance, Sequence: request.Sequence, LastGrant: request.LastGrant,
-		Findings: request.Findings}
+		Findings: request.Findings, Witnesses: request.Witnesses}
 	wait := beatWait
 	if len(b.Findings) > 0 {
 		wait = 10 * time.Millisecond

@@ -485,7 +485,7 @@ func (s *sim) vanish(within time.Duration) {
 // goesOn tells whether what stops itself on a node may go on without a lease: when so many other nodes say that they have none either that the
 // leader replaces nobody.
 func (m *machine) goesOn(deadline time.Duration) bool {
-	if m.s.now < deadline-windowMs*time.Millisecond || m.cut {
+	if m.s.now < deadline-windowMs*time.Millisecond || m.cut || m.hasWitnesses() {
 		return false
 	}
 	answers := witness.Answers{}

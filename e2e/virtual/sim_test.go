@@ -81,7 +81,7 @@ func newSim(seed uint64, b bugs) *sim {
 		for g := range uint32(gpus) {
 			spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: g, Type: "h100"})
 		}
-		s.machines = append(s.machines, &machine{s: s, idx: i, name: spec.Name, spec: spec})
+		s.machines = append(s.machines, &machine{s: s, idx: i, name: spec.Name, spec: spec, witnessing: witnessing{isOlder: seed%3 == 0 && i%4 == 0}})
 	}
 	for i := range userCount {
 		s.users = append(s.users, &user{s: s, idx: i, offset: s.between(-time.Second, time.Second), principal: &apiv1.Principal{

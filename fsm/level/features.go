@@ -163,3 +163,11 @@ const (
 	// ReleaseInCleanup releases a job that was requeued and held, also before its nodes have confirmed cleanup.
 	ReleaseInCleanup = 8
 )
+
+// Level 9.
+const (
+	// Witnesses gives each node a few witnesses, which extend its fencing deadline while it has no lease.
+	Witnesses = 9
+	// ControlPlaneFailures records outages of the control plane, and charges neither a node nor a job for an attempt that one ended.
+	ControlPlaneFailures = 9
+)

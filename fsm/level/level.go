@@ -11,7 +11,7 @@ import (
 )
 
 // Max is the highest level that this program knows.
-const Max uint32 = 8
+const Max uint32 = 9
 
 // Current returns the ladder of this program.
 func Current() *Ladder { return current }
@@ -77,6 +77,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"change_join_token": 8,
 	"register_host":     8,
 	"change_hosts":      8,
+
+	"assign_witnesses": Witnesses,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,
@@ -333,6 +335,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.NodeSpec.can_reboot":             8,
 	"muster.api.v1.Settings.reboot_timeout_s":       8,
 	"muster.log.v1.JoinNode.reboot_failure_message": 8,
+
+	"muster.log.v1.Tick.outage":                 ControlPlaneFailures,
+	"muster.api.v1.FAILURE_CLASS_CONTROL_PLANE": ControlPlaneFailures,
 }))
 
 func must(l *Ladder, err error) *Ladder {

@@ -19,7 +19,7 @@ const (
 // names say what a class is, for sentences.
 var names = map[apiv1.FailureClass]string{
 	hardware: "failed hardware", preemption: "preemption", userCode: "errors of its program", memory: "a lack of memory",
-	timeLimit: "its time limit", hang: "hangs",
+	timeLimit: "its time limit", hang: "hangs", controlPlane: "an outage of the control plane",
 }
 
 // Case is an attempt that failed, with what the decision depends on.
@@ -53,14 +53,14 @@ type Decision struct {
 }
 
 // Decide says what follows on a failure: the job's rule for the class, else the cluster's, else the default; and a hold instead of a restart when a
-// budget is used up. An attempt that never ran, and preemption, are charged to no budget.
+// budget is used up. An attempt that never ran, preemption and an outage of the control plane are charged to no budget.
 func Decide(c Case) Decision {
 	rule := ruleOf(c)
 	d := Decision{Action: rule.Action, Stalled: c.Status.StalledRestarts}
 	if d.Action == actionHold {
 		d.Held = fmt.Sprintf("held after %s, as its recovery policy says: %s; release it to let it begin again", names[c.Failure], cause(c))
 	}
-	if d.Action == actionFail || !c.Started || c.Failure == preemption {
+	if d.Action == actionFail || !c.Started || c.Failure == preemption || c.Failure == controlPlane {
 		return d
 	}
 	if Progressed(c) {
@@ -96,6 +96,9 @@ func cause(c Case) string {
 
 // ruleOf looks the rule up.
 func ruleOf(c Case) *apiv1.RecoveryRule {
+	if c.Failure == controlPlane {
+		c.Failure = hardware // The job has lost a node's tasks all the same.
+	}
 	find := func(rules []*apiv1.RecoveryRule) *apiv1.RecoveryRule {
 		if i := slices.IndexFunc(rules, func(r *apiv1.RecoveryRule) bool { return r.Failure == c.Failure }); i >= 0 {
 			return rules[i]

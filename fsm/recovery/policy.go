@@ -15,6 +15,8 @@ const (
 	memory     = apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY
 	timeLimit  = apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	hang       = apiv1.FailureClass_FAILURE_CLASS_HANG
+	// controlPlane has no rules of its own.
+	controlPlane = apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
 
 	// maxTries bounds numbers of restarts: more would not be watched by anybody.
 	maxTries = 10_000

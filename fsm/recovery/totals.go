@@ -23,6 +23,7 @@ func CountedClasses() []apiv1.FailureClass {
 		apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY,
 		apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT,
 		apiv1.FailureClass_FAILURE_CLASS_HANG,
+		apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE,
 	}
 }
 

@@ -244,6 +244,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		GresAllocated:       from.GresAllocated,
 		FormerBootIds:       from.FormerBootIds,
 		Suspect:             from.Suspect,
+		WitnessSets:         from.WitnessSets,
 		Faults:              from.Faults,
 		Untested:            from.Untested,
 		Resumes:             from.Resumes,

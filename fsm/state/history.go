@@ -13,3 +13,9 @@ func (s *State) SetTerms(terms []*logv1.TermStart) { s.terms = terms }
 
 // SetRollback replaces the record of the last rollback.
 func (s *State) SetRollback(rollback *logv1.Rollback) { s.rollback = rollback }
+
+// Outage returns the last outage of the control plane; nil if none is known.
+func (v *View) Outage() *logv1.Outage { return v.outage }
+
+// SetOutage replaces the record of the last outage.
+func (s *State) SetOutage(outage *logv1.Outage) { s.outage = outage }

@@ -34,6 +34,7 @@ type View struct {
 	healthDrains  []*timestamppb.Timestamp // oldest first; replaced, never changed in place
 	terms         []*logv1.TermStart       // likewise
 	rollback      *logv1.Rollback
+	outage        *logv1.Outage
 	lastAudit     uint64
 	// defaultUserLimits gives the per-user limits that the settings leave unset their defaults.
 	defaultUserLimits bool

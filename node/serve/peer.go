@@ -6,11 +6,17 @@ import (
 	"connectrpc.com/connect/v2"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
 )
 
 // ReasonLeaseUnknown: the agent has just begun, and nobody can tell yet whether it gets a lease.
 const ReasonLeaseUnknown = "LEASE_UNKNOWN"
+
+// Witness is a Host that can be a witness of other nodes.
+type Witness interface {
+	WitnessService() nodev1connect.WitnessServiceHandler
+}
 
 // peerService is the PeerService.
 type peerService struct {

@@ -121,6 +121,9 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 		launchers: &launchers{host: host, log: log, of: map[stepKey]*launcher{}}})
 	nodev1connect.RegisterPeerServiceHandler(server, &peerService{host, host.Status().GetNode()})
 	nodev1connect.RegisterTaskLogServiceHandler(server, newTaskLogService(host))
+	if witness, ok := host.(Witness); ok {
+		nodev1connect.RegisterWitnessServiceHandler(server, witness.WitnessService())
+	}
 	registerMembership(server, host)
 	registerGPULoad(server, host)
 	mux := http.NewServeMux()

@@ -3,6 +3,7 @@ package simulated
 import (
 	"context"
 	"log/slog"
+	"math"
 	"sync"
 	"time"
 
@@ -12,8 +13,10 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 
 	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/witness"
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
@@ -24,6 +27,8 @@ type Config struct {
 	Dir string
 	// Client has the node's certificate and the controllers' addresses.
 	Client *client.Client
+	// Witnesses has the node's certificate too. With nil the node has no witnesses and is none, like one with an older agent.
+	Witnesses *client.Witnesses
 	// KeepsAddresses makes the node ignore the controllers that it hears of. With one address, it has no standby connection.
 	KeepsAddresses bool
 }
@@ -44,6 +49,10 @@ type Status struct {
 	Counters
 	// LeastLease is the least that was left of the lease since the last ResetCounters; negative if it was renewed late.
 	LeastLease time.Duration
+	// LeastDeadline is the least that was left until the fencing deadline when the witnesses extended it, in the same period.
+	LeastDeadline time.Duration
+	// HasWitnesses is set while the node has witnesses.
+	HasWitnesses bool
 	// RenewedAt is when the Sync was sent that last extended the lease.
 	RenewedAt time.Time
 	// HasStandby is set once a second controller has answered.
@@ -70,10 +79,12 @@ type Agent struct {
 	booted   time.Time
 	members  *membership.Membership
 	contact  *contact.Client
+	extender *extension.Extender
+	register *witness.Register
 	news     wake.Signal
 	leased   chan struct{}
 
-	keepsAddresses bool
+	keepsAddresses, hasWitnessPort bool
 
 	mu    sync.Mutex
 	lease *lease.Lease
@@ -83,10 +94,12 @@ type Agent struct {
 	mustRejoin           bool
 	seen, holds          *apiv1.Revision
 	peerBook, hostAccess uint64
-	work                 work
-	answered             map[string]bool
-	counters             Counters
-	leastLease           time.Duration
+	// clusterNodes is the number of nodes in the peer book.
+	clusterNodes              uint32
+	work                      work
+	answered                  map[string]bool
+	counters                  Counters
+	leastLease, leastDeadline time.Duration
 	// workChanged is closed and replaced at each change of work.
 	workChanged chan struct{}
 }
@@ -115,7 +128,12 @@ func New(cfg Config) (*Agent, error) {
 		keepsAddresses: cfg.KeepsAddresses,
 	}
 	a.lease = lease.New(a.uptime, noKeeper{})
-	a.contact = contact.New(contact.Config{Direct: route{cfg.Client}, Refusal: rpc.Detail, Members: members, Now: a.uptime, Log: log})
+	a.leastDeadline = math.MaxInt64
+	a.contact = contact.New(contact.Config{
+		Direct: route{cfg.Client}, Wakeups: cfg.Client.Wakeups(), Refusal: rpc.Detail, Members: members, Now: a.uptime, Log: log,
+	})
+	a.openWitnesses(cfg.Witnesses, log)
+	a.hasWitnessPort = cfg.Witnesses != nil
 	return a, nil
 }
 
@@ -124,6 +142,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.join(ctx); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	var extending sync.WaitGroup
+	defer extending.Wait()
+	defer cancel()
+	extending.Go(func() { a.extender.Run(ctx) })
 	return a.contact.RunSync(ctx, contact.Hooks{
 		News:          a.news,
 		NewSync:       a.newSync,
@@ -145,6 +168,8 @@ func (a *Agent) Status() Status {
 	return Status{
 		Counters:        a.counters,
 		LeastLease:      min(a.leastLease, a.leaseEnd-a.uptime()),
+		LeastDeadline:   a.leastDeadline,
+		HasWitnesses:    a.extender.HasWitnesses(),
 		RenewedAt:       a.booted.Add(a.lease.RenewedAt()),
 		HasStandby:      len(a.answered) > 1,
 		RunningAttempts: a.work.countRunning(),
@@ -157,7 +182,12 @@ func (a *Agent) ResetCounters() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.counters = Counters{}
-	a.leastLease = a.leaseEnd - a.uptime()
+	a.leastLease, a.leastDeadline = a.leaseEnd-a.uptime(), math.MaxInt64
+}
+
+// leaseLength is the cluster's setting. a.mu is held.
+func (a *Agent) leaseLength() time.Duration {
+	return time.Duration(a.admission.GetSettings().GetLeaseMs()) * time.Millisecond
 }
 
 func (a *Agent) uptime() time.Duration { return time.Since(a.booted) }
@@ -212,7 +242,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.counters.Syncs++
-	length := time.Duration(a.admission.GetSettings().GetLeaseMs()) * time.Millisecond
+	length := a.leaseLength()
 	window := time.Duration(a.admission.GetSettings().GetFenceWindowMs()) * time.Millisecond
 	request := &nodev1.SyncRequest{
 		Node:            a.admission.GetNumber(),
@@ -231,7 +261,14 @@ func (a *Agent) newSync(address string) contact.Sync {
 		HostAccess:      a.hostAccess,
 	}
 	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(address, res) }
-	return contact.Sync{Request: request, LeaseLeft: a.lease.Remaining(), Apply: apply}
+	next := contact.Sync{Request: request, LeaseLeft: a.lease.Remaining(), Apply: apply}
+	if a.hasWitnessPort && a.admission.GetFeatureLevel() >= extension.FeatureLevel {
+		request.Witnesses = a.extender.Report()
+	}
+	if a.extender.HasWitnesses() {
+		next.Pace = contact.PaceFor(length, a.clusterNodes)
+	}
+	return next
 }
 
 func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) {
@@ -245,7 +282,7 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 		return false
 	}
 	if book := res.GetPeerBook(); book != nil && res.GetGrant().GetSequence() == a.lease.LastGrant() {
-		a.peerBook = book.GetVersion()
+		a.peerBook, a.clusterNodes = book.GetVersion(), book.GetNodes()
 	}
 	if access := res.GetHostAccess(); access != nil {
 		a.hostAccess = access.GetVersion()
@@ -260,8 +297,11 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 	if !res.GetUnchanged() {
 		a.holds, a.work.desired = res.GetRevision(), res.GetDesired()
 	}
+	if res.GetWitnesses() != nil {
+		a.extender.SetList(res.GetWitnesses())
+	}
 	a.followOrders() // also when unchanged: a start may have waited for the lease
-	return res.GetUnchanged() && !acknowledged
+	return res.GetUnchanged() && !acknowledged && res.GetWitnesses() == nil
 }
 
 // followOrders does what the controllers desire, and tells them and the readers of output. a.mu is held.
@@ -270,6 +310,7 @@ func (a *Agent) followOrders() {
 	a.counters.EndedAttempts += ended
 	if changed {
 		a.news.Notify()
+		a.extender.WorkChanged()
 		close(a.workChanged)
 		a.workChanged = make(chan struct{})
 	}
@@ -293,6 +334,7 @@ func (a *Agent) applyGrant(grant *nodev1.Grant) {
 	a.leastLease = min(a.leastLease, left)
 	if !renewal.WasValid {
 		a.counters.ExpiredLeases++
+		a.extender.WorkChanged()
 	}
 	if renewal.DeadlineHadPassed && a.work.selfFences() {
 		a.counters.SelfFenced++

@@ -1,16 +1,14 @@
-// Package witness finds out whether a node that has heard of no controller is alone in that, and whether a node is there of which the
-// controllers have not heard.
+// Package witness has the rules by which nodes keep each other's work alive while the controllers do not answer. docs/dev/leases.md
+// explains the protocol, and why it is safe.
 //
-// A node without a lease may be dead for everyone: then its jobs are started elsewhere, and what stops itself has to. Or the controllers are:
-// then nobody replaces anything, and stopping would only destroy work. Nodes tell the two apart by asking each other (Decide, GoOn), and the
-// leader helps: while more than b nodes are overdue it declares none lost (docs/architecture.md).
+//   - A node without a lease asks its witnesses for an extension of its fencing deadline (NextRound, Round). A witness records each
+//     extension and reports it to the leader (Register). These have no I/O or clock of their own: agents, simulated agents and the
+//     tests in virtual time all run them.
+//   - A node without witnesses, as below feature level 9, polls its peers instead (GoOn, Decide). It keeps running only while so many
+//     peers have no lease that the leader fences no node.
+//   - Reach probes a silent node for the leader. A refused connection says nothing about a node; only an answer does.
 //
 // Invariants:
-//   - Who goes on is nobody that the leader replaces: on the same picture never both. Silence counts as having a lease.
-//   - The new deadline counts from the moment before the question was asked, not from the answer.
-//   - A port that refuses connections says nothing about its node; only who answers is there (Reach).
-//   - Every question has a time limit, and nothing that was started outlives the call.
-//
-// Callers are the agent, and the program that supervisors run when their agent does not move the deadline. The package grants no lease: nothing
-// is started on the word of peers.
+//   - A new deadline counts from before the question was asked, not from the answer.
+//   - Other nodes move only the deadline. They never grant a lease, so nothing is started on their word.
 package witness

@@ -86,6 +86,7 @@ var remedies = map[apiv1.FailureClass]string{
 	apiv1.FailureClass_FAILURE_CLASS_OUT_OF_MEMORY: "request more memory, or reduce the memory use of each task",
 	apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:    "request more time, or use --on-failure=time-limit:requeue to continue in a new attempt",
 	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      "submit it again; with --requeue, a batch job normally restarts on other nodes",
+	apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE: "submit it again; neither the job nor its nodes were at fault",
 	apiv1.FailureClass_FAILURE_CLASS_HANG:          "use --on-failure=hang:in-place to restart it automatically",
 	apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:    "submit it again; with --requeue, a batch job is normally requeued",
 }

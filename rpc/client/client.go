@@ -168,6 +168,7 @@ func build(direct Direct) *Client {
 		nodeScheme:  nodeScheme,
 		clusterName: direct.ClusterName,
 		nodeName:    direct.NodeName,
+		line:        syncLine{wakeups: make(chan struct{}, 1)},
 	}
 	c.balance = newBalancer(direct.Controllers, scheme, controllers, c.credentials, direct.Timeout, log)
 	c.balance.cluster, c.balance.patient = direct.ClusterName, direct.Patient

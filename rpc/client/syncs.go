@@ -25,9 +25,17 @@ type syncLine struct {
 	address string
 	stream  nodev1connect.AgentServiceSyncsClientStream
 	// end ends the stream; nil while there is none.
-	end       context.CancelFunc
+	end context.CancelFunc
+	// answers has what the stream's reader receives. It is closed after an error, which is then in failure.
+	answers   chan *nodev1.SyncResponse
+	failure   error
 	notBefore time.Time
+	// wakeups has room for one signal, and never changes.
+	wakeups chan struct{}
 }
+
+// Wakeups receives when the controller that has let an agent rest (SyncResponse.rest_ms) asks for its next Sync, or is gone.
+func (c *Client) Wakeups() <-chan struct{} { return c.line.wakeups }
 
 // Sync sends an agent's Sync to one controller (host:port), and means the same as Agents(address).Sync. Those that may be held go over a stream that stays
 // open, which costs both sides less. One that overtakes another is a call of its own, and so are those to a controller that is too old for streams.
@@ -54,12 +62,12 @@ func (l *syncLine) exchange(ctx context.Context, b *balancer, address string, re
 		return nil, errNoLine
 	}
 	defer context.AfterFunc(ctx, l.end)()
-	var response *nodev1.SyncsResponse
 	err := l.stream.Send(&nodev1.SyncsRequest{Sync: request})
 	if err == nil || errors.Is(err, io.EOF) { // Receive says why a stream has ended.
-		if response, err = l.stream.Receive(); err == nil {
-			return response.GetSync(), nil
+		if response, ok := <-l.answers; ok {
+			return response, nil
 		}
+		err = l.failure
 	}
 	l.close()
 	switch {
@@ -82,13 +90,43 @@ func (l *syncLine) open(b *balancer, address string) error {
 		end()
 		return err
 	}
-	l.address, l.stream, l.end = address, stream, end
+	l.address, l.stream, l.end, l.answers = address, stream, end, make(chan *nodev1.SyncResponse)
+	go l.read(life)
 	return nil
+}
+
+// read receives until the stream ends. It also runs between Syncs, when the controller may wake the agent.
+func (l *syncLine) read(life context.Context) {
+	defer close(l.answers)
+	isResting := false
+	for {
+		message, err := l.stream.Receive()
+		if isResting && life.Err() == nil && (err != nil || message.GetWake()) {
+			select {
+			case l.wakeups <- struct{}{}:
+			default:
+			}
+		}
+		if err != nil {
+			l.failure = err
+			return
+		}
+		if message.GetWake() {
+			continue
+		}
+		isResting = message.GetSync().GetRestMs() > 0
+		select {
+		case l.answers <- message.GetSync():
+		case <-life.Done():
+		}
+	}
 }
 
 func (l *syncLine) close() {
 	if l.end != nil {
 		l.end()
+		for range l.answers { // until the reader has returned
+		}
 		_ = l.stream.Close() // Nothing is expected of it any more.
 		l.end = nil
 	}

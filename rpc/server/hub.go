@@ -24,8 +24,11 @@ type hub struct {
 	last  *apiv1.Revision // up to which everybody concerned was woken
 }
 
-// waiter is woken through a channel of capacity one.
-type waiter struct{ wake chan struct{} }
+// waiter is woken through a channel of capacity one, or by a call of a function that does not block.
+type waiter struct {
+	wake   chan struct{}
+	notify func()
+}
 
 func newHub(r Replica) *hub {
 	return &hub{replica: r, crowd: newTurnstile(), nodes: map[uint32]map[*waiter]struct{}{}, jobs: map[uint32]map[*waiter]struct{}{}}
@@ -37,15 +40,24 @@ func (h *hub) node(number uint32) (*waiter, func()) { return h.add(h.nodes, numb
 // job registers for changes of a job, its attempts and steps.
 func (h *hub) job(id uint32) (*waiter, func()) { return h.add(h.jobs, id) }
 
+// onNode is node for a caller that has no goroutine to wait with.
+func (h *hub) onNode(number uint32, notify func()) (done func()) {
+	return h.register(h.nodes, number, &waiter{notify: notify})
+}
+
 func (h *hub) add(table map[uint32]map[*waiter]struct{}, key uint32) (*waiter, func()) {
 	w := &waiter{wake: make(chan struct{}, 1)}
+	return w, h.register(table, key, w)
+}
+
+func (h *hub) register(table map[uint32]map[*waiter]struct{}, key uint32, w *waiter) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if table[key] == nil {
 		table[key] = map[*waiter]struct{}{}
 	}
 	table[key][w] = struct{}{}
-	return w, func() {
+	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		delete(table[key], w)
@@ -56,6 +68,10 @@ func (h *hub) add(table map[uint32]map[*waiter]struct{}, key uint32) (*waiter, f
 }
 
 func (w *waiter) poke() {
+	if w.notify != nil {
+		w.notify()
+		return
+	}
 	select {
 	case w.wake <- struct{}{}:
 	default: // it is awake already
@@ -96,9 +112,10 @@ func (h *hub) publish(view *fsm.View) {
 			}
 		}
 	}
+	asked := map[*apiv1.Attempt]bool{}
 	for change := range changes {
 		if change.Kind == fsm.ChangeNode {
-			h.publishSuspect(view, change.Node)
+			h.publishSuspect(view, change.Node, asked)
 			continue
 		}
 		for w := range h.jobs[change.Job] {
@@ -108,11 +125,15 @@ func (h *hub) publish(view *fsm.View) {
 }
 
 // publishSuspect wakes the gang peers of a node that fell silent: they are asked whether they reach it.
-func (h *hub) publishSuspect(view *fsm.View, number uint32) {
+func (h *hub) publishSuspect(view *fsm.View, number uint32, asked map[*apiv1.Attempt]bool) {
 	if !view.Node(number).GetSuspect() || len(h.nodes) == 0 {
 		return
 	}
 	for attempt := range view.NodeAttempts(number) {
+		if asked[attempt] {
+			continue
+		}
+		asked[attempt] = true
 		for _, group := range attempt.Placement.GetGroups() {
 			for _, peer := range group.Nodes {
 				for w := range h.nodes[peer] {

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/outage"
 )
 
 // neighbours is what agents are told of each other: the addresses of other nodes, and questions about those that fell silent. It follows
@@ -157,7 +158,7 @@ func newBook(specs map[uint32]*apiv1.NodeSpec, without map[uint32]struct{}, limi
 			all.Write([]byte{0})
 			continue
 		}
-		peer := &nodev1.Peer{Name: specs[e.number].GetName(), Addresses: addressesOf(specs[e.number])}
+		peer := &nodev1.Peer{Name: specs[e.number].GetName(), Addresses: outage.AgentAddresses(specs[e.number])}
 		k.peers = append(k.peers, peer)
 		for _, text := range append([]string{peer.Name}, peer.Addresses...) {
 			all.Write([]byte(text))
@@ -199,23 +200,6 @@ func (k *book) of(number uint32) *nodev1.PeerBook {
 		}
 	}
 	return out
-}
-
-// addressesOf is where a node's agent or its lease keeper may answer, on every network that is known.
-func addressesOf(spec *apiv1.NodeSpec) []string {
-	var list []string
-	add := func(address string) {
-		if address != "" && !slices.Contains(list, address) {
-			list = append(list, address)
-		}
-	}
-	for _, address := range []string{spec.GetAgentAddress(), spec.GetKeeperAddress()} {
-		add(address)
-		if _, port, err := net.SplitHostPort(address); err == nil && spec.GetTaskAddress() != "" {
-			add(net.JoinHostPort(hostOf(spec.GetTaskAddress()), port))
-		}
-	}
-	return list
 }
 
 // hostOf cuts a port off an address, if it has one.
@@ -278,7 +262,7 @@ func (b *neighbours) silentIn(view *fsm.View, attempt *apiv1.Attempt) []missing 
 			continue // It was heard of again in a newer view.
 		}
 		m := missing{node: node, question: &nodev1.PeerQuestion{
-			Node: number, Epoch: node.Epoch, Agents: addressesOf(node.Spec), JobId: attempt.JobId, Fence: attempt.Fence}}
+			Node: number, Epoch: node.Epoch, Agents: outage.AgentAddresses(node.Spec), JobId: attempt.JobId, Fence: attempt.Fence}}
 		for step := range view.AttemptSteps(attempt.JobId, attempt.Number) {
 			i := slices.IndexFunc(step.Prepared, func(p *apiv1.PreparedNode) bool { return p.Node == number })
 			if step.State != apiv1.StepState_STEP_STATE_RUNNING || i < 0 || step.Prepared[i].AlivePort == 0 {

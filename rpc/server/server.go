@@ -27,6 +27,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/internal/admission"
 	"github.com/muster-hpc/muster/rpc/internal/callstream"
 	"github.com/muster-hpc/muster/rpc/internal/grpcstandard"
 	"github.com/muster-hpc/muster/rpc/server/internal/callcount"
@@ -150,6 +151,7 @@ type Server struct {
 	briefs     briefCache
 	listings   *largeListings
 	rates      callRates
+	admission  *admission.Control
 	calls      callcount.Counter
 
 	caughtUp atomic.Bool // a read has been linearizable since the start
@@ -197,6 +199,7 @@ func New(config Config) *Server {
 		backups:       config.Backups,
 		archive:       config.Archive,
 		identity:      config.Identity,
+		admission:     admission.New(),
 		hub:           newHub(config.Replica),
 		sessions:      newSessions(),
 		gangs:         newGangs(),
@@ -233,7 +236,7 @@ func (s *Server) Handler() http.Handler { return s.handler }
 
 func (s *Server) routes() http.Handler {
 	services := connect.NewServer(s.guard.Interceptor(), s.checkLineage, s.nameLeader, setRetryAfter, s.countCalls, s.limitCallRate,
-		s.auditCalls, s.listings.noteOtherCalls, rpc.ReportUnknownFields)
+		s.admitCalls, s.auditCalls, s.listings.noteOtherCalls, rpc.ReportUnknownFields)
 	apiv1connect.RegisterJobServiceHandler(services, jobService{s})
 	apiv1connect.RegisterClusterServiceHandler(services, clusterService{s})
 	apiv1connect.RegisterCheckpointServiceHandler(services, checkpointService{s})
@@ -288,6 +291,7 @@ func (s *Server) routes() http.Handler {
 func (s *Server) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	group.Go(func() { s.hub.run(ctx) })
+	group.Go(func() { s.admission.Run(ctx, s.hasManyAgents) })
 	group.Go(func() { s.announce(ctx) })
 	group.Go(func() { s.watchQuorum(ctx) })
 	group.Go(func() { s.greetPeers(ctx) })

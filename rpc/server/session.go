@@ -89,6 +89,13 @@ func (s *session) grant(granted grantedSync) {
 	}
 }
 
+// isGranted reports whether the beat of a Sync counts.
+func (s *session) isGranted(sequence uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.granted.sequence >= sequence
+}
+
 // hasGrantAfter reports whether a grant waits that would extend the lease of an agent with lastGrant. The grant for a probe of a
 // standby controller usually would not. s.mu is held.
 func (s *session) hasGrantAfter(lastGrant uint64) bool {

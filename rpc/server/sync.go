@@ -74,6 +74,11 @@ func notYourNode(principal *apiv1.Principal, subject string) error {
 // Sync exchanges state with an agent. It is held until something is new for the node, a grant is due, a newer Sync comes,
 // or the time is over.
 func (s agentService) Sync(ctx context.Context, request *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	return s.serveSync(ctx, &hold{server: s.Server, request: request})
+}
+
+func (s agentService) serveSync(ctx context.Context, h *hold) (*nodev1.SyncResponse, error) {
+	request := h.request
 	view, err := s.viewForSync(ctx, request)
 	if err != nil {
 		return nil, err
@@ -98,7 +103,7 @@ func (s agentService) Sync(ctx context.Context, request *nodev1.SyncRequest) (*n
 	}
 	s.liveness.add(request, session)
 	s.passInventory(ctx, view, request)
-	h := &hold{server: s.Server, request: request, session: session, superseded: superseded}
+	h.session, h.superseded = session, superseded
 	view = h.findings(ctx, view)
 	if len(request.Reports) > 0 {
 		if view, err = h.report(ctx, view); err != nil {
@@ -114,8 +119,10 @@ func (s agentService) Sync(ctx context.Context, request *nodev1.SyncRequest) (*n
 
 // Syncs answers one Sync after the other.
 func (s agentService) Syncs(ctx context.Context, stream nodev1connect.AgentServiceSyncsServerStream) error {
+	endRest := func() {}
 	for {
 		request, err := stream.Receive()
+		endRest()
 		switch {
 		case s.serving.Err() != nil:
 			return s.leaving()
@@ -129,12 +136,16 @@ func (s agentService) Syncs(ctx context.Context, stream nodev1connect.AgentServi
 		if err := s.refuse(""); err != nil {
 			return err
 		}
-		response, err := s.Sync(ctx, request.Sync)
+		h := &hold{server: s.Server, request: request.Sync, mayRest: request.Sync.MayRest}
+		response, err := s.serveSync(ctx, h)
 		if err != nil {
 			return err
 		}
 		if err := stream.Send(&nodev1.SyncsResponse{Sync: response}); err != nil {
 			return err
+		}
+		if endRest = func() {}; response.RestMs > 0 {
+			endRest = h.wakeOnNews(stream.Send)
 		}
 	}
 }
@@ -177,6 +188,8 @@ type hold struct {
 	request    *nodev1.SyncRequest
 	session    *session
 	superseded <-chan struct{}
+	// mayRest: the Sync came on a stream, over which the agent can be woken.
+	mayRest bool
 	// acknowledged is the journal line up to which reports are in the replicated state.
 	acknowledged uint64
 }
@@ -273,7 +286,8 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 	defer done()
 	view := h.server.replica.View() // after the registration; never older than what the caller has checked
 	limit := h.limit(view)
-	if h.session.hurried.Swap(false) && view.PoweredNodeCount() > scatterAbove {
+	wasHurried := h.session.hurried.Swap(false)
+	if wasHurried && !h.mayRest && view.PoweredNodeCount() > scatterAbove {
 		// Agents that waited for a lease got it at the same moment, and would come back together for ever.
 		limit -= rand.N(limit*3/4 + 1)
 	}
@@ -282,8 +296,15 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 	end := time.Now().Add(limit)
 	lease := time.Duration(view.Settings().GetLeaseMs()) * time.Millisecond
 	for {
-		if h.news(view) || h.session.unasked(named(h.server.neighbours.questionsFor(view, h.request.Node)), false) {
+		if h.hasNewsOrQuestions(view) {
 			return h.answer(view), nil
+		}
+		if h.mayRest && h.session.isGranted(h.request.Sequence) {
+			response := h.answer(view)
+			if response.Unchanged {
+				response.RestMs = restFor(view, wasHurried)
+			}
+			return response, nil
 		}
 		if due, waiting := h.session.grantDue(h.request.LastGrant, lease); waiting && due.Before(end) {
 			untilDue := time.Until(due)
@@ -313,6 +334,10 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 			return nil, err
 		}
 	}
+}
+
+func (h *hold) hasNewsOrQuestions(view *fsm.View) bool {
+	return h.news(view) || h.session.unasked(named(h.server.neighbours.questionsFor(view, h.request.Node)), false)
 }
 
 // news reports whether a view has something for the node that the agent does not hold.
@@ -345,6 +370,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	response.Resumes = node.GetResumes()
 	response.FeatureLevel = view.Level()
 	response.HostAccess = h.server.hostAccessFor(view, h.request.HostAccess)
+	response.Witnesses = WitnessesFor(view, h.request.Node, h.request.Witnesses)
 	response.TestWanted = node.GetUntested()
 	response.Questions = h.server.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)
@@ -352,7 +378,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		response.Grant = &nodev1.Grant{Sequence: sequence, LeaseMs: settings.GetLeaseMs(), FenceWindowMs: settings.GetFenceWindowMs()}
 	}
 	// An agent with a lease ignores a book that comes without a grant. The book is as new as the grant: the view may be from before its commit.
-	if response.Grant != nil || h.request.LastGrant == 0 {
+	if (response.Grant != nil || h.request.LastGrant == 0) && mayHavePeerBook(view, h.request) {
 		response.PeerBook = h.server.neighbours.bookFor(h.server.replica.View(), h.request.Node, h.request.PeerBook, time.Now())
 	}
 	if r := h.server.rosterAt(view); h.session.tell(r.fingerprint) {

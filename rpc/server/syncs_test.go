@@ -68,3 +68,57 @@ func TestAnIdleStreamDoesNotKeepAControllerThatLeaves(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestARestingAgentHasItsGrantAtOnceAndIsWokenByItsOwnNewsOnly(t *testing.T) {
+	c := newCluster(t, 1)
+	at, calls := c.members[0], c.agentOf("n1")
+	a, other := c.syncer("n1", at), c.syncer("n2", at)
+	a.settle()
+	other.settle()
+	request := a.request(60_000)
+	request.MayRest = true
+	answer, err := calls.Sync(t.Context(), at.address, request)
+	if err != nil || answer.GetGrant().GetSequence() != request.Sequence || answer.GetRestMs() != answer.GetGrant().GetLeaseMs()*restPercent/100 {
+		t.Fatalf("%v, %v", answer, err)
+	}
+	isWokenWithin := func(d time.Duration) bool {
+		select {
+		case <-calls.Wakeups():
+			return true
+		case <-time.After(d):
+			return false
+		}
+	}
+	alice := c.user(1000, "alice")
+	c.place(submitOne(t, alice, "a"), other.node)
+	if isWokenWithin(200 * time.Millisecond) {
+		t.Error("it was woken for another node's job")
+	}
+	c.place(submitOne(t, alice, "b"), a.node)
+	if !isWokenWithin(time.Minute) {
+		t.Fatal("it was not woken for its job")
+	}
+	request = a.request(60_000)
+	request.MayRest = true
+	if answer, err := calls.Sync(t.Context(), at.address, request); err != nil || len(answer.Desired) != 1 || answer.RestMs != 0 {
+		t.Errorf("after the wake-up: %v, %v", answer, err)
+	}
+}
+
+func TestARestingAgentIsWokenWhenItsControllerLeaves(t *testing.T) {
+	c := newCluster(t, 1)
+	at, calls := c.members[0], c.agentOf("n1")
+	a := c.syncer("n1", at)
+	a.settle()
+	request := a.request(60_000)
+	request.MayRest = true
+	if answer, err := calls.Sync(t.Context(), at.address, request); err != nil || answer.GetRestMs() == 0 {
+		t.Fatalf("%v, %v", answer, err)
+	}
+	at.server.Drain()
+	select {
+	case <-calls.Wakeups():
+	case <-time.After(time.Minute):
+		t.Error("it was not woken")
+	}
+}

@@ -74,7 +74,7 @@ func (c *Control) AskPlan(ctx context.Context, q *peerv1.AskPlanRequest) (*peerv
 }
 
 // starts says when jobs are expected to begin.
-func (r *reign) starts(q *apiv1.ListStartsRequest) *apiv1.ListStartsResponse {
+func (r *leaderTerm) starts(q *apiv1.ListStartsRequest) *apiv1.ListStartsResponse {
 	last := r.told.Load()
 	if last == nil {
 		return &apiv1.ListStartsResponse{}
@@ -143,14 +143,14 @@ func foldNodes(v *fsm.View, nodes []sched.NodeID) string {
 
 // around is the present state as a question finds it, with a planner's view of its own.
 type around struct {
-	r   *reign
+	r   *leaderTerm
 	ctx context.Context
 	v   *fsm.View
 	m   *mirror
 	now sched.Time
 }
 
-func (r *reign) lookAround(ctx context.Context) *around {
+func (r *leaderTerm) lookAround(ctx context.Context) *around {
 	a := &around{r: r, ctx: ctx, v: r.cfg.Replica.View(), m: &mirror{}}
 	a.now = sched.Time(now(a.v).UnixMilli())
 	for a.m.follow(a.v); a.m.unread != 0 && ctx.Err() == nil; {
@@ -159,14 +159,14 @@ func (r *reign) lookAround(ctx context.Context) *around {
 	if memory := r.memory(ctx); memory != nil {
 		a.m.view.Recall(memory)
 	}
-	for node := range r.nodes.suspects() {
+	for node := range r.silentNodes() {
 		a.m.view.SetSuspect(sched.NodeID(node), true)
 	}
 	return a
 }
 
 // memory asks the planner between two passes for what it promised; nil if it does not answer any more.
-func (r *reign) memory(ctx context.Context) *sched.Memory {
+func (r *leaderTerm) memory(ctx context.Context) *sched.Memory {
 	answer := make(chan *sched.Memory, 1)
 	select {
 	case r.remember <- answer:

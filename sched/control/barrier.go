@@ -62,7 +62,7 @@ type waiting struct {
 
 // gate is the memory of the barrier.
 type gate struct {
-	r     *reign
+	r     *leaderTerm
 	clock func() time.Time
 	at    *apiv1.Revision
 	mu    sync.Mutex
@@ -74,12 +74,12 @@ type gate struct {
 	taken  map[sched.NodeID]bool
 }
 
-func newGate(r *reign, clock func() time.Time) *gate {
+func newGate(r *leaderTerm, clock func() time.Time) *gate {
 	return &gate{r: r, clock: clock, works: map[workKey]*waiting{}, ended: newSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{}}
 }
 
 // barrier is the duty that starts what is prepared on all its nodes, and ends what does not get ready in time or fails on one of them.
-func (r *reign) barrier(ctx context.Context) error {
+func (r *leaderTerm) barrier(ctx context.Context) error {
 	g := newGate(r, time.Now)
 	for ctx.Err() == nil {
 		changed := r.cfg.Replica.Changed()
@@ -330,7 +330,7 @@ func (g *gate) looked(key workKey, w *waiting, first uint32) bool {
 	if w.newest == "" && !w.scans {
 		return true
 	}
-	r := g.r.nodes.reported(first, key.job, w.fence).GetResume()
+	r := g.r.nodes.Reported(first, key.job, w.fence).GetResume()
 	if w.newest == "" {
 		return !resumecheck.IsPending(r)
 	}
@@ -339,7 +339,7 @@ func (g *gate) looked(key workKey, w *waiting, first uint32) bool {
 
 // prepared returns what a node found out, nil if it is not prepared.
 func (g *gate) prepared(key workKey, w *waiting, node uint32) *apiv1.PreparedNode {
-	a := g.r.nodes.reported(node, key.job, w.fence)
+	a := g.r.nodes.Reported(node, key.job, w.fence)
 	if a == nil {
 		return nil
 	}
@@ -384,9 +384,9 @@ func (g *gate) start(key workKey, w *waiting, nodes []uint32) *logv1.Command {
 			JobId: key.job, StepId: key.step, Fence: w.fence, Prepared: prepared}}}
 	}
 	start := &logv1.StartAttempt{JobId: key.job, Fence: w.fence, Prepared: prepared}
-	start.Storage = g.r.nodes.reported(nodes[0], key.job, w.fence).GetStorage()
+	start.Storage = g.r.nodes.Reported(nodes[0], key.job, w.fence).GetStorage()
 	if w.newest != "" {
-		start.Resume = g.r.nodes.reported(nodes[0], key.job, w.fence).GetResume()
+		start.Resume = g.r.nodes.Reported(nodes[0], key.job, w.fence).GetResume()
 	}
 	return &logv1.Command{Op: &logv1.Command_StartAttempt{StartAttempt: start}}
 }

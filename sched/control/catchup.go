@@ -11,7 +11,7 @@ import (
 const maxSnapshotsInARow = 2
 
 // snapshotLoopMessage names the followers that install one snapshot after another; empty if there are none.
-func (r *reign) snapshotLoopMessage() string {
+func (r *leaderTerm) snapshotLoopMessage() string {
 	var names []string
 	for _, server := range r.cfg.Replica.Servers() {
 		if server.SnapshotsInARow > maxSnapshotsInARow {

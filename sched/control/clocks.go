@@ -50,7 +50,7 @@ func median(clocks map[string]time.Duration, voters map[string]bool) (time.Durat
 
 // keepTime hands leadership over if this controller's clock is wrong: state time never goes back, so that a clock that is ahead would make
 // request ids too old and jobs begin too early, for good. wrong are members that must not lead either.
-func (r *reign) keepTime(ctx context.Context, clocks map[string]time.Duration, voters map[string]bool, wrong []string) {
+func (r *leaderTerm) keepTime(ctx context.Context, clocks map[string]time.Duration, voters map[string]bool, wrong []string) {
 	off, known := median(clocks, voters)
 	if !known || off.Abs() <= clockOff {
 		r.alarm("clock", "")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // commits lets callers wait for the commit of an entry that is proposed after they came. Each says how long it can wait for
@@ -82,12 +83,21 @@ const (
 	patienceReady = 40 * time.Millisecond
 )
 
-// patience is how long the acknowledgement of nodes that have a lease may wait.
-func (b bounds) patience() time.Duration { return min(b.lease/patienceShare, patienceMost) }
+// patienceOf is how long the acknowledgement of a batch may wait for an entry that is written anyway.
+func patienceOf(urgency liveness.Urgency, timing liveness.Timing) time.Duration {
+	routine := min(timing.Lease/patienceShare, patienceMost)
+	switch urgency {
+	case liveness.Immediate:
+		return 0
+	case liveness.FirstOfTerm:
+		return min(routine, patienceReady)
+	}
+	return routine
+}
 
 // commit is the duty that commits an entry for waiters if nothing else does until one of them is due: at most one Tick at a time, for all
 // of them.
-func (r *reign) commit(ctx context.Context) error {
+func (r *leaderTerm) commit(ctx context.Context) error {
 	var failed failures
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -112,7 +122,7 @@ func (r *reign) commit(ctx context.Context) error {
 }
 
 // tick commits an entry for those who wait.
-func (r *reign) tick(ctx context.Context, failed *failures) {
+func (r *leaderTerm) tick(ctx context.Context, failed *failures) {
 	_, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}})
 	if err == nil {
 		return
@@ -143,7 +153,7 @@ func (f *failures) say(log *slog.Logger, err error, now time.Time) {
 
 // committed waits until an entry that was proposed after this call has committed, and returns its index. If nothing else is proposed within
 // patience, an entry is written for it.
-func (r *reign) committed(ctx context.Context, patience time.Duration) (uint64, error) {
+func (r *leaderTerm) committed(ctx context.Context, patience time.Duration) (uint64, error) {
 	done := r.commits.wait(time.Now().Add(patience))
 	select {
 	case index := <-done:

@@ -142,7 +142,7 @@ func containerStep(v *fsm.View, key workKey) *apiv1.Step {
 func (g *gate) describeImageFetch(v *fsm.View, step *apiv1.Step, fence *apiv1.Fence) string {
 	message, fetching := "", 0
 	for _, node := range step.Unreported {
-		for _, actual := range g.r.nodes.reported(node, step.JobId, fence).GetSteps() {
+		for _, actual := range g.r.nodes.Reported(node, step.JobId, fence).GetSteps() {
 			if actual.StepId != step.Id || actual.ImageProgress == "" {
 				continue
 			}

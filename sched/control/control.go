@@ -21,6 +21,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // ErrNotLeading is returned where this controller does not lead (any more). Ask the leader; nothing was granted or decided.
@@ -89,6 +90,8 @@ type Config struct {
 	Replica Replica
 	// Peers reaches the others; nil in a group of one.
 	Peers Peers
+	// Witnesses reaches the witnesses of silent nodes. With nil none answers, so a node that has witnesses is never fenced by time.
+	Witnesses Witnesses
 	// Block is called with a sentence when the digests differ without a majority, and with an empty one when that is over. May be nil.
 	Block func(sentence string)
 	// PowerFence switches a node off and returns when it is off; nil means by running the program that the settings name.
@@ -113,8 +116,8 @@ type Control struct {
 	cfg     Config
 	limits  sched.Limits // of a pass; only tests change them
 	mu      sync.Mutex
-	reign   *reign
-	status  apiv1.SchedulerStatus // of the last reign; guarded by mu
+	term    *leaderTerm
+	status  apiv1.SchedulerStatus // of the last term; guarded by mu
 	fit     fitChecker
 	standby standby
 }
@@ -124,8 +127,8 @@ func New(cfg Config) *Control {
 	return &Control{cfg: cfg, limits: sched.DefaultLimits(), standby: standby{fromJobs: standbyFromJobs}}
 }
 
-// reign is one term of leadership and all that is remembered in it.
-type reign struct {
+// leaderTerm is one term of leadership and all that is remembered in it.
+type leaderTerm struct {
 	c     *Control
 	cfg   *Config
 	log   *slog.Logger
@@ -134,12 +137,12 @@ type reign struct {
 	ctx   context.Context
 	group *errgroup.Group
 
-	nodes   *liveness
+	nodes   *liveness.Tracker
 	commits commits
 	history history
 	// suspects tells the planner that the set of silent nodes changed; ready tells the barrier that nodes reported.
 	suspects, ready signal
-	// found tells the duty that watches nodes that some say whom they reach.
+	// found tells watchNodes that probes or witnesses have reported.
 	found signal
 
 	// told is what the last pass promised to jobs that wait. asking has room for one question at a time: each plans several times over.
@@ -163,19 +166,16 @@ type reign struct {
 // Lead does the leader's duties in a term until ctx ends; it returns when all of them have ended. It is given to replica.Lead.
 func (c *Control) Lead(ctx context.Context, term uint64) error {
 	group, ctx := errgroup.WithContext(ctx)
-	r := &reign{
+	r := &leaderTerm{
 		c: c, cfg: &c.cfg, log: c.cfg.Log.With("term", term), term: term, began: time.Now(), ctx: ctx, group: group,
 		suspects: newSignal(), ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
 		asking: make(chan struct{}, 1), remember: make(chan chan *sched.Memory),
 	}
-	r.nodes = newLiveness(r.began)
-	if last := c.cfg.Replica.View().StateTime(); last.Before(r.began) {
-		r.nodes.before = last
-	}
+	r.nodes = liveness.New(r.began, c.cfg.Replica.View().StateTime())
 	r.commits.wake = newSignal()
 	r.history.confirmed, r.history.checking = make(chan struct{}), make(chan struct{}, 1)
 	c.mu.Lock()
-	c.reign, c.status = r, apiv1.SchedulerStatus{Since: stamp(time.Now())}
+	c.term, c.status = r, apiv1.SchedulerStatus{Since: stamp(time.Now())}
 	c.mu.Unlock()
 	for _, duty := range []struct {
 		name string
@@ -186,7 +186,7 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 		{"restore", r.followRestore},
 		{"barrier", r.barrier},
 		{"commit", r.commit},
-		{"loss", r.loss},
+		{"liveness", r.watchNodes},
 		{"power", r.power},
 		{"expiry", r.afterRestore(r.expire)},
 		{"limits", r.afterRestore(r.limits)},
@@ -205,21 +205,21 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 	}
 	err := group.Wait()
 	c.mu.Lock()
-	if c.reign == r {
-		c.reign = nil
+	if c.term == r {
+		c.term = nil
 	}
 	c.mu.Unlock()
 	return err
 }
 
-// current returns the reign, or ErrNotLeading.
-func (c *Control) current() (*reign, error) {
+// current returns the present term, or ErrNotLeading.
+func (c *Control) current() (*leaderTerm, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.reign == nil || c.reign.ctx.Err() != nil {
+	if c.term == nil || c.term.ctx.Err() != nil {
 		return nil, ErrNotLeading
 	}
-	return c.reign, nil
+	return c.term, nil
 }
 
 // Status returns counters of the last pass and what keeps the leader from deciding; zero on a controller that never led.
@@ -228,8 +228,8 @@ func (c *Control) Status() *apiv1.SchedulerStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := proto.CloneOf(&c.status)
-	if c.reign != nil {
-		s.Alarms = append(c.reign.alarmList(), splitBlocks...)
+	if c.term != nil {
+		s.Alarms = append(c.term.alarmList(), splitBlocks...)
 	}
 	return s
 }
@@ -241,7 +241,7 @@ func (c *Control) note(change func(*apiv1.SchedulerStatus)) {
 }
 
 // alarm raises an alarm under a key, or ends it with an empty sentence. It is logged when it changes.
-func (r *reign) alarm(key, sentence string) {
+func (r *leaderTerm) alarm(key, sentence string) {
 	if r.cfg.Observer != nil {
 		r.cfg.Observer.AlarmChecked(key, sentence != "")
 	}
@@ -261,7 +261,7 @@ func (r *reign) alarm(key, sentence string) {
 	}
 }
 
-func (r *reign) alarmList() []string {
+func (r *leaderTerm) alarmList() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var list []string
@@ -273,7 +273,7 @@ func (r *reign) alarmList() []string {
 }
 
 // block stops all decisions with a sentence, or allows them again with an empty one.
-func (r *reign) block(sentence string) {
+func (r *leaderTerm) block(sentence string) {
 	r.mu.Lock()
 	changed := r.blocked != sentence
 	r.blocked = sentence
@@ -284,14 +284,14 @@ func (r *reign) block(sentence string) {
 	}
 }
 
-func (r *reign) isBlocked() bool {
+func (r *leaderTerm) isBlocked() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.blocked != ""
 }
 
 // decide proposes a decision of this term. Every entry that commits also acknowledges the liveness that came in before it was proposed.
-func (r *reign) decide(ctx context.Context, cmd *logv1.Command) (*logv1.Result, error) {
+func (r *leaderTerm) decide(ctx context.Context, cmd *logv1.Command) (*logv1.Result, error) {
 	if r.isBlocked() {
 		return nil, ErrBlocked
 	}
@@ -311,14 +311,14 @@ func (r *reign) decide(ctx context.Context, cmd *logv1.Command) (*logv1.Result, 
 }
 
 // fault calls the tests' hook at a point of a decision.
-func (r *reign) fault(when string, cmd *logv1.Command) {
+func (r *leaderTerm) fault(when string, cmd *logv1.Command) {
 	if r.cfg.Fault != nil {
 		r.cfg.Fault(when + strings.TrimPrefix(fmt.Sprintf("%T", cmd.Op), "*logv1.Command_"))
 	}
 }
 
 // promise notes which free nodes were chosen for jobs that begin again: the barrier must not take them.
-func (r *reign) promise(nodes []sched.NodeID) {
+func (r *leaderTerm) promise(nodes []sched.NodeID) {
 	promised := make(map[uint32]bool, len(nodes))
 	for _, n := range nodes {
 		promised[uint32(n)] = true
@@ -329,7 +329,7 @@ func (r *reign) promise(nodes []sched.NodeID) {
 }
 
 // promises returns those nodes. The map must not be changed.
-func (r *reign) promises() map[uint32]bool {
+func (r *leaderTerm) promises() map[uint32]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.promised

@@ -193,11 +193,9 @@ func TestAnIdleClusterOfAnySizeWritesFewEntriesAndLosesNoLease(t *testing.T) {
 		longest := time.Duration(0)
 		for range 300 {
 			time.Sleep(100 * time.Millisecond)
-			r.control.reign.nodes.mu.Lock()
-			for _, x := range r.control.reign.nodes.lives {
-				longest = max(longest, time.Since(x.granted))
+			for n := range r.log.View().Nodes() {
+				longest = max(longest, r.control.term.nodes.GrantAge(n, time.Now()))
 			}
-			r.control.reign.nodes.mu.Unlock()
 		}
 		// Two a second, and the marks at which digests are compared.
 		if n := r.log.count(&logv1.Command_Tick{}) - before; n > 30*2+5 {

@@ -20,7 +20,7 @@ const (
 )
 
 // digests is the duty that compares the controllers' states at a marked entry.
-func (r *reign) digests(ctx context.Context) error {
+func (r *leaderTerm) digests(ctx context.Context) error {
 	for pause(ctx, digestEvery) {
 		if !r.cfg.Replica.View().Bootstrapped() {
 			continue
@@ -44,7 +44,7 @@ func (r *reign) digests(ctx context.Context) error {
 }
 
 // compare asks all members for their digests and acts on them.
-func (r *reign) compare(ctx context.Context, index uint64) {
+func (r *leaderTerm) compare(ctx context.Context, index uint64) {
 	var mu sync.Mutex
 	found := map[string]uint64{}
 	voters := map[string]bool{}
@@ -92,7 +92,7 @@ type answer struct {
 }
 
 // ask asks one member, again while it has not applied the entry.
-func (r *reign) ask(ctx context.Context, id string, index uint64) (a answer) {
+func (r *leaderTerm) ask(ctx context.Context, id string, index uint64) (a answer) {
 	if id == r.cfg.Replica.ID() {
 		a.digest, a.hasDigest = r.cfg.Replica.DigestAt(index)
 		return a
@@ -124,7 +124,7 @@ func (r *reign) ask(ctx context.Context, id string, index uint64) (a answer) {
 	return a
 }
 
-func (r *reign) quarantine(ctx context.Context, id string, index, majority, digest uint64) {
+func (r *leaderTerm) quarantine(ctx context.Context, id string, index, majority, digest uint64) {
 	sentence := fmt.Sprintf("its state at index %d has digest %016x, the majority's is %016x: wipe it and let it rejoin", index, digest, majority)
 	r.log.Error("a member's state differs from the majority's", "member", id, "index", index, "sentence", sentence)
 	if id == r.cfg.Replica.ID() {

@@ -2,7 +2,7 @@
 // track of which nodes are alive, declares the lost ones lost, releases idle and faulty nodes of pools, prunes what is old, compares the
 // controllers' digests and looks after the members.
 //
-// All its memory belongs to one term (a reign) and is gone with it: last-heard times, readiness, timers, back-offs. What a new leader
+// All its memory belongs to one term and is gone with it: last-heard times, readiness, timers, back-offs. What a new leader
 // needs, the next round of Syncs tells it. Every decision goes through the log with the term it was made in; the state machine
 // checks it again and may refuse it. Between terms, Standby keeps a long queue translated for the planner, but decides nothing.
 //
@@ -10,13 +10,11 @@
 //   - A batch of liveness is acknowledged only when an entry that was proposed after the batch came in has committed: a paused or deposed
 //     leader grants nothing (unless Faults plants that bug).
 //   - A gang is started only when every node of it reports the current fence prepared.
-//   - While more nodes than Settings.lost_limit_percent allows are overdue or deaf, no node is declared lost or fenced. A new leader treats
-//     every lease as granted at the beginning of its term.
-//   - No node is fenced that an old peer book may keep running, however pools have changed the number of nodes since.
+//   - A silent node's tasks count as ended only as package internal/liveness decides.
 //   - A new leader releases no node of a pool before a pass has seen the whole queue.
 //   - The planner's view fed by changes equals one translated from scratch; one file translates.
 //   - Every goroutine belongs to the errgroup of Lead, which waits for all of them.
 //
-// cmd/muster-controller passes Lead to the replica; rpc/server calls ReportLiveness, JoinNode and Status. It never talks to agents and
-// keeps nothing on disk.
+// cmd/muster-controller passes Lead to the replica; rpc/server calls ReportLiveness, JoinNode and Status. It calls no agents but the
+// witnesses of silent nodes, and keeps nothing on disk.
 package control

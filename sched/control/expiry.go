@@ -22,7 +22,7 @@ const (
 )
 
 // expire is the duty that removes finished jobs, unused blobs and unfinished uploads from the hot state.
-func (r *reign) expire(ctx context.Context) error {
+func (r *leaderTerm) expire(ctx context.Context) error {
 	from, wait := uint32(0), expireEvery
 	for pause(ctx, wait) {
 		wait = expireEvery

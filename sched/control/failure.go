@@ -20,13 +20,10 @@ type failedStep struct {
 
 // noteFailed takes in which steps are to be ended on the other nodes too: at once, and not when the last task of the failing node has ended, which
 // may ignore TERM. Agents say it until the step is ending, so that whatever fails here is tried again with their next Sync.
-func (r *reign) noteFailed(v *fsm.View, beats []*peerv1.Beat, refused map[uint32]bool) {
+func (r *leaderTerm) noteFailed(v *fsm.View, beats []*peerv1.Beat) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, b := range beats {
-		if refused[b.Node] {
-			continue
-		}
 		for _, a := range b.Actual {
 			for _, s := range a.Steps {
 				key := workKey{job: a.JobId, attempt: a.Fence.GetAttempt(), step: s.StepId, isStep: true}
@@ -45,7 +42,7 @@ func othersRun(step *apiv1.Step, node uint32) bool {
 }
 
 // endFailed proposes the ends of those steps, side by side.
-func (r *reign) endFailed(ctx context.Context) {
+func (r *leaderTerm) endFailed(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key, f := range r.failed {
@@ -63,7 +60,7 @@ func (r *reign) endFailed(ctx context.Context) {
 	}
 }
 
-func (r *reign) endStep(ctx context.Context, key workKey, f *failedStep) {
+func (r *leaderTerm) endStep(ctx context.Context, key workKey, f *failedStep) {
 	state := apiv1.StepState_STEP_STATE_FAILED
 	if f.failure.OutOfMemory {
 		state = apiv1.StepState_STEP_STATE_OUT_OF_MEMORY

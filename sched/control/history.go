@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // Bounds around a state that went back in time; see docs/dev/constants.md.
@@ -103,7 +104,7 @@ func (c *Control) CheckHistory(ctx context.Context, request *peerv1.CheckHistory
 }
 
 // doubtRollback says why a node's position is not believed, or returns nil.
-func (r *reign) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequest) *apiv1.ErrorDetail {
+func (r *leaderTerm) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequest) *apiv1.ErrorDetail {
 	name, seen := request.GetNode(), request.GetSeen()
 	refuse := func(format string, args ...any) *apiv1.ErrorDetail {
 		return &apiv1.ErrorDetail{Reason: "POSITION_INVALID", Subject: "node " + name, Sentence: fmt.Sprintf(format, args...)}
@@ -122,7 +123,7 @@ func (r *reign) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequest) 
 }
 
 // beginIncarnation leaves the lost history behind: revisions and fences from here on are above every one that an agent has seen.
-func (r *reign) beginIncarnation(ctx context.Context, v *fsm.View, request *peerv1.CheckHistoryRequest) error {
+func (r *leaderTerm) beginIncarnation(ctx context.Context, v *fsm.View, request *peerv1.CheckHistoryRequest) error {
 	seen, found := request.GetSeen(), fsm.PositionOf(v)
 	used := min(uint64(max(seen.GetLastJobId(), found.LastJobId)), uint64(found.LastJobId)+maxJobIDSkip)
 	above := uint32(min(used+rollbackJobIDGap, uint64(^uint32(0))-2))
@@ -149,14 +150,14 @@ func (r *reign) beginIncarnation(ctx context.Context, v *fsm.View, request *peer
 }
 
 // lastRollback returns the newest rollback that the state or this term knows; nil if there is none.
-func (r *reign) lastRollback() *logv1.Rollback {
+func (r *leaderTerm) lastRollback() *logv1.Rollback {
 	if rollback := r.history.rollback.Load(); rollback != nil {
 		return rollback
 	}
 	return r.cfg.Replica.View().Rollback()
 }
 
-func (r *reign) updateRollbackAlarm() {
+func (r *leaderTerm) updateRollbackAlarm() {
 	r.history.alarmMu.Lock()
 	defer r.history.alarmMu.Unlock()
 	rollback := r.lastRollback()
@@ -172,7 +173,7 @@ func (r *reign) updateRollbackAlarm() {
 }
 
 // watchHistory keeps the alarms about rollbacks and about followers that do not catch up.
-func (r *reign) watchHistory(ctx context.Context) error {
+func (r *leaderTerm) watchHistory(ctx context.Context) error {
 	for {
 		r.updateRollbackAlarm()
 		r.alarm("snapshots", r.snapshotLoopMessage())
@@ -183,10 +184,10 @@ func (r *reign) watchHistory(ctx context.Context) error {
 }
 
 // planWhenConfirmed plans once the state is known to be the newest one, or a rollback or restore has been cleaned up.
-func (r *reign) planWhenConfirmed(ctx context.Context) error {
+func (r *leaderTerm) planWhenConfirmed(ctx context.Context) error {
 	wasCold := r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter
 	if wasCold || fsm.OpenRestore(r.cfg.Replica.View()) != nil {
-		r.awaitNodes(ctx, r.began.Add(boundsOf(r.cfg.Replica.View()).lease), func(up, heard, _ int) bool { return up == 0 || 2*heard > up })
+		r.awaitNodes(ctx, r.began.Add(liveness.TimingOf(r.cfg.Replica.View()).Lease), func(up, heard, _ int) bool { return up == 0 || 2*heard > up })
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -203,41 +204,22 @@ func (r *reign) planWhenConfirmed(ctx context.Context) error {
 
 // awaitLostWork waits until nodes have ended the work that a rollback lost: it may be a later attempt of a job that the state would
 // start elsewhere. A node that is not heard has self-fenced after the lease and the fence window.
-func (r *reign) awaitLostWork(ctx context.Context, found time.Time) {
+func (r *leaderTerm) awaitLostWork(ctx context.Context, found time.Time) {
 	deadline := found.Add(lostWorkWait)
 	if time.Now().After(deadline) {
 		return
 	}
-	b := boundsOf(r.cfg.Replica.View())
-	r.awaitNodes(ctx, found.Add(b.lease+b.window), func(up, _, echoed int) bool { return echoed == up })
+	b := liveness.TimingOf(r.cfg.Replica.View())
+	r.awaitNodes(ctx, found.Add(b.Deadline()), func(up, _, echoed int) bool { return echoed == up })
 	pause(ctx, conditionDelay)
 	for hasUnknownWork(r.cfg.Replica.View()) && time.Now().Before(deadline) && pause(ctx, historyPoll) {
 	}
 }
 
 // awaitNodes waits until the counts of nodes that are up, that have synced in this term, and that have echoed a grant are enough.
-func (r *reign) awaitNodes(ctx context.Context, deadline time.Time, enough func(up, heard, echoed int) bool) {
-	for !enough(r.nodes.countSynced(r.cfg.Replica.View())) && time.Now().Before(deadline) && pause(ctx, historyPoll) {
+func (r *leaderTerm) awaitNodes(ctx context.Context, deadline time.Time, enough func(up, heard, echoed int) bool) {
+	for !enough(r.nodes.CountSynced(r.cfg.Replica.View())) && time.Now().Before(deadline) && pause(ctx, historyPoll) {
 	}
-}
-
-func (l *liveness) countSynced(v *fsm.View) (up, heard, echoed int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for n := range v.Nodes() {
-		if n.State != apiv1.NodeState_NODE_STATE_UP {
-			continue
-		}
-		up++
-		x := l.lives[n.Number]
-		if x != nil && x.sequence != 0 {
-			heard++
-		}
-		if x != nil && !x.echoed.IsZero() {
-			echoed++
-		}
-	}
-	return up, heard, echoed
 }
 
 func hasUnknownWork(v *fsm.View) bool {

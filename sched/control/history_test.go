@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 func (r *rig) checkPosition(seen *logv1.Position) error {
@@ -81,7 +82,7 @@ func TestAColdLeaderGivesOutNoJobIDBeforeNodesAreHeardOrALeaseIsOver(t *testing.
 			}
 			return time.Since(began)
 		}
-		lease := boundsOf(r.log.View()).lease
+		lease := liveness.TimingOf(r.log.View()).Lease
 		if took := waited(false); took >= lease {
 			t.Errorf("with two nodes of three it waited %v", took)
 		}

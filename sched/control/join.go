@@ -13,6 +13,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // JoinNode lets an agent join or return. An instance takes a name over if the one known before is the same, is lost, has not been heard
@@ -54,7 +55,7 @@ func (c *Control) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequest)
 	if result.GetRefusal() != nil {
 		return nil, &RefusedError{result.Refusal}
 	}
-	r.nodes.joined(result.NodeNumber, result.NodeEpoch, join.Instance, time.Now())
+	r.nodes.Joined(result.NodeNumber, result.NodeEpoch, join.Instance, time.Now())
 	if v, err = c.cfg.Replica.WaitIndex(ctx, result.GetRevision().GetIndex()); err != nil {
 		return nil, fmt.Errorf("join of node %s: read the committed state: %w", name, err)
 	}
@@ -70,7 +71,7 @@ func (c *Control) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequest)
 }
 
 // enter lets one join of a name at a time in: the second must see what the first became.
-func (r *reign) enter(ctx context.Context, name string) (leave func(), err error) {
+func (r *leaderTerm) enter(ctx context.Context, name string) (leave func(), err error) {
 	for {
 		r.mu.Lock()
 		busy := r.joining[name]
@@ -97,7 +98,7 @@ func (r *reign) enter(ctx context.Context, name string) (leave func(), err error
 }
 
 // admit decides about a join: a command, or the answer that the agent is to ask again with the node's epoch or to reboot, or a refusal.
-func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*logv1.Command, *nodev1.JoinResponse, *apiv1.ErrorDetail) {
+func (r *leaderTerm) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*logv1.Command, *nodev1.JoinResponse, *apiv1.ErrorDetail) {
 	takesOver, refusal := r.mayTakeOver(v, join.GetSpec().GetName(), join.GetInstance(), at)
 	if refusal != nil {
 		return nil, nil, refusal
@@ -106,10 +107,10 @@ func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*log
 	if v.Level() < level.Recovery {
 		follows = nil
 	}
-	if n := v.NodeByName(join.GetSpec().GetName()); n != nil && follows != nil && *follows != n.Epoch && !sameInstance(n.Instance, join.Instance) {
+	if n := v.NodeByName(join.GetSpec().GetName()); n != nil && follows != nil && *follows != n.Epoch && !liveness.IsSameInstance(n.Instance, join.Instance) {
 		return nil, &nodev1.JoinResponse{Again: true, Epoch: n.Epoch}, nil
 	}
-	r.nodes.knocked(join.GetSpec().GetName(), join.Instance, at)
+	r.nodes.Joining(join.GetSpec().GetName(), join.Instance, at)
 	spec := proto.CloneOf(join.Spec) // It may be of a newer agent in a cluster that is being upgraded.
 	if v.Level() < level.NodeTopology {
 		spec.Switches, spec.Profile = "", nil
@@ -144,22 +145,19 @@ func (r *reign) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*log
 }
 
 // mayTakeOver decides whether an instance may have a name.
-func (r *reign) mayTakeOver(v *fsm.View, name string, instance *apiv1.Instance, at time.Time) (bool, *apiv1.ErrorDetail) {
+func (r *leaderTerm) mayTakeOver(v *fsm.View, name string, instance *apiv1.Instance, at time.Time) (bool, *apiv1.ErrorDetail) {
 	n := v.NodeByName(name)
-	if n == nil || sameInstance(n.Instance, instance) || n.State != apiv1.NodeState_NODE_STATE_UP {
+	if n == nil || liveness.IsSameInstance(n.Instance, instance) || n.State != apiv1.NodeState_NODE_STATE_UP {
 		return true, nil
 	}
-	b := boundsOf(v)
-	r.nodes.mu.Lock()
-	silence := at.Sub(r.nodes.of(n).heard)
-	r.nodes.mu.Unlock()
+	b, silence := liveness.TimingOf(v), r.nodes.SilenceOf(n, at)
 	rebooted := n.Instance.GetBootId() != instance.GetBootId()
-	if silence >= b.lease || rebooted && silence > b.overdue() {
+	if silence >= b.Lease || rebooted && silence > b.Overdue() {
 		return true, nil
 	}
 	return false, &apiv1.ErrorDetail{
 		Reason: "NODE_NAME_TAKEN", Subject: "node " + name,
 		Sentence: fmt.Sprintf("another agent joined as node %s and was last seen %v ago; stop it, or give this one another name. If that agent is "+
-			"gone, this one can join %v after its last contact", name, silence.Round(time.Millisecond), b.lease),
+			"gone, this one can join %v after its last contact", name, silence.Round(time.Millisecond), b.Lease),
 	}
 }

@@ -19,7 +19,7 @@ func TestANodeIsNotLostWhileItJoins(t *testing.T) {
 			Spec:     &apiv1.NodeSpec{Name: "late", AgentAddress: "late:1", TaskAddress: "late", Cpus: 1, MemoryMb: 1},
 			Instance: &apiv1.Instance{BootId: "boot", Nonce: "1"},
 		}
-		reign, err := r.control.current()
+		term, err := r.control.current()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -28,7 +28,7 @@ func TestANodeIsNotLostWhileItJoins(t *testing.T) {
 			if n := r.log.View().NodeByName("late"); n.GetState() == apiv1.NodeState_NODE_STATE_UP {
 				t.Fatalf("it is silent, and not lost: %v", n)
 			}
-			cmd, _, _ := reign.admit(r.log.View(), join, time.Now())
+			cmd, _, _ := term.admit(r.log.View(), join, time.Now())
 			r.must(cmd)
 			time.Sleep(5 * time.Second)
 			if n := r.log.View().NodeByName("late"); n.State != apiv1.NodeState_NODE_STATE_UP || n.Suspect {

@@ -18,7 +18,7 @@ const limitsEvery = time.Second
 
 // limits is the duty that ends allocations at their time limit. Other work is ended by its supervisors, which measure the time; an
 // allocation has none of its own.
-func (r *reign) limits(ctx context.Context) error {
+func (r *leaderTerm) limits(ctx context.Context) error {
 	for pause(ctx, limitsEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() {
@@ -90,7 +90,7 @@ func abandoned(v *fsm.View, at time.Time) (commands []*logv1.Command) {
 const deadlinesMost = 1000
 
 // deadlines ends jobs that wait and can't end before their deadline any more.
-func (r *reign) deadlines(ctx context.Context, v *fsm.View, at time.Time) {
+func (r *leaderTerm) deadlines(ctx context.Context, v *fsm.View, at time.Time) {
 	cmd := &logv1.CancelJobs{MissedDeadline: true}
 	for job := range v.Overdue(at.Unix()) {
 		if cmd.JobIds = append(cmd.JobIds, job.Id); len(cmd.JobIds) == deadlinesMost {

@@ -2,287 +2,229 @@ package control
 
 import (
 	"context"
+	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/planted"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
-// recentBeats is how many beats of a node are remembered to recognise the grant that it echoes.
-const recentBeats = 8
+// This file has the I/O around package liveness: it takes in Syncs, proposes what a survey decides, and calls witnesses.
 
-// liveness is what the leader knows of nodes being alive, from Syncs of this term only.
-type liveness struct {
-	began time.Time
-	// before is the last state time of the terms before: the last sign of life, as far as this term knows, of nodes that it never heard of.
-	before time.Time
-	mu     sync.Mutex
-	lives  map[uint32]*life
-	// knocks are joins that the state was not seen to have yet, by name.
-	knocks map[string]knock
-	// silent are the nodes that are up and were not heard of for a lease, at the last look; crowded tells that more nodes were overdue than may be
-	// while anything is decided about one. The map is replaced, never changed.
-	silent  map[uint32]bool
-	crowded bool
-	// changes counts how often other nodes were silent.
-	changes atomic.Uint64
-	// crowdedAt is when more nodes were overdue than may be, as far as this term knows.
-	crowdedAt time.Time
-	// forgotten has since when nodes are left out of the peer books, as far as this term knows.
-	forgotten map[uint32]forgetting
-	// poolHistory tells what old peer books may say.
-	poolHistory poolHistory
-}
+const (
+	// surveyEvery is a fiftieth of the default lease. surveyPausePerNode bounds the leader's time that surveys take in a large cluster.
+	surveyEvery        = 200 * time.Millisecond
+	surveyPausePerNode = 40 * time.Microsecond
+	// maxProposals bounds the decisions of a survey that are in flight, well below the replica's queue.
+	maxProposals = 256
+	// maxWitnessCalls bounds the witnesses that are called at a time. Each call may need a TLS handshake.
+	maxWitnessCalls = 64
+)
 
-// forgetting is a node in an epoch in which it is down.
-type forgetting struct {
-	epoch uint32
-	since time.Time
-}
-
-// life is one node as heard of in this term. Times are when beats were received: the lease began before, when they were sent.
-type life struct {
-	epoch    uint32
-	instance *apiv1.Instance
-	sequence uint64
-	heard    time.Time
-	// granted is the newest beat that was acknowledged: no lease of the node began later.
-	granted time.Time
-	// confirmed is the newest beat whose grant the node echoed: it has had that lease for certain.
-	confirmed time.Time
-	// echoed is the same, but never the time of a join: with that lease the node got a peer book that was up to date.
-	echoed time.Time
-	// powerFenced is when a call of the power fence for the node last returned, with or without success.
-	powerFenced time.Time
-	recent      [recentBeats]beatTime
-	next        int
-	// actual has what the node reports of its attempts, by job.
-	actual map[uint32]*nodev1.ActualAttempt
-	// findings are what it says of others that it was asked about.
-	findings []*nodev1.PeerFinding
-	// load is the latest sample; nil for an agent that sends none.
-	load *apiv1.NodeLoad
-}
-
-type beatTime struct {
-	sequence uint64
-	at       time.Time
-}
-
-func newLiveness(began time.Time) *liveness {
-	return &liveness{began: began, before: began, lives: map[uint32]*life{}, knocks: map[string]knock{}, silent: map[uint32]bool{}, forgotten: map[uint32]forgetting{}}
-}
-
-// of returns a node's life. A node not heard of has a lease that was granted when the term began. The caller holds mu.
-func (l *liveness) of(n *apiv1.Node) *life {
-	x := l.lives[n.Number]
-	if x == nil {
-		x = &life{epoch: n.Epoch, instance: n.Instance, heard: l.began, granted: l.began, confirmed: l.began}
-		l.lives[n.Number] = x
-	}
-	if len(l.knocks) == 0 || n.State != apiv1.NodeState_NODE_STATE_UP {
-		return x
-	}
-	if k, joins := l.knocks[n.Spec.GetName()]; joins && sameInstance(k.instance, n.Instance) {
-		if delete(l.knocks, n.Spec.GetName()); k.at.After(x.heard) {
-			x.heard = k.at
-		}
-	}
-	return x
-}
-
-// knock is a join that was proposed.
-type knock struct {
-	instance *apiv1.Instance
-	at       time.Time
-}
-
-// knocked notes a join before it is proposed. The state may have the node before joined is called, and it has not been silent then.
-func (l *liveness) knocked(name string, instance *apiv1.Instance, at time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.knocks[name] = knock{instance, at}
-}
-
-// lastSign is when a node was heard of last, as far as is known. The caller holds mu.
-func (l *liveness) lastSign(n *apiv1.Node) time.Time {
-	if x := l.of(n); !x.heard.Equal(l.began) {
-		return x.heard
-	}
-	return l.before
-}
-
-// joined begins a life. The join of a new instance is as good as a beat with a confirmed grant.
-func (l *liveness) joined(number, epoch uint32, instance *apiv1.Instance, at time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	granted := l.began
-	if old := l.lives[number]; old != nil {
-		granted = old.granted
-		if sameInstance(old.instance, instance) {
-			// An agent that was started again may count its Syncs anew. Its join confirms no lease: until it echoes a grant, it or its
-			// keeper may tell peers that the node has none, and the node must count as overdue.
-			old.epoch, old.heard, old.sequence, old.recent = epoch, at, 0, [recentBeats]beatTime{}
-			old.echoed = time.Time{}
-			return
-		}
-	}
-	l.lives[number] = &life{epoch: epoch, instance: instance, heard: at, granted: granted, confirmed: at}
-}
-
-// patienceFor is how long a beat may wait for an entry that is written anyway. It does not wait if its sender has no lease, has none that
-// was renewed in time, or tells of silent nodes. It waits only briefly for the first grant of a term: the election has used up part of the lease.
-func (l *liveness) patienceFor(b *peerv1.Beat, at time.Time, limits bounds) time.Duration {
-	if b.LastGrant == 0 || len(b.Findings) > 0 {
-		return 0
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	x := l.lives[b.Node]
-	switch {
-	case x == nil || at.Sub(x.granted) > limits.overdue():
-		return 0
-	case !x.granted.After(l.began):
-		return min(limits.patience(), patienceReady)
-	}
-	return limits.patience()
-}
-
-// hear takes in a beat; false if its sender is not the node's present life.
-func (l *liveness) hear(v *fsm.View, b *peerv1.Beat, at time.Time) bool {
-	n := v.Node(b.Node)
-	if n == nil || n.State != apiv1.NodeState_NODE_STATE_UP || n.Epoch != b.Epoch || !sameInstance(n.Instance, b.Instance) {
-		return false
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	x := l.of(n)
-	if x.epoch != b.Epoch || !sameInstance(x.instance, b.Instance) {
-		x = &life{epoch: b.Epoch, instance: b.Instance, heard: at, granted: x.granted, confirmed: at}
-		l.lives[b.Node] = x
-	}
-	if b.Sequence <= x.sequence {
-		return true // An older one that came late says nothing new.
-	}
-	x.sequence, x.heard, x.findings, x.load = b.Sequence, at, b.Findings, b.Load
-	for _, r := range x.recent {
-		if r.sequence != b.LastGrant || r.sequence == 0 {
-			continue
-		}
-		if r.at.After(x.confirmed) {
-			x.confirmed = r.at
-		}
-		if r.at.After(x.echoed) {
-			x.echoed = r.at
-		}
-	}
-	x.recent[x.next] = beatTime{b.Sequence, at}
-	x.next = (x.next + 1) % recentBeats
-	x.actual = make(map[uint32]*nodev1.ActualAttempt, len(b.Actual))
-	for _, a := range b.Actual {
-		// Of two attempts of a job only the newer can prepare.
-		if old := x.actual[a.JobId]; old == nil || old.Fence.GetAttempt() < a.Fence.GetAttempt() ||
-			old.Fence.GetAttempt() == a.Fence.GetAttempt() && old.Fence.GetPlacement() < a.Fence.GetPlacement() {
-			x.actual[a.JobId] = a
-		}
-	}
-	return true
-}
-
-// grant notes that leases may begin with beats received at that time. It is called before the answer is given.
-func (l *liveness) grant(beats []*peerv1.Beat, refused map[uint32]bool, at time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, b := range beats {
-		if x := l.lives[b.Node]; x != nil && !refused[b.Node] && at.After(x.granted) {
-			x.granted = at
-		}
-	}
-}
-
-// suspects are the nodes on which nothing new is placed. The map must not be changed.
-func (l *liveness) suspects() map[uint32]bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.silent
-}
-
-// missed are the silent nodes, unless too many are: then nothing is decided about them.
-func (l *liveness) missed() map[uint32]bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.crowded {
-		return nil
-	}
-	return l.silent
-}
-
-// reported returns what a node says of a job's attempt under a fence, nil if nothing or if it is silent: nothing starts without a lease. The
-// result must not be changed.
-func (l *liveness) reported(node, job uint32, fence *apiv1.Fence) *nodev1.ActualAttempt {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	x := l.lives[node]
-	if x == nil || l.silent[node] {
-		return nil
-	}
-	a := x.actual[job]
-	if a == nil || a.Fence.GetIncarnation() != fence.Incarnation || a.Fence.GetAttempt() != fence.Attempt || a.Fence.GetPlacement() != fence.Placement {
-		return nil
-	}
-	return a
-}
-
-func sameInstance(a, b *apiv1.Instance) bool {
-	return a.GetBootId() == b.GetBootId() && a.GetNonce() == b.GetNonce()
+// Witnesses calls the agents that are witnesses of a silent node. *client.Witnesses is one.
+type Witnesses interface {
+	Inspect(ctx context.Context, address string, request *nodev1.InspectRequest) (*nodev1.InspectResponse, error)
 }
 
 // ReportLiveness takes in Syncs that controllers pass on. It answers when an entry proposed after it was called has committed: within a
-// twentieth of the lease and a commit, soon if one of the nodes prepares something or has no grant of this term, and at once if one has no lease.
-// Only then may leases be granted
-// for these beats, by a controller that has applied the index in the answer. Beats of a node's former lives are listed as refused. Errors: ErrNotLeading; a bare error of ctx.
+// twentieth of the lease and a commit, soon if one of the nodes prepares something or has no grant of this term, and at once if one has
+// no lease. Only then may leases be granted for these beats, by a controller that has applied the index in the answer. Beats of a
+// node's former instances are listed as refused. Errors: ErrNotLeading; a bare error of ctx.
 func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*peerv1.ReportLivenessResponse, error) {
 	r, err := c.current()
 	if err != nil {
 		return nil, err
 	}
-	at := time.Now()
-	v := c.cfg.Replica.View()
+	at, v := time.Now(), c.cfg.Replica.View()
+	timing := liveness.TimingOf(v)
 	response := &peerv1.ReportLivenessResponse{Term: r.term}
-	limits := boundsOf(v)
-	refused, ready, found, patience := map[uint32]bool{}, false, false, limits.patience()
+	accepted := make([]*peerv1.Beat, 0, len(beats))
+	urgency, hasReadiness, hasFindings := liveness.Routine, false, false
 	for _, b := range beats {
-		if !r.nodes.hear(v, b, at) {
-			refused[b.Node] = true
+		if !r.nodes.Hear(v, b, at) {
 			response.Refused = append(response.Refused, b.Node)
 			continue
 		}
-		ready, found = ready || len(b.Actual) > 0, found || len(b.Findings) > 0
-		if patience > 0 {
-			patience = min(patience, r.nodes.patienceFor(b, at, limits))
-		}
+		accepted = append(accepted, b)
+		hasReadiness, hasFindings = hasReadiness || len(b.Actual) > 0, hasFindings || len(b.Findings) > 0
+		urgency = max(urgency, r.nodes.UrgencyOf(b, timing, at))
 	}
-	if ready {
-		patience = min(patience, patienceReady)
-		r.noteFailed(v, beats, refused)
+	if hasReadiness {
+		urgency = max(urgency, liveness.FirstOfTerm)
+		r.noteFailed(v, accepted)
 		r.ready.raise()
 	}
-	if found {
+	if hasFindings {
 		r.found.raise()
 	}
 	if planted.Active(c.cfg.Faults.GrantWithoutCommit) {
 		response.Index = v.Revision().GetIndex()
-	} else if response.Index, err = r.committed(ctx, patience); err != nil {
+	} else if response.Index, err = r.committed(ctx, patienceOf(urgency, timing)); err != nil {
 		return nil, err
 	}
-	r.nodes.grant(beats, refused, at)
+	r.nodes.Grant(accepted, timing, at, time.Now())
 	if c.cfg.Observer != nil {
-		c.cfg.Observer.LeasesGranted(len(beats) - len(response.Refused))
+		c.cfg.Observer.LeasesGranted(len(accepted))
 	}
 	return response, nil
+}
+
+// Silent returns the nodes that are up but were not heard for a whole lease, by number; nothing on a controller that does not lead.
+// For a node that this term has not heard, the time counts from the term's beginning.
+func (c *Control) Silent() []*apiv1.SilentNode {
+	r, err := c.current()
+	if err != nil {
+		return nil
+	}
+	v, now := c.cfg.Replica.View(), time.Now()
+	lease := liveness.TimingOf(v).Lease
+	var list []*apiv1.SilentNode
+	for n := range v.Nodes() {
+		if n.State != apiv1.NodeState_NODE_STATE_UP {
+			continue
+		}
+		if silence := r.nodes.SilenceOf(n, now); silence >= lease {
+			list = append(list, &apiv1.SilentNode{Node: n.Number, SilentMs: uint64(silence.Milliseconds())})
+		}
+	}
+	return list
+}
+
+// watchNodes is the control loop that suspects, loses and fences nodes, and assigns their witnesses.
+func (r *leaderTerm) watchNodes(ctx context.Context) error {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	// Calls to silent witnesses mostly time out, and must not hold up the others.
+	slots := map[bool]chan struct{}{false: make(chan struct{}, maxWitnessCalls), true: make(chan struct{}, maxWitnessCalls)}
+	for wake.SleepOrWake(ctx, surveyEvery, r.found) {
+		v := r.cfg.Replica.View()
+		if !v.Bootstrapped() {
+			continue
+		}
+		survey := r.surveyNodes(v, time.Now())
+		for _, question := range survey.Questions {
+			calls.Go(func() { r.askWitness(ctx, question, slots[question.IsSilent]) })
+		}
+		r.proposeDecisions(ctx, survey.Decisions)
+		wake.Sleep(ctx, time.Duration(v.NodeCount())*surveyPausePerNode)
+	}
+	return nil
+}
+
+// surveyNodes is one step of watchNodes without its I/O. Manual takes the same step.
+func (r *leaderTerm) surveyNodes(v *fsm.View, at time.Time) liveness.Survey {
+	survey := r.nodes.Survey(v, at)
+	if survey.SilentChanged {
+		r.suspects.raise()
+		r.ready.raise() // A silent node is no longer prepared.
+	}
+	if r.cfg.Observer != nil {
+		r.cfg.Observer.LeasesSurveyed(survey.Overdue, survey.Silent)
+	}
+	if observer, ok := r.cfg.Observer.(LeaseObserver); ok && survey.LeastLease != nil {
+		observer.LeastLeaseLeft(*survey.LeastLease, liveness.TimingOf(v).Lease)
+	}
+	r.c.note(func(status *apiv1.SchedulerStatus) { status.OverdueNodes = uint32(survey.Overdue) })
+	r.alarm("health", withheld(v))
+	r.alarm("overdue", describeMassOutage(v, survey))
+	r.alarm("witnesses", describeUnconfirmed(survey.Unconfirmed))
+	if command := r.nodes.PlanWitnesses(v, at); command != nil {
+		survey.Decisions = append(survey.Decisions, liveness.Decision{Command: command})
+	}
+	return survey
+}
+
+func describeMassOutage(v *fsm.View, survey liveness.Survey) string {
+	if survey.Overdue <= survey.Limit {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d nodes are not responding or not confirming their leases, above the limit of %d: no node is declared lost until they "+
+		"return or an operator marks them down (scontrol update nodename=… state=down)", survey.Overdue, v.PoweredNodeCount(), survey.Limit)
+}
+
+func describeUnconfirmed(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the jobs of %s cannot restart: too few witnesses confirm that their tasks have self-fenced. Repair the network, or power "+
+		"those nodes off and confirm it (muster nodes fenced %s --reason …)", foldNames(names), names[0])
+}
+
+// proposeDecisions proposes side by side, and postpones the decisions that fail.
+func (r *leaderTerm) proposeDecisions(ctx context.Context, decisions []liveness.Decision) {
+	var group errgroup.Group
+	group.SetLimit(maxProposals)
+	failed := make([]bool, len(decisions))
+	for i, d := range decisions {
+		group.Go(func() error {
+			result, err := r.decide(ctx, d.Command)
+			failed[i] = err != nil || result.GetRefusal() != nil
+			switch {
+			case ctx.Err() != nil || d.Node == "":
+			case err != nil:
+				r.log.Warn("could not commit a node state change", "node", d.Node, "what", d.What, "error", err)
+			case result.GetRefusal() != nil:
+				r.log.Info("a node state change was refused", "node", d.Node, "what", d.What, "sentence", result.Refusal.Sentence)
+			default:
+				r.log.Warn("node declared "+d.What, "node", d.Node)
+			}
+			return nil
+		})
+	}
+	_ = group.Wait()
+	for i, d := range decisions {
+		if failed[i] {
+			r.nodes.Postpone(d, time.Now())
+		}
+	}
+}
+
+// askWitness calls a witness at all its addresses, each a little after the one before, and passes on the first answer.
+func (r *leaderTerm) askWitness(ctx context.Context, question liveness.Question, slots chan struct{}) {
+	var answer *nodev1.InspectResponse
+	defer func() {
+		r.nodes.Answer(question, answer, time.Now())
+		r.found.raise()
+	}()
+	if r.cfg.Witnesses == nil {
+		return
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-ctx.Done():
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, question.Timeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	var first sync.Once
+	for _, address := range question.Addresses {
+		failed := make(chan struct{})
+		calls.Go(func() {
+			defer close(failed)
+			if response, err := r.cfg.Witnesses.Inspect(ctx, address, question.Request); err == nil && question.IsAnsweredBy(response) {
+				first.Do(func() { answer = response })
+				cancel()
+			}
+		})
+		if !wake.SleepOrWake(ctx, question.Timeout/10, failed) {
+			break
+		}
+	}
+	calls.Wait()
+}
+
+// silentNodes returns the nodes on which nothing new is placed. The map must not be changed.
+func (r *leaderTerm) silentNodes() map[uint32]bool {
+	nodes, _ := r.nodes.SilentNodes()
+	return nodes
 }

@@ -12,30 +12,32 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // Manual decides what Lead decides, one duty at a time, when and at whose time its owner says: without goroutines, without a
 // clock, and with the same answers for the same calls. It returns commands, with the term they are decided in, instead of
-// proposing them. Simulations in virtual time use it; no program does. It belongs to one goroutine, and is for one term.
+// proposing them. `muster simulate` and the tests in virtual time use it. It belongs to one goroutine, and is for one term.
 type Manual struct {
-	r        *reign
-	plans    *planning
-	gate     *gate
-	at       time.Time
-	waits    map[sched.JobID]int // placements that were decided and whose outcome is not known: several for an array
-	retry    map[declared]time.Time
-	last     *sched.Decisions
-	settle   time.Time // when promises are looked at again that may move forward
-	pruning  uint32
-	requests openRequests
+	r     *leaderTerm
+	plans *planning
+	gate  *gate
+	at    time.Time
+	waits map[sched.JobID]int // placements that were decided and whose outcome is not known: several for an array
+	// questions are those of Watch that AskWitnesses has yet to pass on.
+	questions []liveness.Question
+	last      *sched.Decisions
+	settle    time.Time // when promises are looked at again that may move forward
+	pruning   uint32
+	requests  openRequests
 }
 
 // NewManual begins a term. id is the member that leads, began the time at which every lease counts as granted.
 func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
 	c := New(Config{Log: slog.New(slog.DiscardHandler), Faults: faults})
-	m := &Manual{at: began, waits: map[sched.JobID]int{}, retry: map[declared]time.Time{}}
-	m.r = &reign{
-		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: newLiveness(began), suspects: newSignal(),
+	m := &Manual{at: began, waits: map[sched.JobID]int{}}
+	m.r = &leaderTerm{
+		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: newSignal(),
 		ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
 	}
 	m.plans = &planning{r: m.r, refused: map[sched.JobID]int{}, explained: began.Add(-explainEvery)}
@@ -85,7 +87,7 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		case cmd.GetChangePower() != nil:
 			m.requests.add(v, cmd.GetChangePower(), at)
 		default:
-			view.Defer(jobs[i], now+sched.Time(lossRetry.Milliseconds()))
+			view.Defer(jobs[i], now+sched.Time(refusedWait.Milliseconds()))
 		}
 	}
 	told, _ := p.telling(v, m.last)
@@ -180,21 +182,29 @@ func (m *Manual) Start(v *fsm.View, at time.Time) []*logv1.Command {
 	return commands
 }
 
-// Watch marks silent nodes, declares them lost, ends attempts that are broken by them, and accounts for those there that stop themselves.
+// Watch takes one step of the leader's loop that suspects, loses and fences nodes, and assigns their witnesses.
 func (m *Manual) Watch(v *fsm.View, at time.Time) []*logv1.Command {
 	if !v.Bootstrapped() {
 		return nil
 	}
-	s := m.r.nodes.look(v, at)
-	m.r.publish(s)
+	survey := m.r.surveyNodes(v, at)
+	m.questions = append(m.questions, survey.Questions...)
 	var commands []*logv1.Command
-	for _, d := range s.declarations {
-		if !at.Before(m.retry[d.declared]) {
-			m.retry[d.declared] = at.Add(lossRetry)
-			commands = append(commands, m.decided(d.cmd))
-		}
+	for _, d := range survey.Decisions {
+		m.r.nodes.Postpone(d, at) // The outcome is not reported.
+		commands = append(commands, m.decided(d.Command))
 	}
 	return commands
+}
+
+// AskWitnesses passes on the calls to witnesses that Watch has decided. The owner calls answer once for each, with the response or
+// nil, and the time of its arrival.
+func (m *Manual) AskWitnesses(ask func(witness string, request *nodev1.InspectRequest, answer func(*nodev1.InspectResponse, time.Time))) {
+	questions := m.questions
+	m.questions = nil
+	for _, q := range questions {
+		ask(q.Witness.Spec.Name, q.Request, func(response *nodev1.InspectResponse, at time.Time) { m.r.nodes.Answer(q, response, at) })
+	}
 }
 
 // Expire removes old records from the hot state.
@@ -219,7 +229,7 @@ func (m *Manual) Charge() (*logv1.Command, time.Duration) {
 // after Hear has committed.
 func (m *Manual) Hear(v *fsm.View, beats []*peerv1.Beat, at time.Time) (refused []uint32) {
 	for _, b := range beats {
-		if !m.r.nodes.hear(v, b, at) {
+		if !m.r.nodes.Hear(v, b, at) {
 			refused = append(refused, b.Node)
 		}
 	}
@@ -228,11 +238,8 @@ func (m *Manual) Hear(v *fsm.View, beats []*peerv1.Beat, at time.Time) (refused 
 
 // Grant notes that leases may begin with these beats, which were heard at that time. It comes before the answer.
 func (m *Manual) Grant(beats []*peerv1.Beat, refused []uint32, at time.Time) {
-	no := map[uint32]bool{}
-	for _, n := range refused {
-		no[n] = true
-	}
-	m.r.nodes.grant(beats, no, at)
+	accepted := slices.DeleteFunc(slices.Clone(beats), func(b *peerv1.Beat) bool { return slices.Contains(refused, b.Node) })
+	m.r.nodes.Grant(accepted, liveness.Timing{}, at, at) // The timing is only for a metric.
 }
 
 // Join decides whether an agent may have its name: a command, or an answer that it is to ask again, or the detail that says why not.
@@ -246,7 +253,7 @@ func (m *Manual) Join(v *fsm.View, join *nodev1.JoinRequest, at time.Time) (*log
 
 // Joined notes that an agent has joined.
 func (m *Manual) Joined(result *logv1.Result, instance *apiv1.Instance, at time.Time) {
-	m.r.nodes.joined(result.NodeNumber, result.NodeEpoch, instance, at)
+	m.r.nodes.Joined(result.NodeNumber, result.NodeEpoch, instance, at)
 }
 
 func (m *Manual) decided(cmd *logv1.Command) *logv1.Command {

@@ -18,7 +18,7 @@ const (
 )
 
 // members is the duty that lets learners vote that have caught up, and removes the former self of a member that joined again.
-func (r *reign) members(ctx context.Context) error {
+func (r *leaderTerm) members(ctx context.Context) error {
 	for pause(ctx, membersEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() || r.isBlocked() {
@@ -67,7 +67,7 @@ func former(servers []replica.Server, names map[string]string, self string) []st
 	return ids
 }
 
-func (r *reign) forget(ctx context.Context, id, name string) {
+func (r *leaderTerm) forget(ctx context.Context, id, name string) {
 	if err := r.cfg.Replica.Remove(ctx, id); err != nil {
 		if ctx.Err() == nil {
 			r.log.Warn("could not remove the old member entry of a rejoined controller", "member", id, "name", name, "error", err)

@@ -13,3 +13,10 @@ type Observer interface {
 	// AlarmChecked is called whenever the condition of an alarm was evaluated. There are about ten keys.
 	AlarmChecked(key string, raised bool)
 }
+
+// LeaseObserver is an Observer that also follows how close leases come to their end.
+type LeaseObserver interface {
+	// LeastLeaseLeft is called with the least that was left of any lease at its renewal since the last call, and the length of a lease.
+	// left is 0 if a lease had expired.
+	LeastLeaseLeft(left, length time.Duration)
+}

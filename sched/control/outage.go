@@ -21,6 +21,6 @@ func (w *waiting) waitsForAgent(v *fsm.View, nodes []uint32, at time.Time) bool 
 
 // blameworthy returns the late nodes that are charged a launch failure: not those whose agents are away or silent, which never tried.
 func (g *gate) blameworthy(v *fsm.View, late []uint32) []uint32 {
-	silent := g.r.nodes.suspects()
+	silent := g.r.silentNodes()
 	return slices.DeleteFunc(slices.Clone(late), func(n uint32) bool { return silent[n] || outage.AgentAway(v.Node(n)) })
 }

@@ -20,6 +20,8 @@ const (
 	explainMost = 1000
 	// staleFirst and staleMost bound the back-off of a job whose placement was refused.
 	staleFirst, staleMost = 20 * time.Millisecond, 5 * time.Second
+	// refusedWait is the pause before a refused request for nodes, or a refused preemption, is made again.
+	refusedWait = 2 * time.Second
 	// failedWait is the pause after a proposal failed with an error: leadership may be going.
 	failedWait = 100 * time.Millisecond
 	// resumeWait is the pause between passes of which each goes on where the last stopped at its limits.
@@ -33,7 +35,7 @@ const (
 
 // planning is the memory of the planning duty.
 type planning struct {
-	r       *reign
+	r       *leaderTerm
 	mirror  mirror
 	refused map[sched.JobID]int // placements refused in a row
 	// last is what the last pass decided: it holds as long as the view is not dirty. nil if there must be a pass.
@@ -54,7 +56,7 @@ type planning struct {
 }
 
 // plan is the duty that places jobs and says why others wait.
-func (r *reign) plan(ctx context.Context) error {
+func (r *leaderTerm) plan(ctx context.Context) error {
 	p := &planning{r: r, refused: map[sched.JobID]int{}, explained: r.began.Add(-explainEvery)}
 	p.mirror = r.c.standby.suspend(r.cfg.Replica.View())
 	defer r.c.standby.resume()
@@ -132,11 +134,10 @@ func (p *planning) round(ctx context.Context) time.Duration {
 
 // suspect keeps new work off the nodes that are silent.
 func (p *planning) suspect() {
-	changes := p.r.nodes.changes.Load()
+	silent, changes := p.r.nodes.SilentNodes()
 	if p.suspects != nil && changes == p.suspectsAt {
 		return
 	}
-	silent := p.r.nodes.suspects()
 	for node := range p.suspects {
 		if !silent[node] {
 			p.mirror.view.SetSuspect(sched.NodeID(node), false)
@@ -212,7 +213,7 @@ func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Ti
 }
 
 // carrying returns the commands that carry decisions out, and the job of each.
-func (r *reign) carrying(v *fsm.View, d *sched.Decisions) (commands []*logv1.Command, jobs []sched.JobID) {
+func (r *leaderTerm) carrying(v *fsm.View, d *sched.Decisions) (commands []*logv1.Command, jobs []sched.JobID) {
 	for i := range d.Placements {
 		w := &d.Placements[i]
 		commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)

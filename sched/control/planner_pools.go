@@ -104,7 +104,7 @@ func (o *openRequests) add(v *fsm.View, change *logv1.ChangePower, at time.Time)
 		o.before = map[uint32]uint64{}
 	}
 	o.before[change.Nodes[0]] = v.RegisteredNode(change.Nodes[0]).GetPower().GetRequest()
-	o.until = at.Add(lossRetry)
+	o.until = at.Add(refusedWait)
 }
 
 // areSettled reports whether every request is in the state or has timed out.

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/reserve"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // A fault must last this long, or the pool's idle time if that is shorter, before the machine is replaced.
@@ -58,7 +59,7 @@ func (c *poolCheck) isEmpty(n *apiv1.Node) bool {
 	if n.State == apiv1.NodeState_NODE_STATE_UP {
 		return len(n.Owners) == 0
 	}
-	return !goesOn(c.view, n.Number)
+	return !liveness.RunsWork(c.view, n.Number)
 }
 
 // classifyFault reports whether a node's machine is faulty, and how long the fault may take to end by itself.

@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 const (
@@ -47,7 +48,7 @@ type demand struct {
 	known bool
 }
 
-func (r *reign) demand() demand {
+func (r *leaderTerm) demand() demand {
 	last := r.told.Load()
 	if last == nil {
 		return demand{}
@@ -57,7 +58,7 @@ func (r *reign) demand() demand {
 
 // checkPools decides what to release, and what to request that no job asks for. The view must be read after the demand, so that it
 // shows the placements that the demand no longer has.
-func (r *reign) checkPools(v *fsm.View, jobs demand, at time.Time) *poolChanges {
+func (r *leaderTerm) checkPools(v *fsm.View, jobs demand, at time.Time) *poolChanges {
 	changes := &poolChanges{}
 	all := pools.All(v)
 	if len(all) == 0 || fsm.OpenRestore(v) != nil {
@@ -65,11 +66,11 @@ func (r *reign) checkPools(v *fsm.View, jobs demand, at time.Time) *poolChanges 
 	}
 	book := fsm.BookOf(v)
 	// A new leader needs a lease to find out whether there is a mass outage.
-	outageKnownAt := r.began.Add(boundsOf(v).lease)
+	outageKnownAt := r.began.Add(liveness.TimingOf(v).Lease)
 	for _, pool := range all {
 		check := newPoolCheck(v, pool, book, at, changes)
 		if jobs.known {
-			if !r.nodes.isMassOutage() {
+			if !r.nodes.IsMassOutage() {
 				check.releaseFaulty(outageKnownAt)
 			}
 			check.releaseIdle(jobs.neededAt)
@@ -146,16 +147,9 @@ func (c *poolCheck) propose(change *logv1.ChangePower, nodes, candidates []*apiv
 	return slices.DeleteFunc(candidates, func(n *apiv1.Node) bool { return chosen[n.Number] })
 }
 
-// isMassOutage reports whether more nodes are overdue than may be declared lost, or were a moment ago.
-func (l *liveness) isMassOutage() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.crowded
-}
-
 // tendPools is the control loop that releases the nodes of pools, and requests those that no job asks for. Apply itself
 // releases the nodes that an operator or an eviction has marked, when their last job leaves.
-func (r *reign) tendPools(ctx context.Context) error {
+func (r *leaderTerm) tendPools(ctx context.Context) error {
 	for wait := tendEvery; pause(ctx, wait); {
 		wait = tendEvery
 		jobs := r.demand()
@@ -175,7 +169,7 @@ func (r *reign) tendPools(ctx context.Context) error {
 }
 
 // changePower proposes a request or a release, and reports whether all of it was accepted.
-func (r *reign) changePower(ctx context.Context, v *fsm.View, cmd *logv1.Command) bool {
+func (r *leaderTerm) changePower(ctx context.Context, v *fsm.View, cmd *logv1.Command) bool {
 	change := cmd.GetChangePower()
 	action, cause := "request", change.GetRequest().GetCause()
 	if release := change.GetRelease(); release != nil {

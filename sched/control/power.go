@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 const (
@@ -37,7 +38,7 @@ type switching struct {
 
 // power is the duty that has the site's program switch off silent nodes on which ended work waits to be accounted for. A new leader asks again: a
 // node that is off is off.
-func (r *reign) power(ctx context.Context) error {
+func (r *leaderTerm) power(ctx context.Context) error {
 	var mu sync.Mutex
 	nodes := map[uint32]*switching{}
 	running := 0
@@ -49,7 +50,7 @@ func (r *reign) power(ctx context.Context) error {
 		program, at := v.Settings().GetPowerFence(), time.Now()
 		var due []*apiv1.Node
 		if program != "" {
-			due = r.nodes.waitedFor(v, at)
+			due = r.nodes.DueForPowerFence(v, at)
 		}
 		mu.Lock()
 		for number, x := range nodes {
@@ -70,7 +71,7 @@ func (r *reign) power(ctx context.Context) error {
 			running++
 			r.group.Go(func() error {
 				err := r.switchOff(ctx, v, program, n)
-				r.nodes.notePowerFence(n, time.Now())
+				r.nodes.PowerFenceReturned(n, time.Now())
 				mu.Lock()
 				defer mu.Unlock()
 				running--
@@ -110,82 +111,9 @@ func stubborn(v *fsm.View, nodes map[uint32]*switching) string {
 		"it (muster nodes fenced %s --reason …)", strings.Join(names, ", "), why, names[0])
 }
 
-// runsOn reports whether an attempt has started on a node and has not ended. One that only prepares loses nothing if the node is powered off.
-func runsOn(a *apiv1.Attempt, node uint32) bool {
-	return a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && live(a, node)
-}
-
-// goesOn reports whether any attempt runs on a node.
-func goesOn(v *fsm.View, node uint32) bool {
-	for a := range v.NodeAttempts(node) {
-		if runsOn(a, node) {
-			return true
-		}
-	}
-	return false
-}
-
-// outlivesSilence reports whether a node runs an attempt that does not self-fence.
-func outlivesSilence(v *fsm.View, node uint32) bool {
-	for a := range v.NodeAttempts(node) {
-		if runsOn(a, node) && !v.Job(a.JobId).GetSpec().GetAutomaticRecovery() {
-			return true
-		}
-	}
-	return false
-}
-
-// awaitsPowerFence reports whether the end of the fence window does not yet confirm cleanup on a node. A paused machine cannot
-// self-fence, so the power fence gets one try first. The wait is bounded, because calls queue up when a rack fails. The caller holds mu.
-func (l *liveness) awaitsPowerFence(v *fsm.View, n *apiv1.Node, at time.Time) bool {
-	if v.Settings().GetPowerFence() == "" || n.State == apiv1.NodeState_NODE_STATE_UP && outlivesSilence(v, n.Number) {
-		return false
-	}
-	b, x := boundsOf(v), l.of(n)
-	isSilent, wasTried := at.Sub(x.heard) > b.lease, x.powerFenced.After(x.heard)
-	return isSilent && !wasTried && at.Sub(x.granted) < b.lease+b.window+powerFenceTimeout(v)
-}
-
-func (l *liveness) notePowerFence(n *apiv1.Node, at time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.of(n).powerFenced = at
-}
-
-func powerFenceTimeout(v *fsm.View) time.Duration {
-	return time.Duration(v.Settings().GetPowerFenceTimeoutS()) * time.Second
-}
-
-// waitedFor returns the nodes that were not heard of for a lease and on which ended work waits to be accounted for, by number. Where other work
-// may go on, a node must be lost first. None while more nodes are overdue than may be: then it may be the controllers that are cut off.
-func (l *liveness) waitedFor(v *fsm.View, at time.Time) []*apiv1.Node {
-	lease := boundsOf(v).lease
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.crowded {
-		return nil
-	}
-	seen, due := map[uint32]bool{}, []*apiv1.Node(nil)
-	for a := range v.LiveAttempts() {
-		if a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDING && len(a.Leftovers) == 0 {
-			continue
-		}
-		for _, number := range a.Unaccounted {
-			n := v.Node(number)
-			if seen[number] || n == nil || live(a, number) || at.Sub(l.of(n).heard) <= lease || n.State == apiv1.NodeState_NODE_STATE_UP && goesOn(v, number) {
-				continue
-			}
-			seen[number] = true
-			due = append(due, n)
-		}
-	}
-	slices.SortFunc(due, func(a, b *apiv1.Node) int { return int(a.Number) - int(b.Number) })
-	return due
-}
-
 // switchOff has a node switched off and writes that it is. A node that was not lost so far is lost by that.
-func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *apiv1.Node) error {
-	limit := powerFenceTimeout(v)
+func (r *leaderTerm) switchOff(ctx context.Context, v *fsm.View, program string, n *apiv1.Node) error {
+	limit := liveness.PowerFenceTimeout(v)
 	timed, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	run := r.cfg.PowerFence
@@ -201,7 +129,7 @@ func (r *reign) switchOff(ctx context.Context, v *fsm.View, program string, n *a
 	}
 	epoch := n.Epoch
 	if n.State == apiv1.NodeState_NODE_STATE_UP {
-		result, err := r.decide(ctx, losing(n, "powered off by the power fence"))
+		result, err := r.decide(ctx, liveness.LoseNodeCommand(n, "powered off by the power fence"))
 		switch {
 		case err != nil:
 			return fmt.Errorf("record that node %s is powered off: %w", n.Spec.Name, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // halfOf returns a --requeue job that leaves half the GPUs of its nodes to another job.
@@ -72,7 +73,7 @@ func TestARestartWaitsForOneCallOfThePowerFence(t *testing.T) {
 					n1.lazy.Store(c.isPreparing)
 					neighbour := r.submit(c.neighbour)
 					time.Sleep(time.Second)
-					if a := r.attempts(neighbour)[0]; !live(a, n1.number) || runsOn(a, n1.number) == c.isPreparing {
+					if a := r.attempts(neighbour)[0]; !liveness.IsLiveOn(a, n1.number) || liveness.RunsOn(a, n1.number) == c.isPreparing {
 						t.Fatalf("the neighbour's attempt is %v", a)
 					}
 				}

@@ -189,7 +189,7 @@ func (m *mirror) weigh(v *fsm.View) time.Duration {
 }
 
 // charge is the duty that has running attempts charged.
-func (r *reign) charge(ctx context.Context) error {
+func (r *leaderTerm) charge(ctx context.Context) error {
 	for pause(ctx, chargeEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() || fsm.AccountsChanged(v) == nil {

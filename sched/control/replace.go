@@ -68,7 +68,10 @@ func (g *gate) withoutFailed(v *fsm.View, key workKey, w *waiting, nodes []uint3
 // without is a placement of an attempt without the nodes that fell silent or lost their agent while it prepares, nil if there are none, or no
 // others. Nothing is charged to them. No silent node is replaced while too many are silent.
 func (g *gate) without(v *fsm.View, key workKey, w *waiting, nodes []uint32) *logv1.Command {
-	gone := g.r.nodes.missed()
+	var gone map[uint32]bool
+	if !g.r.nodes.IsMassOutage() {
+		gone = g.r.silentNodes()
+	}
 	if key.isStep {
 		return nil
 	}
@@ -103,7 +106,7 @@ func (g *gate) replace(v *fsm.View, key workKey, w *waiting, nodes int, leave []
 	for _, n := range leave {
 		r.Leave = append(r.Leave, sched.NodeID(n))
 	}
-	for n := range g.r.nodes.suspects() {
+	for n := range g.r.silentNodes() {
 		r.Avoid[sched.NodeID(n)] = true
 	}
 	for _, u := range a.Unprepared {

@@ -26,7 +26,7 @@ const (
 
 // upkeep is what a leader remembers of reservations.
 type upkeep struct {
-	r *reign
+	r *leaderTerm
 	// failed is since when nodes of reservations do not work.
 	failed map[uint32]time.Time
 	// tried is when other nodes were looked for last, by reservation.
@@ -36,7 +36,7 @@ type upkeep struct {
 }
 
 // reservations is the duty that tells jobs in time of maintenance, and gives reservations other nodes for those that failed.
-func (r *reign) reservations(ctx context.Context) error {
+func (r *leaderTerm) reservations(ctx context.Context) error {
 	u := &upkeep{r: r, failed: map[uint32]time.Time{}, tried: map[string]time.Time{}}
 	for pause(ctx, reserveEvery) {
 		v := r.cfg.Replica.View()

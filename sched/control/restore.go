@@ -14,6 +14,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // Bounds of settling a restore; see docs/dev/constants.md.
@@ -88,7 +89,7 @@ func (c *Control) ReportInventory(_ context.Context, request *peerv1.ReportInven
 
 // settlement is what the leader remembers while it settles a restore.
 type settlement struct {
-	*reign
+	*leaderTerm
 	// allReported is since when no node is awaited; zero while one is.
 	allReported time.Time
 	// refused has the last refusal of each job's adoption.
@@ -103,7 +104,7 @@ type refusedAdoption struct {
 }
 
 // followRestore is the control loop of a restored cluster.
-func (r *reign) followRestore(ctx context.Context) error {
+func (r *leaderTerm) followRestore(ctx context.Context) error {
 	if fsm.LastRestore(r.cfg.Replica.View()) == nil {
 		return nil
 	}
@@ -120,8 +121,8 @@ func (r *reign) followRestore(ctx context.Context) error {
 
 // settleRestore returns when no restore is open. Until then it adopts what nodes run, and ends what they do not. Once every node has
 // reported or is fenced, it holds the jobs that may have run and lets placement resume.
-func (r *reign) settleRestore(ctx context.Context) {
-	s := &settlement{reign: r, refused: map[uint32]refusedAdoption{}}
+func (r *leaderTerm) settleRestore(ctx context.Context) {
+	s := &settlement{leaderTerm: r, refused: map[uint32]refusedAdoption{}}
 	defer r.history.inventories.clear()
 	defer r.alarm("restore", "")
 	for {
@@ -154,9 +155,9 @@ func (s *settlement) advance(ctx context.Context, f *findings) {
 	if s.allReported.IsZero() {
 		s.allReported = time.Now()
 	}
-	b, waited := boundsOf(f.view), time.Since(s.allReported)
+	b, waited := liveness.TimingOf(f.view), time.Since(s.allReported)
 	stillAdopting := len(adoptions) > 0 && waited < adoptWait
-	expectsLateNodes := f.missingLateNodes() > 0 && waited < b.lease+b.window
+	expectsLateNodes := f.missingLateNodes() > 0 && waited < b.Deadline()
 	if len(vanished) > 0 || tooEarly || stillAdopting || expectsLateNodes {
 		s.explainPending(ctx, f.view)
 		return
@@ -263,7 +264,7 @@ func describeHeldJobs(v *fsm.View) string {
 }
 
 // watchHeldJobs keeps that alarm until no job is held. A job that a late node runs is in the alarm of followLateNodes.
-func (r *reign) watchHeldJobs(ctx context.Context) {
+func (r *leaderTerm) watchHeldJobs(ctx context.Context) {
 	for {
 		v, began := r.cfg.Replica.View(), time.Now()
 		message := describeHeldJobs(v)
@@ -285,7 +286,7 @@ func hasCompletingHold(v *fsm.View) bool {
 }
 
 // afterRestore delays a control loop until no restore is open: it must not end or purge jobs by what a stale state says of them.
-func (r *reign) afterRestore(loop func(context.Context) error) func(context.Context) error {
+func (r *leaderTerm) afterRestore(loop func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if !r.awaitSettled(ctx) {
 			return nil
@@ -295,7 +296,7 @@ func (r *reign) afterRestore(loop func(context.Context) error) func(context.Cont
 }
 
 // awaitSettled returns when no restore is open; false if ctx has ended first.
-func (r *reign) awaitSettled(ctx context.Context) bool {
+func (r *leaderTerm) awaitSettled(ctx context.Context) bool {
 	for fsm.OpenRestore(r.cfg.Replica.View()) != nil {
 		if !pause(ctx, settlePoll) {
 			return false

@@ -44,8 +44,8 @@ func (i *inventories) ofNodes(nodes []*apiv1.Node) map[uint32]nodeReport {
 }
 
 // followLateNodes runs from the end of a restore until ctx ends: a node that the restored state does not know may report at any time.
-func (r *reign) followLateNodes(ctx context.Context) {
-	s := &settlement{reign: r, refused: map[uint32]refusedAdoption{}}
+func (r *leaderTerm) followLateNodes(ctx context.Context) {
+	s := &settlement{leaderTerm: r, refused: map[uint32]refusedAdoption{}}
 	for machinesInDoubt := true; ; {
 		v := r.cfg.Replica.View()
 		s.adoptLateWork(ctx, v)
@@ -126,7 +126,7 @@ func (s *settlement) whyNotAdopted(f *findings, live *logv1.LiveAttempt) string 
 
 // tendLostMachines keeps the alarm about the machines that pools may have from before the restore, and suspends them at the deadline.
 // It reports whether any is left.
-func (r *reign) tendLostMachines(ctx context.Context, v *fsm.View) bool {
+func (r *leaderTerm) tendLostMachines(ctx context.Context, v *fsm.View) bool {
 	var names []string
 	var numbers []uint32
 	for _, pool := range v.Configuration().GetNodePools() {

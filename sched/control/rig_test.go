@@ -257,7 +257,7 @@ func newRig(t *testing.T, settings *apiv1.Settings, faults Faults) *rig {
 	return r
 }
 
-// lead begins a reign in the log's term.
+// lead begins a term in the log's term.
 func (r *rig) lead() {
 	term := r.log.term
 	r.led.Go(func() {
@@ -268,7 +268,7 @@ func (r *rig) lead() {
 	synctest.Wait()
 }
 
-// depose ends the reign and begins the next term.
+// depose ends the term and begins the next term.
 func (r *rig) depose() {
 	r.cancel()
 	r.led.Wait()

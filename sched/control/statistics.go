@@ -13,21 +13,7 @@ func (c *Control) NodeLoads() []*apiv1.NodeLoad {
 	if err != nil {
 		return nil
 	}
-	return r.nodes.loads()
-}
-
-func (l *liveness) loads() []*apiv1.NodeLoad {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	loads := make([]*apiv1.NodeLoad, 0, len(l.lives))
-	for number, x := range l.lives {
-		if x.load != nil {
-			loads = append(loads, &apiv1.NodeLoad{
-				Node: number, LoadHundredths: x.load.LoadHundredths, FreeMemoryMb: x.load.FreeMemoryMb, AgentUid: x.load.AgentUid,
-			})
-		}
-	}
-	return loads
+	return r.nodes.Loads()
 }
 
 // countPass adds a pass to the term's counters. placed is the number of its placements that were committed.

@@ -7,6 +7,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 func TestOnlyAJobThatPassesABlockedOneCountsAsBackfilled(t *testing.T) {
@@ -32,13 +33,13 @@ func TestTheLeaderKeepsTheNewestSampleOfANode(t *testing.T) {
 		r := newRig(t, nil, Faults{})
 		defer r.end()
 		r.cluster(2)
-		view, nodes := r.log.View(), newLiveness(time.Now())
+		view, nodes := r.log.View(), liveness.New(time.Now(), time.Now())
 		node := view.Node(2)
 		for _, sequence := range []uint64{1, 3, 2} {
 			beat := &peerv1.Beat{Node: 2, Epoch: node.Epoch, Instance: node.Instance, Sequence: sequence, Load: &apiv1.NodeLoad{Node: 1, FreeMemoryMb: sequence}}
-			nodes.hear(view, beat, time.Now())
+			nodes.Hear(view, beat, time.Now())
 		}
-		if loads := nodes.loads(); len(loads) != 1 || loads[0].Node != 2 || loads[0].FreeMemoryMb != 3 {
+		if loads := nodes.Loads(); len(loads) != 1 || loads[0].Node != 2 || loads[0].FreeMemoryMb != 3 {
 			t.Errorf("samples %v", loads)
 		}
 	})

@@ -160,7 +160,8 @@ func random(r *rig, rnd *rand.Rand) {
 		if a == nil || node == nil {
 			break
 		}
-		do(self, breaking(a, node, v.StateTime(), "x"))
+		do(self, &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
+			JobId: a.JobId, Fence: a.Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: node.Number, FaultTime: stamp(v.StateTime()), Sentence: "x"}}})
 		for _, n := range flat(a.Placement) {
 			if n := v.Node(n); n != node {
 				do(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: n.Spec.Name}, &logv1.Command{Op: &logv1.Command_ReportTasks{

@@ -17,6 +17,10 @@ const (
 	agentsWatched = 25 * time.Second
 	// failoverWatched is how long leases and jobs are watched after the leader is killed: more than the default lease and fence window.
 	failoverWatched = 20 * time.Second
+	// failovers is how often the leader is killed.
+	failovers = 3
+	// outageLength is how long all controllers are down: past the deadline of every lease, and over several rounds of the witnesses.
+	outageLength = 45 * time.Second
 	// nodesPerJob is the size of the jobs. The loss of any one node would end the attempt on all of them.
 	nodesPerJob = 250
 )
@@ -32,7 +36,8 @@ func agentsCluster(o Options) dev.Options {
 	}}
 }
 
-// agents measures what simulated nodes cost the controllers, and whether their leases and jobs survive the loss of the leader.
+// agents measures what simulated nodes cost the controllers, and whether their leases and jobs survive the loss of the leader and of all
+// controllers.
 func agents(ctx context.Context, r *run) error {
 	api, err := r.client(ctx)
 	if err != nil {
@@ -50,6 +55,9 @@ func agents(ctx context.Context, r *run) error {
 	}
 	r.tell("joining", "s", time.Since(begin).Seconds())
 	r.say("%d simulated agents have a lease after %.0f s", r.Agents, time.Since(begin).Seconds())
+	if err := f.awaitAll(ctx, censusRequest{}, "have witnesses", func(c census) int { return c.WithWitnesses }); err != nil {
+		return err
+	}
 	if !r.Idle {
 		if err := r.fillNodes(ctx, f, api); err != nil {
 			return err
@@ -64,7 +72,10 @@ func agents(ctx context.Context, r *run) error {
 	if err := r.measureSteadyLoad(ctx, f); err != nil {
 		return err
 	}
-	return r.measureLeaderLoss(ctx, f, api)
+	if err := r.measureLeaderLosses(ctx, f, api); err != nil {
+		return err
+	}
+	return r.measureOutage(ctx, f)
 }
 
 // fillNodes starts jobs with --requeue, one after the other, until each simulated node runs one.
@@ -121,7 +132,7 @@ func (r *run) measureSteadyLoad(ctx context.Context, f *fleet) error {
 	if err != nil {
 		return err
 	}
-	r.tell("leases_expired_while_starting", "", float64(before.census.ExpiredLeases))
+	r.addMustBeZero("leases_expired_while_starting", before.census.ExpiredLeases)
 	r.say("measuring for %v", agentsWatched)
 	if err := rest(ctx, agentsWatched); err != nil {
 		return err
@@ -141,48 +152,12 @@ func (r *run) measureSteadyLoad(ctx context.Context, f *fleet) error {
 	r.tell("memory_of_leader", "MB", peak(after.cluster, isLeader))
 	r.tell("memory_of_followers", "MB", peak(after.cluster, isFollower))
 	r.tell("memory_of_agents", "MB", after.agents.presentMB)
+	r.tell("syncs_per_agent_minute", "", float64(after.census.Syncs)/minutes)
 	r.tell("log_entries", "1/s", float64(after.index-before.index)/span.Seconds())
 	r.tell("syncs", "1/s", float64(after.census.Syncs)/span.Seconds())
 	r.tell("syncs_failed", "1/s", float64(after.census.FailedSyncs)/span.Seconds())
 	r.tell("least_lease_left", "s", after.census.LeastLease.Seconds())
 	r.addMustBeZero("leases_lost", after.census.ExpiredLeases)
-	return nil
-}
-
-// measureLeaderLoss kills the leader, and watches until every agent has a lease of the new one and failoverWatched is over.
-func (r *run) measureLeaderLoss(ctx context.Context, f *fleet, api *client.Client) error {
-	status, err := r.cluster.Status(ctx)
-	if err != nil {
-		return err
-	}
-	r.say("killing the leader %s", status.Leader)
-	begin := time.Now()
-	if _, err := r.cluster.Kill(ctx, status.Leader, false); err != nil {
-		return err
-	}
-	sinceKill := censusRequest{RenewedSince: time.Now()}
-	if err := submitMany(ctx, api, 1, "failover", true); err != nil {
-		return err
-	}
-	r.tell("leader_killed_to_submission", "s", time.Since(begin).Seconds())
-	if err := f.awaitAll(ctx, sinceKill, "have a lease of the new leader", func(c census) int { return c.Renewed }); err != nil {
-		return err
-	}
-	r.tell("leader_killed_to_all_leases", "s", time.Since(begin).Seconds())
-	if err := rest(ctx, time.Duration(r.Stretch)*failoverWatched-time.Since(begin)); err != nil {
-		return err
-	}
-	after, err := f.takeCensus(censusRequest{})
-	if err != nil {
-		return err
-	}
-	r.tell("syncs_failed_in_failover", "", float64(after.FailedSyncs))
-	r.tell("least_lease_left_in_failover", "s", after.LeastLease.Seconds())
-	r.tell("attempts_running", "", float64(after.Running))
-	r.addMustBeZero("leases_late_in_failover", after.ExpiredLeases)
-	r.addMustBeZero("nodes_past_fencing_deadline", after.SelfFenced)
-	r.addMustBeZero("attempts_ended_or_restarted", after.EndedAttempts)
-	r.addMustBeZero("nodes_lost", after.Rejoins)
 	return nil
 }
 

@@ -64,14 +64,14 @@ type censusRequest struct {
 // census sums up agents.
 type census struct {
 	simulated.Counters
-	Leased, WithStandby, Running, Renewed int
-	LeastLease                            time.Duration
+	Leased, WithStandby, WithWitnesses, Running, Renewed int
+	LeastLease, LeastDeadline                            time.Duration
 	// InAttempt counts the agents that run the attempt, and WithTasks those that run a step of srun in it.
 	InAttempt, WithTasks int
 	LastStart            time.Time
 }
 
-func newCensus() census { return census{LeastLease: math.MaxInt64} }
+func newCensus() census { return census{LeastLease: math.MaxInt64, LeastDeadline: math.MaxInt64} }
 
 func (c *census) add(other census) {
 	c.Syncs += other.Syncs
@@ -85,6 +85,8 @@ func (c *census) add(other census) {
 	c.Running += other.Running
 	c.Renewed += other.Renewed
 	c.LeastLease = min(c.LeastLease, other.LeastLease)
+	c.LeastDeadline = min(c.LeastDeadline, other.LeastDeadline)
+	c.WithWitnesses += other.WithWitnesses
 	c.InAttempt += other.InAttempt
 	c.WithTasks += other.WithTasks
 	if other.LastStart.After(c.LastStart) {
@@ -182,7 +184,11 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	}
 	spec := h.nodeSpec(number, port.Addr().String())
 	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
-	agent, err := simulated.New(simulated.Config{Dir: identity.Dir(), Client: calls, Spec: spec, KeepsAddresses: h.IsLight})
+	config := simulated.Config{Dir: identity.Dir(), Client: calls, Spec: spec, KeepsAddresses: h.IsLight}
+	if !h.IsLight {
+		config.Witnesses = client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, ""))
+	}
+	agent, err := simulated.New(config)
 	if err != nil {
 		return err
 	}
@@ -264,7 +270,10 @@ func (h *agentHost) takeCensus(request censusRequest) census {
 	total := newCensus()
 	for _, agent := range h.leased {
 		status := agent.Status()
-		one := census{Counters: status.Counters, Leased: 1, Running: status.RunningAttempts, LeastLease: status.LeastLease}
+		one := census{Counters: status.Counters, Leased: 1, Running: status.RunningAttempts, LeastLease: status.LeastLease, LeastDeadline: status.LeastDeadline}
+		if status.HasWitnesses {
+			one.WithWitnesses = 1
+		}
 		if status.HasStandby {
 			one.WithStandby = 1
 		}

@@ -52,7 +52,7 @@ var classes = vocabulary[apiv1.FailureClass]{
 
 var allClasses = append(slices.Clone(classes), vocabulary[apiv1.FailureClass]{
 	{"launch", apiv1.FailureClass_FAILURE_CLASS_LAUNCH}, {"cancelled", apiv1.FailureClass_FAILURE_CLASS_CANCELLED},
-	{"requeued", apiv1.FailureClass_FAILURE_CLASS_REQUEUED},
+	{"requeued", apiv1.FailureClass_FAILURE_CLASS_REQUEUED}, {"control-plane", apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE},
 }...)
 
 // Class writes a class of failures ("hardware"); empty for none.

@@ -48,6 +48,8 @@ type Config struct {
 	Refusal func(error) *apiv1.ErrorDetail
 	// Members selects the controller.
 	Members *membership.Membership
+	// Wakeups receives when the direct route's controller has news for a resting agent, or is gone; nil means that the agent never rests.
+	Wakeups <-chan struct{}
 	// Now is the boot-time clock.
 	Now func() time.Duration
 	Log *slog.Logger

@@ -26,8 +26,10 @@ const (
 	syncRetryMax = time.Second
 	// idleDelay is the least time between Syncs that a controller answers at once with nothing new.
 	idleDelay = 100 * time.Millisecond
-	// standbyProbeInterval is how often the next controller is probed, which keeps a connection to it open.
-	standbyProbeInterval = 25 * time.Second
+	// standbyProbeInterval is how soon the next controller is probed, which opens a connection to it. Probes every
+	// standbyKeepOpenInterval then keep that open: a controller closes it after three minutes.
+	standbyProbeInterval    = 25 * time.Second
+	standbyKeepOpenInterval = 150 * time.Second
 	// maxInFlight bounds the Syncs without a response. One more may exist while the oldest is being cancelled.
 	maxInFlight = 4
 )
@@ -37,6 +39,8 @@ type Sync struct {
 	Request *nodev1.SyncRequest
 	// LeaseLeft is the time until the node's lease ends.
 	LeaseLeft time.Duration
+	// Pace is zero unless the node has witnesses.
+	Pace Pace
 	// Apply reports whether the response had nothing new. It may be called from any goroutine, and out of order.
 	Apply func(*nodev1.SyncResponse) (idle bool)
 }
@@ -72,7 +76,13 @@ type call struct {
 	leaseEnd     time.Duration
 	apply        func(*nodev1.SyncResponse) (idle bool)
 	cancel       context.CancelFunc
+
+	// rest is the time from sentAt to the next Sync, once a response has let the agent rest. wasWoken cuts that short.
+	rest     time.Duration
+	wasWoken bool
 }
+
+func (c *call) rests() bool { return c.rest > 0 }
 
 // result ends a call. Each call has exactly one.
 type result struct {
@@ -102,8 +112,14 @@ type syncLoop struct {
 	slack     time.Duration
 	lateness  lateness
 	lastProbe time.Duration
+	// standby is the controller that answered the last probe.
+	standby   string
 	lastGrant time.Duration
-	search    relaySearch
+	lastSeek  time.Duration
+	// pace is that of the newest Sync; isIdle says that its predecessor's response had nothing new.
+	pace   Pace
+	isIdle bool
+	search relaySearch
 }
 
 // RunSync exchanges Syncs with the controllers until ctx ends or a rejoin fails.
@@ -129,7 +145,14 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 		case <-c.cfg.Members.Redirected():
 			l.retryAtOnce(ctx)
 		case <-hooks.News:
+			l.isIdle = false
 			l.want(l.newest.sentAt + batchDelay - l.cfg.Now())
+		case <-c.cfg.Wakeups:
+			l.newest.wasWoken = true // The call's result may be behind this signal.
+			if l.newest.rests() {
+				l.isIdle = false
+				l.want(0)
+			}
 		case r := <-l.results:
 			if err := l.handleResult(ctx, r); err != nil {
 				return err
@@ -148,6 +171,7 @@ func (l *syncLoop) sendNext(ctx context.Context) {
 	l.batch = batch{}
 	select {
 	case <-l.hooks.News: // this Sync carries it
+		l.isIdle = false
 	default:
 	}
 	l.send(ctx, &call{relayed: l.IsRelayed()})
@@ -168,7 +192,8 @@ func (l *syncLoop) send(ctx context.Context, c *call) {
 	}
 	next := l.hooks.NewSync(c.address)
 	if !c.probe {
-		l.newest = c
+		l.newest, l.pace = c, next.Pace
+		l.applyPace(c, next)
 	} else if !c.seeksGrant {
 		next.Request.HoldMs = 0
 	}
@@ -213,6 +238,9 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 	if !r.call.probe {
 		l.lateness.observe(l.cfg.Now()-r.call.sentAt, r.call.hold)
 	}
+	if r.call.probe && !r.call.relayed && r.err == nil {
+		l.standby = r.call.address
+	}
 	routeChanged := r.call.probe && l.finishProbe(r)
 	moved := l.noteGrant(r)
 	needsSuccessor := r.call == l.newest || l.postponed || routeChanged || moved
@@ -228,6 +256,7 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 		return l.failOver(ctx, r)
 	}
 	idle := r.call.apply(r.res)
+	r.call.rest = time.Duration(r.res.GetRestMs()) * time.Millisecond
 	rejoined, err := l.hooks.RejoinIfAsked(ctx)
 	switch {
 	case err != nil:
@@ -248,15 +277,21 @@ func (l *syncLoop) continueAfter(ctx context.Context, c *call, idle bool) {
 		l.batch = batch{} // The wait for the commit is over. The one for the results of the new orders begins.
 	}
 	wasNotHeld := c.hold > idleDelay && l.cfg.Now()-c.sentAt < idleDelay/2
-	if idle && wasNotHeld && !hasNews {
+	l.isIdle = idle && !hasNews && !(c.rests() && c.wasWoken)
+	switch {
+	case l.isIdle && c.rests():
+		l.want(c.sentAt + c.rest - l.cfg.Now())
+	case l.isIdle && wasNotHeld:
 		l.want(idleDelay)
-	} else {
+	default:
 		l.want(0)
 	}
 	l.seekGrantIfStarved(ctx, c)
 	probeInterval := standbyProbeInterval
 	if c.relayed {
 		probeInterval = directProbeInterval
+	} else if l.standby == l.cfg.Members.Standby() && l.pace.isSet() {
+		probeInterval = standbyKeepOpenInterval
 	}
 	if l.cfg.Now()-l.lastProbe > probeInterval {
 		l.lastProbe = l.cfg.Now()
@@ -271,6 +306,7 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 	l.hooks.Failed(r.call.address)
 	l.searchRelay(ctx, r)
 	l.failures++
+	l.isIdle = false
 	level := slog.LevelDebug
 	if l.failures <= controllers {
 		level = slog.LevelWarn
@@ -282,7 +318,7 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 	}
 	if rounds := l.failures / controllers; rounds > 0 && l.hurriedTries == 0 {
 		doublings := min(rounds-1, 10) // more could overflow
-		backOff := time.NewTimer(wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax)))
+		backOff := time.NewTimer(wake.Jitter(min(syncRetryMin<<doublings, l.maxRetry(r.call))))
 		defer backOff.Stop()
 		select {
 		case <-ctx.Done():

@@ -4,7 +4,7 @@
 // Invariants:
 //   - All times are on the boot-time clock, which also runs while the machine is suspended.
 //   - A lease counts from when its Sync was sent, so it ends on the node no later than on the controllers.
-//   - The end and the deadline never move back. Peers can move the deadline, but never the end.
+//   - The end and the deadline never move back. Witnesses or peers can move the deadline, but never the end.
 //   - Each new end and deadline is shared with the node's other process (agent or lease keeper) before LastGrant can echo it.
 //
 // A Lease has no lock and no goroutine. Agent.mu guards it, so that checking the lease and starting a step are one atomic action.

@@ -92,9 +92,9 @@ func (l *Lease) ApplyGrant(grant *nodev1.Grant) (Renewal, bool) {
 	l.end, l.renewedAt, l.failed = end, sent, nil
 	l.deadline = max(l.deadline, end+time.Duration(grant.GetFenceWindowMs())*time.Millisecond)
 	l.shared.PublishLease(l.end, l.deadline)
-	if l.lost && l.IsValid() {
+	if l.IsValid() {
+		renewal.Regained = l.lost
 		l.lost, l.extendedByPeers = false, false
-		renewal.Regained = true
 	}
 	return renewal, true
 }
@@ -109,7 +109,32 @@ type Extension struct {
 
 // ExtendDeadline moves the deadline on the word of peers. It returns false if the lease is valid or the deadline is no later.
 func (l *Lease) ExtendDeadline(deadline time.Duration) (Extension, bool) {
-	if l.IsValid() || deadline <= l.deadline {
+	if l.IsValid() {
+		return Extension{}, false
+	}
+	return l.extend(deadline)
+}
+
+// ExtendByWitnesses moves the deadline on the word of the witnesses. It returns false if the deadline is no later, or if the node's
+// deadline has passed: the leader relies on a node that has self-fenced staying so.
+func (l *Lease) ExtendByWitnesses(deadline time.Duration) (Extension, bool) {
+	if _, old := l.OfNode(); old != 0 && l.now() >= old {
+		return Extension{}, false
+	}
+	return l.extend(deadline)
+}
+
+// OfNode returns the latest end and deadline that a process of the node is known to have had; 0 if none is.
+func (l *Lease) OfNode() (end, deadline time.Duration) {
+	sharedEnd, sharedDeadline := l.shared.SharedLease()
+	if !l.shared.Inherited() {
+		sharedEnd = 0 // only the guess of CoverPredecessor
+	}
+	return max(l.end, sharedEnd), max(l.deadline, sharedDeadline)
+}
+
+func (l *Lease) extend(deadline time.Duration) (Extension, bool) {
+	if deadline <= l.deadline {
 		return Extension{}, false
 	}
 	extension := Extension{First: !l.extendedByPeers, DeadlineHadPassed: l.DeadlineHasPassed()}

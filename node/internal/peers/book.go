@@ -19,8 +19,8 @@ import (
 // File in the agent's directory holds a WitnessRecord.
 const File = "witness"
 
-// Book holds the addresses of the other nodes, and the lengths of the lease and the fence window. Any goroutine may read it. Calls
-// of Update must not overlap; the agent makes them under Agent.mu, together with the grant that they belong to.
+// Book holds the addresses of the other nodes, the node's witnesses, and the lengths of the lease and the fence window. Any goroutine
+// may read it. Calls of Update and SetWitnesses must not overlap; the agent makes them under Agent.mu, together with the grant that they belong to.
 type Book struct {
 	path, self string
 	log        *slog.Logger
@@ -41,7 +41,7 @@ func LoadBook(dir, self string, log *slog.Logger) *Book {
 // Update takes the peers and the settings from a response. Either may be nil.
 func (b *Book) Update(peers *nodev1.PeerBook, settings *apiv1.Settings) {
 	old := b.record.Load()
-	next := &nodev1.WitnessRecord{Book: old.GetBook(), LeaseMs: old.GetLeaseMs(), FenceWindowMs: old.GetFenceWindowMs()}
+	next := &nodev1.WitnessRecord{Book: old.GetBook(), LeaseMs: old.GetLeaseMs(), FenceWindowMs: old.GetFenceWindowMs(), Witnesses: old.GetWitnesses()}
 	if settings.GetLeaseMs() > 0 {
 		next.LeaseMs, next.FenceWindowMs = settings.GetLeaseMs(), settings.GetFenceWindowMs()
 	}
@@ -56,11 +56,34 @@ func (b *Book) Update(peers *nodev1.PeerBook, settings *apiv1.Settings) {
 	if proto.Equal(next, old) {
 		return
 	}
-	b.record.Store(next)
-	if err := protofile.Write(b.path, next); err != nil {
-		b.log.Warn("cannot save the addresses of other nodes; without the agent, supervisors would use the previous ones", "err", err)
-	}
+	_ = b.store(next) // it is logged, and the next change tries again
 }
+
+// SetWitnesses replaces the node's witnesses, and returns an error unless they are on disk.
+func (b *Book) SetWitnesses(list *nodev1.WitnessList) error {
+	next := proto.CloneOf(b.record.Load())
+	next.Witnesses = list
+	return b.store(next)
+}
+
+func (b *Book) store(record *nodev1.WitnessRecord) error {
+	b.record.Store(record)
+	if len(record.GetWitnesses().GetWitnesses()) > 0 {
+		// The leader does not allow for a poll of the peers by this node, so an older program must find no limit to poll against.
+		record = &nodev1.WitnessRecord{
+			Book:    &nodev1.PeerBook{Nodes: record.GetBook().GetNodes(), Peers: record.GetBook().GetPeers()},
+			LeaseMs: record.LeaseMs, FenceWindowMs: record.FenceWindowMs, Witnesses: record.Witnesses,
+		}
+	}
+	err := protofile.Write(b.path, record)
+	if err != nil {
+		b.log.Warn("cannot save the addresses of other nodes; a lease keeper would use the previous ones", "err", err)
+	}
+	return err
+}
+
+// Witnesses returns the node's witnesses, or nil. The caller must not change them.
+func (b *Book) Witnesses() *nodev1.WitnessList { return b.record.Load().GetWitnesses() }
 
 // Peers returns the other nodes, or nil. The caller must not change them.
 func (b *Book) Peers() *nodev1.PeerBook { return b.record.Load().GetBook() }

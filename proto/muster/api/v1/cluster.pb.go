@@ -1459,7 +1459,10 @@ type Node struct {
 	// Further free text, at most 1,024 bytes (feature level 8).
 	Extra string `protobuf:"bytes,361,opt,name=extra,proto3" json:"extra,omitempty"`
 	// Set if the node belongs to a pool. Unless its power state is UP, the node is DOWN without having failed (feature level 8).
-	Power         *NodePower `protobuf:"bytes,430,opt,name=power,proto3" json:"power,omitempty"`
+	Power *NodePower `protobuf:"bytes,430,opt,name=power,proto3" json:"power,omitempty"`
+	// The sets of witnesses that the node may be using, oldest first. There are two until the node confirms the newer one. None means
+	// the same as one set with polls_peers (feature level 9).
+	WitnessSets   []*WitnessSet `protobuf:"bytes,38,rep,name=witness_sets,json=witnessSets,proto3" json:"witness_sets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1774,6 +1777,104 @@ func (x *Node) GetPower() *NodePower {
 	return nil
 }
 
+func (x *Node) GetWitnessSets() []*WitnessSet {
+	if x != nil {
+		return x.WitnessSets
+	}
+	return nil
+}
+
+// WitnessSet names the nodes that can extend a node's fencing deadline while it has no lease.
+type WitnessSet struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision at which the set was assigned.
+	Version *Revision `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// Node numbers of the witnesses.
+	Nodes []uint32 `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	// Their epochs at the assignment. In a later epoch a witness may have forgotten its extensions.
+	Epochs []uint32 `protobuf:"varint,3,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	// How many witnesses must agree to an extension.
+	Quorum uint32 `protobuf:"varint,4,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	// Length of an extension in milliseconds.
+	ExtensionMs uint32 `protobuf:"varint,5,opt,name=extension_ms,json=extensionMs,proto3" json:"extension_ms,omitempty"`
+	// The node has no witnesses. It polls the nodes of its peer book instead, as below feature level 9.
+	PollsPeers    bool `protobuf:"varint,6,opt,name=polls_peers,json=pollsPeers,proto3" json:"polls_peers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WitnessSet) Reset() {
+	*x = WitnessSet{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WitnessSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WitnessSet) ProtoMessage() {}
+
+func (x *WitnessSet) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WitnessSet.ProtoReflect.Descriptor instead.
+func (*WitnessSet) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *WitnessSet) GetVersion() *Revision {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+func (x *WitnessSet) GetNodes() []uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *WitnessSet) GetEpochs() []uint32 {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+func (x *WitnessSet) GetQuorum() uint32 {
+	if x != nil {
+		return x.Quorum
+	}
+	return 0
+}
+
+func (x *WitnessSet) GetExtensionMs() uint32 {
+	if x != nil {
+		return x.ExtensionMs
+	}
+	return 0
+}
+
+func (x *WitnessSet) GetPollsPeers() bool {
+	if x != nil {
+		return x.PollsPeers
+	}
+	return false
+}
+
 // Partition is a named set of nodes with limits.
 type Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1823,7 +1924,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1936,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +1949,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Partition) GetName() string {
@@ -2117,7 +2218,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2230,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2243,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Settings) GetLeaseMs() uint32 {
@@ -2537,7 +2638,7 @@ type PrioritySettings struct {
 
 func (x *PrioritySettings) Reset() {
 	*x = PrioritySettings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2650,7 @@ func (x *PrioritySettings) String() string {
 func (*PrioritySettings) ProtoMessage() {}
 
 func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2663,7 @@ func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrioritySettings.ProtoReflect.Descriptor instead.
 func (*PrioritySettings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PrioritySettings) GetAgeWeight() uint32 {
@@ -2643,7 +2744,7 @@ type Billing struct {
 
 func (x *Billing) Reset() {
 	*x = Billing{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2756,7 @@ func (x *Billing) String() string {
 func (*Billing) ProtoMessage() {}
 
 func (x *Billing) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2769,7 @@ func (x *Billing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Billing.ProtoReflect.Descriptor instead.
 func (*Billing) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Billing) GetCpu() uint32 {
@@ -2705,7 +2806,7 @@ type License struct {
 
 func (x *License) Reset() {
 	*x = License{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2818,7 @@ func (x *License) String() string {
 func (*License) ProtoMessage() {}
 
 func (x *License) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2831,7 @@ func (x *License) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use License.ProtoReflect.Descriptor instead.
 func (*License) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *License) GetName() string {
@@ -2764,7 +2865,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2877,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2890,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Switch) GetName() string {
@@ -2844,7 +2945,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2856,7 +2957,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2869,7 +2970,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HealthCheck) GetName() string {
@@ -2941,7 +3042,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3054,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3067,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Configuration) GetClusterName() string {
@@ -3038,7 +3139,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3151,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3164,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetId() string {
@@ -3163,7 +3264,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3175,7 +3276,7 @@ func (x *SilentNode) String() string {
 func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3188,7 +3289,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SilentNode) GetNode() uint32 {
@@ -3222,7 +3323,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3335,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3348,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeLoad) GetNode() uint32 {
@@ -3293,7 +3394,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3406,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3419,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListNodesRequest) GetNames() []string {
@@ -3363,7 +3464,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3476,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3489,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -3462,7 +3563,7 @@ type UpdateNodesRequest struct {
 
 func (x *UpdateNodesRequest) Reset() {
 	*x = UpdateNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3575,7 @@ func (x *UpdateNodesRequest) String() string {
 func (*UpdateNodesRequest) ProtoMessage() {}
 
 func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3588,7 @@ func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UpdateNodesRequest) GetRequestId() string {
@@ -3638,7 +3739,7 @@ type UpdateNodesResponse struct {
 
 func (x *UpdateNodesResponse) Reset() {
 	*x = UpdateNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3751,7 @@ func (x *UpdateNodesResponse) String() string {
 func (*UpdateNodesResponse) ProtoMessage() {}
 
 func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3764,7 @@ func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
@@ -3693,7 +3794,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3806,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3819,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetClusterRequest) GetRead() *ReadOptions {
@@ -3750,7 +3851,7 @@ type UserLimits struct {
 
 func (x *UserLimits) Reset() {
 	*x = UserLimits{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3863,7 @@ func (x *UserLimits) String() string {
 func (*UserLimits) ProtoMessage() {}
 
 func (x *UserLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3876,7 @@ func (x *UserLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserLimits.ProtoReflect.Descriptor instead.
 func (*UserLimits) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UserLimits) GetMaxActiveJobs() uint32 {
@@ -3836,7 +3937,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +3949,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +3962,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetClusterResponse) GetConfiguration() *Configuration {
@@ -3977,7 +4078,7 @@ type CallStatistics struct {
 
 func (x *CallStatistics) Reset() {
 	*x = CallStatistics{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3989,7 +4090,7 @@ func (x *CallStatistics) String() string {
 func (*CallStatistics) ProtoMessage() {}
 
 func (x *CallStatistics) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4002,7 +4103,7 @@ func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatistics.ProtoReflect.Descriptor instead.
 func (*CallStatistics) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CallStatistics) GetMethods() []*CallCount {
@@ -4043,7 +4144,7 @@ type CallCount struct {
 
 func (x *CallCount) Reset() {
 	*x = CallCount{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4156,7 @@ func (x *CallCount) String() string {
 func (*CallCount) ProtoMessage() {}
 
 func (x *CallCount) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4169,7 @@ func (x *CallCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallCount.ProtoReflect.Descriptor instead.
 func (*CallCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CallCount) GetName() string {
@@ -4140,7 +4241,7 @@ type SchedulerStatus struct {
 
 func (x *SchedulerStatus) Reset() {
 	*x = SchedulerStatus{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +4253,7 @@ func (x *SchedulerStatus) String() string {
 func (*SchedulerStatus) ProtoMessage() {}
 
 func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +4266,7 @@ func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerStatus.ProtoReflect.Descriptor instead.
 func (*SchedulerStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SchedulerStatus) GetPasses() uint64 {
@@ -4295,7 +4396,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4307,7 +4408,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4320,7 +4421,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ConfigureRequest) GetRequestId() string {
@@ -4357,7 +4458,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +4470,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +4483,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ConfigureResponse) GetRevision() *Revision {
@@ -4420,7 +4521,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4533,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4546,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ChangeMemberRequest) GetChange() isChangeMemberRequest_Change {
@@ -4559,7 +4660,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4571,7 +4672,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4584,7 +4685,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ChangeMemberResponse) GetMembers() []*Member {
@@ -4619,7 +4720,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +4732,7 @@ func (x *PutBlobRequest) String() string {
 func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +4745,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PutBlobRequest) GetSha256() string {
@@ -4686,7 +4787,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4698,7 +4799,7 @@ func (x *PutBlobResponse) String() string {
 func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4711,7 +4812,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PutBlobResponse) GetStored() uint64 {
@@ -4734,7 +4835,7 @@ type GetBlobRequest struct {
 
 func (x *GetBlobRequest) Reset() {
 	*x = GetBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4746,7 +4847,7 @@ func (x *GetBlobRequest) String() string {
 func (*GetBlobRequest) ProtoMessage() {}
 
 func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4759,7 +4860,7 @@ func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobRequest.ProtoReflect.Descriptor instead.
 func (*GetBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetBlobRequest) GetSha256() string {
@@ -4787,7 +4888,7 @@ type GetBlobResponse struct {
 
 func (x *GetBlobResponse) Reset() {
 	*x = GetBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4900,7 @@ func (x *GetBlobResponse) String() string {
 func (*GetBlobResponse) ProtoMessage() {}
 
 func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4913,7 @@ func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobResponse.ProtoReflect.Descriptor instead.
 func (*GetBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GetBlobResponse) GetData() []byte {
@@ -4916,7 +5017,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12=\n" +
 	"\frequest_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestTime\x129\n" +
 	"\n" +
-	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xd4\r\n" +
+	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\x92\x0e\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -4964,7 +5065,17 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"drainCause\x12\x19\n" +
 	"\acomment\x18\xe8\x02 \x01(\tR\acomment\x12\x15\n" +
 	"\x05extra\x18\xe9\x02 \x01(\tR\x05extra\x12/\n" +
-	"\x05power\x18\xae\x03 \x01(\v2\x18.muster.api.v1.NodePowerR\x05power\"\xc4\x05\n" +
+	"\x05power\x18\xae\x03 \x01(\v2\x18.muster.api.v1.NodePowerR\x05power\x12<\n" +
+	"\fwitness_sets\x18& \x03(\v2\x19.muster.api.v1.WitnessSetR\vwitnessSets\"\xc9\x01\n" +
+	"\n" +
+	"WitnessSet\x121\n" +
+	"\aversion\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\aversion\x12\x14\n" +
+	"\x05nodes\x18\x02 \x03(\rR\x05nodes\x12\x16\n" +
+	"\x06epochs\x18\x03 \x03(\rR\x06epochs\x12\x16\n" +
+	"\x06quorum\x18\x04 \x01(\rR\x06quorum\x12!\n" +
+	"\fextension_ms\x18\x05 \x01(\rR\vextensionMs\x12\x1f\n" +
+	"\vpolls_peers\x18\x06 \x01(\bR\n" +
+	"pollsPeers\"\xc4\x05\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -5307,7 +5418,7 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
@@ -5326,135 +5437,138 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*HardwareShortfall)(nil),     // 14: muster.api.v1.HardwareShortfall
 	(*NodeReboot)(nil),            // 15: muster.api.v1.NodeReboot
 	(*Node)(nil),                  // 16: muster.api.v1.Node
-	(*Partition)(nil),             // 17: muster.api.v1.Partition
-	(*Settings)(nil),              // 18: muster.api.v1.Settings
-	(*PrioritySettings)(nil),      // 19: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 20: muster.api.v1.Billing
-	(*License)(nil),               // 21: muster.api.v1.License
-	(*Switch)(nil),                // 22: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 23: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 24: muster.api.v1.Configuration
-	(*Member)(nil),                // 25: muster.api.v1.Member
-	(*SilentNode)(nil),            // 26: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 27: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 28: muster.api.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),     // 29: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 30: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 31: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 32: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 33: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 34: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 35: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 36: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 37: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 38: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 39: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 40: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 41: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 42: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 43: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 44: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 45: muster.api.v1.GetBlobResponse
-	nil,                           // 46: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 47: google.protobuf.Timestamp
-	(*Revision)(nil),              // 48: muster.api.v1.Revision
-	(*GresShare)(nil),             // 49: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 50: muster.api.v1.NodePower
-	(*RecoveryRule)(nil),          // 51: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 52: muster.api.v1.OidcSettings
-	(*NodePool)(nil),              // 53: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 54: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 55: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 56: muster.api.v1.ErrorDetail
+	(*WitnessSet)(nil),            // 17: muster.api.v1.WitnessSet
+	(*Partition)(nil),             // 18: muster.api.v1.Partition
+	(*Settings)(nil),              // 19: muster.api.v1.Settings
+	(*PrioritySettings)(nil),      // 20: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 21: muster.api.v1.Billing
+	(*License)(nil),               // 22: muster.api.v1.License
+	(*Switch)(nil),                // 23: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 24: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 25: muster.api.v1.Configuration
+	(*Member)(nil),                // 26: muster.api.v1.Member
+	(*SilentNode)(nil),            // 27: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 28: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 29: muster.api.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),     // 30: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 31: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 32: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 33: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 34: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 35: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 36: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 37: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 38: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 39: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 40: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 41: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 42: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 43: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 44: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 45: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 46: muster.api.v1.GetBlobResponse
+	nil,                           // 47: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
+	(*Revision)(nil),              // 49: muster.api.v1.Revision
+	(*GresShare)(nil),             // 50: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 51: muster.api.v1.NodePower
+	(*RecoveryRule)(nil),          // 52: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 53: muster.api.v1.OidcSettings
+	(*NodePool)(nil),              // 54: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 55: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 56: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 57: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	47, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	47, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	48, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	48, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
 	7,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	47, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	48, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
 	8,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	47, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	48, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
 	8,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
 	13, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
 	3,  // 9: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
 	4,  // 10: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	47, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	47, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	48, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	48, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	48, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	49, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
 	10, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
 	12, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
 	0,  // 16: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	47, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	47, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	47, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	48, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	48, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	48, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
 	9,  // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	49, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	50, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
 	11, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	47, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	47, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	48, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	48, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
 	15, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
 	14, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
 	2,  // 27: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	50, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
-	6,  // 29: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	23, // 30: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	51, // 31: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	19, // 32: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,  // 33: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	21, // 34: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	22, // 35: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	52, // 36: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	20, // 37: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 38: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 39: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	17, // 40: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	18, // 41: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	53, // 42: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	54, // 43: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	16, // 44: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	17, // 45: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	55, // 46: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	26, // 47: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	27, // 48: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	56, // 49: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	48, // 50: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	54, // 51: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	24, // 52: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	25, // 53: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	55, // 54: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	37, // 55: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	46, // 56: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	33, // 57: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	35, // 58: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	36, // 59: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	36, // 60: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	47, // 61: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	47, // 62: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	24, // 63: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	48, // 64: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	48, // 65: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	25, // 66: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	25, // 67: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	28, // 68: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	30, // 69: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	32, // 70: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	38, // 71: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	40, // 72: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	42, // 73: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	44, // 74: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	29, // 75: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	31, // 76: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	34, // 77: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	39, // 78: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	41, // 79: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	43, // 80: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	45, // 81: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	75, // [75:82] is the sub-list for method output_type
-	68, // [68:75] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	51, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	17, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
+	49, // 30: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	6,  // 31: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	24, // 32: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	52, // 33: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	20, // 34: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,  // 35: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	22, // 36: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	23, // 37: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	53, // 38: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	21, // 39: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 40: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 41: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	18, // 42: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	19, // 43: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	54, // 44: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	55, // 45: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	16, // 46: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	18, // 47: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	56, // 48: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	27, // 49: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	28, // 50: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	57, // 51: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	49, // 52: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	55, // 53: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	25, // 54: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	26, // 55: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	56, // 56: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	38, // 57: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	47, // 58: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	34, // 59: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	36, // 60: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	37, // 61: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	37, // 62: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	48, // 63: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	48, // 64: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	25, // 65: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	49, // 66: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	49, // 67: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	26, // 68: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	26, // 69: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	29, // 70: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	31, // 71: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	33, // 72: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	39, // 73: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	41, // 74: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	43, // 75: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	45, // 76: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	30, // 77: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	32, // 78: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	35, // 79: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	40, // 80: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	42, // 81: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	44, // 82: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	46, // 83: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	77, // [77:84] is the sub-list for method output_type
+	70, // [70:77] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_muster_api_v1_cluster_proto_init() }
@@ -5468,8 +5582,8 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_pool_proto_init()
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[11].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[12].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
 		(*UpdateNodesRequest_Drain)(nil),
 		(*UpdateNodesRequest_Resume)(nil),
 		(*UpdateNodesRequest_Down)(nil),
@@ -5477,8 +5591,8 @@ func file_muster_api_v1_cluster_proto_init() {
 		(*UpdateNodesRequest_Comment)(nil),
 		(*UpdateNodesRequest_Extra)(nil),
 	}
-	file_muster_api_v1_cluster_proto_msgTypes[27].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
 		(*ChangeMemberRequest_AddLearner)(nil),
 		(*ChangeMemberRequest_Promote)(nil),
 		(*ChangeMemberRequest_Remove)(nil),
@@ -5491,7 +5605,7 @@ func file_muster_api_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -365,21 +365,25 @@ const (
 	FailureClass_FAILURE_CLASS_CANCELLED FailureClass = 8
 	// Requeued by a user or an operator.
 	FailureClass_FAILURE_CLASS_REQUEUED FailureClass = 9
+	// A node self-fenced because of an outage of the control plane. The job follows its rule for HARDWARE, but no node is charged and
+	// no restart budget is used (feature level 9).
+	FailureClass_FAILURE_CLASS_CONTROL_PLANE FailureClass = 10
 )
 
 // Enum value maps for FailureClass.
 var (
 	FailureClass_name = map[int32]string{
-		0: "FAILURE_CLASS_UNSPECIFIED",
-		1: "FAILURE_CLASS_HARDWARE",
-		2: "FAILURE_CLASS_LAUNCH",
-		3: "FAILURE_CLASS_PREEMPTION",
-		4: "FAILURE_CLASS_USER_CODE",
-		5: "FAILURE_CLASS_OUT_OF_MEMORY",
-		6: "FAILURE_CLASS_TIME_LIMIT",
-		7: "FAILURE_CLASS_HANG",
-		8: "FAILURE_CLASS_CANCELLED",
-		9: "FAILURE_CLASS_REQUEUED",
+		0:  "FAILURE_CLASS_UNSPECIFIED",
+		1:  "FAILURE_CLASS_HARDWARE",
+		2:  "FAILURE_CLASS_LAUNCH",
+		3:  "FAILURE_CLASS_PREEMPTION",
+		4:  "FAILURE_CLASS_USER_CODE",
+		5:  "FAILURE_CLASS_OUT_OF_MEMORY",
+		6:  "FAILURE_CLASS_TIME_LIMIT",
+		7:  "FAILURE_CLASS_HANG",
+		8:  "FAILURE_CLASS_CANCELLED",
+		9:  "FAILURE_CLASS_REQUEUED",
+		10: "FAILURE_CLASS_CONTROL_PLANE",
 	}
 	FailureClass_value = map[string]int32{
 		"FAILURE_CLASS_UNSPECIFIED":   0,
@@ -392,6 +396,7 @@ var (
 		"FAILURE_CLASS_HANG":          7,
 		"FAILURE_CLASS_CANCELLED":     8,
 		"FAILURE_CLASS_REQUEUED":      9,
+		"FAILURE_CLASS_CONTROL_PLANE": 10,
 	}
 )
 
@@ -9072,7 +9077,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x13WAIT_REASON_RESTORE\x10n\x12 \n" +
 	"\x1cWAIT_REASON_JOB_HELD_RESTORE\x10o\x12\x1f\n" +
 	"\x1aWAIT_REASON_NODES_STARTING\x10\xae\x03\x12!\n" +
-	"\x1cWAIT_REASON_POOL_UNAVAILABLE\x10\xaf\x03*\xae\x02\n" +
+	"\x1cWAIT_REASON_POOL_UNAVAILABLE\x10\xaf\x03*\xcf\x02\n" +
 	"\fFailureClass\x12\x1d\n" +
 	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FAILURE_CLASS_HARDWARE\x10\x01\x12\x18\n" +
@@ -9083,7 +9088,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x18FAILURE_CLASS_TIME_LIMIT\x10\x06\x12\x16\n" +
 	"\x12FAILURE_CLASS_HANG\x10\a\x12\x1b\n" +
 	"\x17FAILURE_CLASS_CANCELLED\x10\b\x12\x1a\n" +
-	"\x16FAILURE_CLASS_REQUEUED\x10\t*\xc3\x01\n" +
+	"\x16FAILURE_CLASS_REQUEUED\x10\t\x12\x1f\n" +
+	"\x1bFAILURE_CLASS_CONTROL_PLANE\x10\n" +
+	"*\xc3\x01\n" +
 	"\x0eRecoveryAction\x12\x1f\n" +
 	"\x1bRECOVERY_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RECOVERY_ACTION_FAIL\x10\x01\x12\x18\n" +

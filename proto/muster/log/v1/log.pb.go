@@ -141,6 +141,7 @@ type Command struct {
 	//	*Command_RecordAudit
 	//	*Command_ReportMail
 	//	*Command_ChangePower
+	//	*Command_AssignWitnesses
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -662,6 +663,15 @@ func (x *Command) GetChangePower() *ChangePower {
 	return nil
 }
 
+func (x *Command) GetAssignWitnesses() *AssignWitnesses {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AssignWitnesses); ok {
+			return x.AssignWitnesses
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -901,6 +911,11 @@ type Command_ChangePower struct {
 	ChangePower *ChangePower `protobuf:"bytes,430,opt,name=change_power,json=changePower,proto3,oneof"`
 }
 
+type Command_AssignWitnesses struct {
+	// Give nodes new witnesses, or drop those that they have stopped using (feature level 9).
+	AssignWitnesses *AssignWitnesses `protobuf:"bytes,47,opt,name=assign_witnesses,json=assignWitnesses,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -994,6 +1009,8 @@ func (*Command_RecordAudit) isCommand_Op() {}
 func (*Command_ReportMail) isCommand_Op() {}
 
 func (*Command_ChangePower) isCommand_Op() {}
+
+func (*Command_AssignWitnesses) isCommand_Op() {}
 
 // Result is the answer to one command, in the same order.
 type Result struct {
@@ -3484,6 +3501,171 @@ func (x *SuspectNode) GetSuspect() bool {
 	return false
 }
 
+// AssignWitnesses changes Node.witness_sets. Each change is applied or refused by itself.
+type AssignWitnesses struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Changes.
+	Changes       []*WitnessChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssignWitnesses) Reset() {
+	*x = AssignWitnesses{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssignWitnesses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssignWitnesses) ProtoMessage() {}
+
+func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
+func (*AssignWitnesses) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *AssignWitnesses) GetChanges() []*WitnessChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// WitnessChange changes the witnesses of one node.
+type WitnessChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node number.
+	Node uint32 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The version that the node has confirmed. If that is its newest set, the older one is dropped.
+	Confirmed *v1.Revision `protobuf:"bytes,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// A set to add after that; its version and epochs are ignored. It is refused while the node has two sets.
+	Add           *v1.WitnessSet `protobuf:"bytes,3,opt,name=add,proto3" json:"add,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WitnessChange) Reset() {
+	*x = WitnessChange{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WitnessChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WitnessChange) ProtoMessage() {}
+
+func (x *WitnessChange) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
+func (*WitnessChange) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *WitnessChange) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *WitnessChange) GetConfirmed() *v1.Revision {
+	if x != nil {
+		return x.Confirmed
+	}
+	return nil
+}
+
+func (x *WitnessChange) GetAdd() *v1.WitnessSet {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+// Outage is a period in which the control plane did not renew the leases of many nodes.
+type Outage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// State time at which it began.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// The last state time at which it is known to have lasted.
+	EndTime       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outage) Reset() {
+	*x = Outage{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outage) ProtoMessage() {}
+
+func (x *Outage) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outage.ProtoReflect.Descriptor instead.
+func (*Outage) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Outage) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *Outage) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
 // CommitCheckpoint enters a checkpoint. Its fence must be that of the job's attempt that has not been accounted for everywhere.
 type CommitCheckpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3497,7 +3679,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3509,7 +3691,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3522,7 +3704,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -3550,7 +3732,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3562,7 +3744,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3575,7 +3757,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -3598,7 +3780,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +3792,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +3805,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -3663,7 +3845,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3857,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3870,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -3751,7 +3933,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3945,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3958,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -3804,7 +3986,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3816,7 +3998,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3829,7 +4011,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -3924,7 +4106,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4118,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4131,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -3991,7 +4173,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4185,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4198,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -4039,7 +4221,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +4233,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +4246,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -4092,7 +4274,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4286,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4299,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -4133,14 +4315,16 @@ type Tick struct {
 	// Remember the digest at this entry for comparison.
 	MarkDigest bool `protobuf:"varint,1,opt,name=mark_digest,json=markDigest,proto3" json:"mark_digest,omitempty"`
 	// Charge what running attempts used since they were charged last.
-	Charge        bool `protobuf:"varint,2,opt,name=charge,proto3" json:"charge,omitempty"`
+	Charge bool `protobuf:"varint,2,opt,name=charge,proto3" json:"charge,omitempty"`
+	// More nodes are overdue than Settings.lost_limit_percent allows, which counts as an outage (feature level 9).
+	Outage        bool `protobuf:"varint,3,opt,name=outage,proto3" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +4336,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +4349,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -4178,6 +4362,13 @@ func (x *Tick) GetMarkDigest() bool {
 func (x *Tick) GetCharge() bool {
 	if x != nil {
 		return x.Charge
+	}
+	return false
+}
+
+func (x *Tick) GetOutage() bool {
+	if x != nil {
+		return x.Outage
 	}
 	return false
 }
@@ -4195,7 +4386,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4398,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4411,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -4254,7 +4445,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4457,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4470,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -4325,7 +4516,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4528,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4541,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -4389,7 +4580,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4592,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4605,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -4449,7 +4640,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4461,7 +4652,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4474,7 +4665,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -4499,7 +4690,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4702,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4715,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -4565,7 +4756,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4577,7 +4768,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4590,7 +4781,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -4637,7 +4828,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +4840,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +4853,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -4721,7 +4912,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4733,7 +4924,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4746,7 +4937,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -4774,7 +4965,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4786,7 +4977,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4799,7 +4990,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -4851,7 +5042,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4863,7 +5054,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4876,7 +5067,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Entry) GetKey() string {
@@ -5307,7 +5498,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5319,7 +5510,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5332,7 +5523,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -5393,7 +5584,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5596,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5609,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -5495,6 +5686,8 @@ type Cluster struct {
 	Terms []*TermStart `protobuf:"bytes,10,rep,name=terms,proto3" json:"terms,omitempty"`
 	// The last time that the state was found to have gone back. Kept from feature level 8.
 	Rollback *Rollback `protobuf:"bytes,11,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// The last outage of the control plane. Kept from feature level 9.
+	Outage *Outage `protobuf:"bytes,12,opt,name=outage,proto3" json:"outage,omitempty"`
 	// As in Bootstrap.
 	DefaultUserLimits bool `protobuf:"varint,230,opt,name=default_user_limits,json=defaultUserLimits,proto3" json:"default_user_limits,omitempty"`
 	// Number of the newest audit record; 0 if there has been none.
@@ -5505,7 +5698,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +5710,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +5723,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -5610,6 +5803,13 @@ func (x *Cluster) GetRollback() *Rollback {
 	return nil
 }
 
+func (x *Cluster) GetOutage() *Outage {
+	if x != nil {
+		return x.Outage
+	}
+	return nil
+}
+
 func (x *Cluster) GetDefaultUserLimits() bool {
 	if x != nil {
 		return x.DefaultUserLimits
@@ -5651,7 +5851,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5663,7 +5863,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5676,7 +5876,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -5914,7 +6114,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5926,7 +6126,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5939,7 +6139,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -5978,7 +6178,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5990,7 +6190,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6003,7 +6203,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -6044,7 +6244,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6056,7 +6256,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6069,7 +6269,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6111,7 +6311,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6123,7 +6323,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6136,7 +6336,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -6152,7 +6352,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x82\x1b\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xcf\x1b\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -6221,7 +6421,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\frecord_audit\x18\xe6\x01 \x01(\v2\x1a.muster.log.v1.RecordAuditH\x00R\vrecordAudit\x12=\n" +
 	"\vreport_mail\x18\xd4\x02 \x01(\v2\x19.muster.log.v1.ReportMailH\x00R\n" +
 	"reportMail\x12@\n" +
-	"\fchange_power\x18\xae\x03 \x01(\v2\x1a.muster.log.v1.ChangePowerH\x00R\vchangePowerB\x04\n" +
+	"\fchange_power\x18\xae\x03 \x01(\v2\x1a.muster.log.v1.ChangePowerH\x00R\vchangePower\x12K\n" +
+	"\x10assign_witnesses\x18/ \x01(\v2\x1e.muster.log.v1.AssignWitnessesH\x00R\x0fassignWitnessesB\x04\n" +
 	"\x02op\"\xb5\x03\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
@@ -6444,7 +6645,17 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\vSuspectNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
-	"\asuspect\x18\x03 \x01(\bR\asuspect\"c\n" +
+	"\asuspect\x18\x03 \x01(\bR\asuspect\"I\n" +
+	"\x0fAssignWitnesses\x126\n" +
+	"\achanges\x18\x01 \x03(\v2\x1c.muster.log.v1.WitnessChangeR\achanges\"\x87\x01\n" +
+	"\rWitnessChange\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\rR\x04node\x125\n" +
+	"\tconfirmed\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\tconfirmed\x12+\n" +
+	"\x03add\x18\x03 \x01(\v2\x19.muster.api.v1.WitnessSetR\x03add\"z\n" +
+	"\x06Outage\x129\n" +
+	"\n" +
+	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\"c\n" +
 	"\x10CommitCheckpoint\x129\n" +
 	"\n" +
 	"checkpoint\x18\x01 \x01(\v2\x19.muster.api.v1.CheckpointR\n" +
@@ -6483,11 +6694,12 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\"\"\n" +
 	"\n" +
 	"RaiseLevel\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"?\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"W\n" +
 	"\x04Tick\x12\x1f\n" +
 	"\vmark_digest\x18\x01 \x01(\bR\n" +
 	"markDigest\x12\x16\n" +
-	"\x06charge\x18\x02 \x01(\bR\x06charge\"u\n" +
+	"\x06charge\x18\x02 \x01(\bR\x06charge\x12\x16\n" +
+	"\x06outage\x18\x03 \x01(\bR\x06outage\"u\n" +
 	"\vExplainJobs\x122\n" +
 	"\areasons\x18\x01 \x03(\v2\x18.muster.log.v1.JobReasonR\areasons\x122\n" +
 	"\x05steps\x18\xc0\x02 \x03(\v2\x1b.muster.log.v1.StepProgressR\x05steps\"\x84\x01\n" +
@@ -6578,7 +6790,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04uids\x18\x05 \x03(\rR\x04uids\x129\n" +
 	"\n" +
 	"begin_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tbeginTime\x123\n" +
-	"\brevision\x18\a \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\x90\x05\n" +
+	"\brevision\x18\a \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\xbf\x05\n" +
 	"\aCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -6593,7 +6805,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rhealth_drains\x18\t \x03(\v2\x1a.google.protobuf.TimestampR\fhealthDrains\x12.\n" +
 	"\x05terms\x18\n" +
 	" \x03(\v2\x18.muster.log.v1.TermStartR\x05terms\x123\n" +
-	"\brollback\x18\v \x01(\v2\x17.muster.log.v1.RollbackR\brollback\x12/\n" +
+	"\brollback\x18\v \x01(\v2\x17.muster.log.v1.RollbackR\brollback\x12-\n" +
+	"\x06outage\x18\f \x01(\v2\x15.muster.log.v1.OutageR\x06outage\x12/\n" +
 	"\x13default_user_limits\x18\xe6\x01 \x01(\bR\x11defaultUserLimits\x12+\n" +
 	"\x11last_audit_number\x18\xe7\x01 \x01(\x04R\x0flastAuditNumber\"\xa0\x05\n" +
 	"\x06Record\x127\n" +
@@ -6640,7 +6853,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -6673,125 +6886,129 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*LoseNode)(nil),                    // 28: muster.log.v1.LoseNode
 	(*FenceNode)(nil),                   // 29: muster.log.v1.FenceNode
 	(*SuspectNode)(nil),                 // 30: muster.log.v1.SuspectNode
-	(*CommitCheckpoint)(nil),            // 31: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 32: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 33: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 34: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 35: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 36: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 37: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 38: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 39: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 40: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 41: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 42: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 43: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 44: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 45: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 46: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 47: muster.log.v1.ChangeReservation
-	(*PublishOutputs)(nil),              // 48: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 49: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 50: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 51: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 52: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 53: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 54: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 55: muster.log.v1.Cluster
-	(*Record)(nil),                      // 56: muster.log.v1.Record
-	(*Ledger)(nil),                      // 57: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 58: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 59: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 60: muster.log.v1.SnapshotTrailer
-	(*timestamppb.Timestamp)(nil),       // 61: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 62: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 63: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 64: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 65: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 66: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 67: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 68: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 69: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 70: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 71: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 72: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 73: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 74: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 75: muster.log.v1.ChangePower
-	(*v1.ErrorDetail)(nil),              // 76: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 77: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 78: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 79: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 80: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 81: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 82: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 83: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 84: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 85: muster.api.v1.UpdateJobRequest
-	(*v1.Placement)(nil),                // 86: muster.api.v1.Placement
-	(*v1.Fence)(nil),                    // 87: muster.api.v1.Fence
-	(*v1.PreparedNode)(nil),             // 88: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 89: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 90: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 91: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 92: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 93: muster.api.v1.PinnedImage
-	(*v1.Checkpoint)(nil),               // 94: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 95: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 96: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 97: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 98: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 99: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 100: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 101: muster.api.v1.NodeSpec
-	(*v1.UpdateCheckpointRequest)(nil),  // 102: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 103: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 104: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 105: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 106: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 107: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 108: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 109: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 110: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 111: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 112: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 113: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 114: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 115: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 116: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 117: muster.api.v1.Account
-	(*v1.User)(nil),                     // 118: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 119: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 120: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 121: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 122: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 123: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 124: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 125: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 126: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 127: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 128: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 129: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 130: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 131: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 132: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 133: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 134: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 135: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 136: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 137: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 138: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 139: muster.api.v1.PoolStatus
-	(*v1.Job)(nil),                      // 140: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 141: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 142: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 143: muster.api.v1.Node
+	(*AssignWitnesses)(nil),             // 31: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 32: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 33: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 34: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 35: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 36: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 37: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 38: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 39: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 40: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 41: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 42: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 43: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 44: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 45: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 46: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 47: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 48: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 49: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 50: muster.log.v1.ChangeReservation
+	(*PublishOutputs)(nil),              // 51: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 52: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 53: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 54: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 55: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 56: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 57: muster.log.v1.BlobRecord
+	(*Cluster)(nil),                     // 58: muster.log.v1.Cluster
+	(*Record)(nil),                      // 59: muster.log.v1.Record
+	(*Ledger)(nil),                      // 60: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 61: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 62: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 63: muster.log.v1.SnapshotTrailer
+	(*timestamppb.Timestamp)(nil),       // 64: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 65: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 66: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 67: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 68: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 69: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 70: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 71: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 72: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 73: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 74: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 75: muster.log.v1.AcknowledgeWebhook
+	(*RecordAudit)(nil),                 // 76: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 77: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 78: muster.log.v1.ChangePower
+	(*v1.ErrorDetail)(nil),              // 79: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 80: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 81: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 82: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 83: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 84: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 85: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 86: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 87: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 88: muster.api.v1.UpdateJobRequest
+	(*v1.Placement)(nil),                // 89: muster.api.v1.Placement
+	(*v1.Fence)(nil),                    // 90: muster.api.v1.Fence
+	(*v1.PreparedNode)(nil),             // 91: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 92: muster.api.v1.JobStorage
+	(v1.FailureClass)(0),                // 93: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 94: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 95: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 96: muster.api.v1.PinnedImage
+	(*v1.Checkpoint)(nil),               // 97: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 98: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 99: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 100: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 101: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 102: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 103: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 104: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 105: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 106: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 107: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 108: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 109: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 110: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 111: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 112: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 113: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 114: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 115: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 116: muster.api.v1.WaitReason
+	(*v1.ChangeReservationRequest)(nil), // 117: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 118: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 119: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 120: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 121: muster.api.v1.Account
+	(*v1.User)(nil),                     // 122: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 123: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 124: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 125: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 126: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 127: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 128: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 129: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 130: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 131: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 132: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 133: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 134: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 135: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 136: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 137: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 138: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 139: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 140: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 141: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 142: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 143: muster.api.v1.PoolStatus
+	(*v1.Job)(nil),                      // 144: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 145: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 146: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 147: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	61,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	62,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	63,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	64,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	65,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	66,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	7,   // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	9,   // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	10,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -6805,182 +7022,189 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	27,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
 	28,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
 	29,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	35,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	37,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	38,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	39,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	40,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	41,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	42,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	45,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	38,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	40,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	41,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	42,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	43,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	44,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	45,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	48,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
 	3,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
 	26,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
 	30,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	31,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	32,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	33,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	34,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	46,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	47,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	48,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	64,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	65,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	36,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	49,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	50,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	51,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	66,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	67,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	68,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	69,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	70,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	71,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	72,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	73,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	74,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	75,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	76,  // 51: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	77,  // 52: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	78,  // 53: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	76,  // 54: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	79,  // 55: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	6,   // 56: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	61,  // 57: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	77,  // 58: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	4,   // 59: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	61,  // 60: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	5,   // 61: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	5,   // 62: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	80,  // 63: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	81,  // 64: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	8,   // 65: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	82,  // 66: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	83,  // 67: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	84,  // 68: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	85,  // 69: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	77,  // 70: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	86,  // 71: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	86,  // 72: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	87,  // 73: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	88,  // 74: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 75: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	89,  // 76: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	87,  // 77: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	90,  // 78: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	61,  // 79: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	91,  // 80: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 81: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	82,  // 82: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	87,  // 83: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	88,  // 84: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	87,  // 85: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	92,  // 86: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	87,  // 87: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 88: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 89: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 90: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 91: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 92: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 93: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	93,  // 94: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	94,  // 95: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	95,  // 96: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	61,  // 97: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	96,  // 98: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	97,  // 99: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	98,  // 100: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	77,  // 101: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	98,  // 102: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	99,  // 103: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 104: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	99,  // 105: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	100, // 106: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	101, // 107: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	99,  // 108: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	94,  // 109: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	102, // 110: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	87,  // 111: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	103, // 112: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	104, // 113: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	105, // 114: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	106, // 115: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	107, // 116: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	108, // 117: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	79,  // 118: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	77,  // 119: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	109, // 120: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	110, // 121: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	111, // 122: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	44,  // 123: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	43,  // 124: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	87,  // 125: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	112, // 126: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	61,  // 127: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	109, // 128: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	113, // 129: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	77,  // 130: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	114, // 131: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	115, // 132: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	116, // 133: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	77,  // 134: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	117, // 135: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	118, // 136: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	119, // 137: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	120, // 138: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	121, // 139: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	122, // 140: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	123, // 141: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	115, // 142: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	124, // 143: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	125, // 144: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	126, // 145: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	127, // 146: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	128, // 147: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	129, // 148: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	130, // 149: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	131, // 150: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	132, // 151: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	133, // 152: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	134, // 153: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	135, // 154: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	136, // 155: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	137, // 156: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	138, // 157: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	139, // 158: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	62,  // 159: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 160: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	61,  // 161: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	61,  // 162: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	77,  // 163: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	79,  // 164: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	77,  // 165: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	61,  // 166: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	77,  // 167: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	61,  // 168: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 169: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 170: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	59,  // 171: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	55,  // 172: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	140, // 173: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	141, // 174: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	142, // 175: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	143, // 176: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	111, // 177: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	54,  // 178: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	53,  // 179: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	60,  // 180: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	58,  // 181: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	57,  // 182: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	52,  // 183: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	77,  // 184: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	94,  // 185: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	77,  // 186: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	77,  // 187: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	188, // [188:188] is the sub-list for method output_type
-	188, // [188:188] is the sub-list for method input_type
-	188, // [188:188] is the sub-list for extension type_name
-	188, // [188:188] is the sub-list for extension extendee
-	0,   // [0:188] is the sub-list for field type_name
+	34,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	35,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	36,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	37,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	49,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	50,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	51,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	67,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	68,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	39,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	52,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	53,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	54,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	69,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	70,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	71,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	72,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	73,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	74,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	75,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	76,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	77,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	78,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	31,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	79,  // 52: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	80,  // 53: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	81,  // 54: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	79,  // 55: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	82,  // 56: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	6,   // 57: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	64,  // 58: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	80,  // 59: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	4,   // 60: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	64,  // 61: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	5,   // 62: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	5,   // 63: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	83,  // 64: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	84,  // 65: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	8,   // 66: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	85,  // 67: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	86,  // 68: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	87,  // 69: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	88,  // 70: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	80,  // 71: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	89,  // 72: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	89,  // 73: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	90,  // 74: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	91,  // 75: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 76: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	92,  // 77: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	90,  // 78: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	93,  // 79: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	64,  // 80: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	94,  // 81: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 82: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	85,  // 83: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	90,  // 84: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	91,  // 85: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	90,  // 86: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	95,  // 87: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	90,  // 88: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 89: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 90: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 91: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 92: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 93: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 94: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	96,  // 95: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	97,  // 96: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	98,  // 97: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	64,  // 98: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	99,  // 99: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	100, // 100: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	101, // 101: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	80,  // 102: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	101, // 103: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	102, // 104: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 105: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	102, // 106: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	103, // 107: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	104, // 108: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	102, // 109: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	32,  // 110: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	80,  // 111: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	105, // 112: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	64,  // 113: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	64,  // 114: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	97,  // 115: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	106, // 116: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	90,  // 117: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	107, // 118: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	108, // 119: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	109, // 120: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	110, // 121: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	111, // 122: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	112, // 123: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	82,  // 124: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 125: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	113, // 126: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	114, // 127: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	115, // 128: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	47,  // 129: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	46,  // 130: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	90,  // 131: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	116, // 132: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	64,  // 133: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	113, // 134: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	117, // 135: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	80,  // 136: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	118, // 137: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	119, // 138: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	120, // 139: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	80,  // 140: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	121, // 141: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	122, // 142: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	123, // 143: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	124, // 144: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	125, // 145: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	126, // 146: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	127, // 147: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	119, // 148: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	128, // 149: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	129, // 150: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	130, // 151: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	131, // 152: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	132, // 153: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	133, // 154: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	134, // 155: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	135, // 156: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	136, // 157: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	137, // 158: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	138, // 159: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	139, // 160: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	140, // 161: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	141, // 162: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	142, // 163: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	143, // 164: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	65,  // 165: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 166: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	64,  // 167: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	64,  // 168: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	80,  // 169: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	82,  // 170: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 171: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	64,  // 172: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	80,  // 173: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	64,  // 174: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 175: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 176: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	33,  // 177: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	62,  // 178: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	58,  // 179: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	144, // 180: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	145, // 181: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	146, // 182: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	147, // 183: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	115, // 184: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	57,  // 185: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	56,  // 186: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	63,  // 187: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	61,  // 188: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	60,  // 189: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	55,  // 190: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	80,  // 191: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	97,  // 192: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	80,  // 193: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	80,  // 194: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	195, // [195:195] is the sub-list for method output_type
+	195, // [195:195] is the sub-list for method input_type
+	195, // [195:195] is the sub-list for extension type_name
+	195, // [195:195] is the sub-list for extension extendee
+	0,   // [0:195] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -7047,6 +7271,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_RecordAudit)(nil),
 		(*Command_ReportMail)(nil),
 		(*Command_ChangePower)(nil),
+		(*Command_AssignWitnesses)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
@@ -7062,17 +7287,17 @@ func file_muster_log_v1_log_proto_init() {
 	file_muster_log_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[39].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[49].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[52].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[52].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[55].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -7098,7 +7323,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_MailTimer)(nil),
 		(*Entry_PoolStatus)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[56].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[59].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -7119,7 +7344,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   61,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1073,7 +1073,11 @@ type SyncRequest struct {
 	// The latest sample of load and free memory; its node number is unset.
 	Load *v1.NodeLoad `protobuf:"bytes,360,opt,name=load,proto3" json:"load,omitempty"`
 	// Jobs whose images the node keeps in its cache until they have ended.
-	ImageJobs     []uint32 `protobuf:"varint,320,rep,packed,name=image_jobs,json=imageJobs,proto3" json:"image_jobs,omitempty"`
+	ImageJobs []uint32 `protobuf:"varint,320,rep,packed,name=image_jobs,json=imageJobs,proto3" json:"image_jobs,omitempty"`
+	// The witnesses that the agent has. An agent that knows of witnesses sets it from feature level 9.
+	Witnesses *WitnessReport `protobuf:"bytes,17,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
+	// The agent can be woken, so the controller may answer as soon as it has the grant; see SyncResponse.rest_ms (feature level 9).
+	MayRest       bool `protobuf:"varint,18,opt,name=may_rest,json=mayRest,proto3" json:"may_rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1246,6 +1250,20 @@ func (x *SyncRequest) GetImageJobs() []uint32 {
 		return x.ImageJobs
 	}
 	return nil
+}
+
+func (x *SyncRequest) GetWitnesses() *WitnessReport {
+	if x != nil {
+		return x.Witnesses
+	}
+	return nil
+}
+
+func (x *SyncRequest) GetMayRest() bool {
+	if x != nil {
+		return x.MayRest
+	}
+	return false
 }
 
 // Grant extends the lease.
@@ -1946,8 +1964,13 @@ type SyncResponse struct {
 	Restore *v11.Restore `protobuf:"bytes,110,opt,name=restore,proto3" json:"restore,omitempty"`
 	// The jobs of SyncRequest.image_jobs that have ended.
 	EndedImageJobs []uint32 `protobuf:"varint,320,rep,packed,name=ended_image_jobs,json=endedImageJobs,proto3" json:"ended_image_jobs,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node's witnesses, when the agent's are out of date.
+	Witnesses *WitnessList `protobuf:"bytes,17,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
+	// The next Sync is due this many milliseconds after this one was sent. Until then the controller sends SyncsResponse.wake when it has
+	// news. Only on a stream, and only with SyncRequest.may_rest.
+	RestMs        uint32 `protobuf:"varint,18,opt,name=rest_ms,json=restMs,proto3" json:"rest_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SyncResponse) Reset() {
@@ -2111,6 +2134,20 @@ func (x *SyncResponse) GetEndedImageJobs() []uint32 {
 		return x.EndedImageJobs
 	}
 	return nil
+}
+
+func (x *SyncResponse) GetWitnesses() *WitnessList {
+	if x != nil {
+		return x.Witnesses
+	}
+	return nil
+}
+
+func (x *SyncResponse) GetRestMs() uint32 {
+	if x != nil {
+		return x.RestMs
+	}
+	return 0
 }
 
 // ReadOutputRequest reads what tasks of a step wrote on this node.
@@ -3817,7 +3854,9 @@ func (x *SyncsRequest) GetSync() *SyncRequest {
 type SyncsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The answer.
-	Sync          *SyncResponse `protobuf:"bytes,1,opt,name=sync,proto3" json:"sync,omitempty"`
+	Sync *SyncResponse `protobuf:"bytes,1,opt,name=sync,proto3" json:"sync,omitempty"`
+	// This message answers nothing. It asks a resting agent for its next Sync.
+	Wake          bool `protobuf:"varint,2,opt,name=wake,proto3" json:"wake,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3859,11 +3898,18 @@ func (x *SyncsResponse) GetSync() *SyncResponse {
 	return nil
 }
 
+func (x *SyncsResponse) GetWake() bool {
+	if x != nil {
+		return x.Wake
+	}
+	return false
+}
+
 var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\"\xc6\x02\n" +
+	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x1cmuster/node/v1/witness.proto\"\xc6\x02\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12$\n" +
@@ -3929,7 +3975,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xb7\x06\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x8f\a\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -3956,7 +4002,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tinventory\x18n \x01(\v2\x18.muster.log.v1.InventoryR\tinventory\x12,\n" +
 	"\x04load\x18\xe8\x02 \x01(\v2\x17.muster.api.v1.NodeLoadR\x04load\x12\x1e\n" +
 	"\n" +
-	"image_jobs\x18\xc0\x02 \x03(\rR\timageJobs\"f\n" +
+	"image_jobs\x18\xc0\x02 \x03(\rR\timageJobs\x12;\n" +
+	"\twitnesses\x18\x11 \x01(\v2\x1d.muster.node.v1.WitnessReportR\twitnesses\x12\x19\n" +
+	"\bmay_rest\x18\x12 \x01(\bR\amayRest\"f\n" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
@@ -4023,7 +4071,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tcommitted\x18# \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\x80\a\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xd4\a\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -4046,7 +4094,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\vhost_access\x18Z \x01(\v2\x19.muster.api.v1.HostAccessR\n" +
 	"hostAccess\x120\n" +
 	"\arestore\x18n \x01(\v2\x16.muster.log.v1.RestoreR\arestore\x12)\n" +
-	"\x10ended_image_jobs\x18\xc0\x02 \x03(\rR\x0eendedImageJobs\"\xae\x02\n" +
+	"\x10ended_image_jobs\x18\xc0\x02 \x03(\rR\x0eendedImageJobs\x129\n" +
+	"\twitnesses\x18\x11 \x01(\v2\x1b.muster.node.v1.WitnessListR\twitnesses\x12\x17\n" +
+	"\arest_ms\x18\x12 \x01(\rR\x06restMs\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4176,9 +4226,10 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\vcertificate\x18\x02 \x01(\fR\vcertificate\x12\x1c\n" +
 	"\tsignature\x18\x03 \x01(\fR\tsignature\"?\n" +
 	"\fSyncsRequest\x12/\n" +
-	"\x04sync\x18\x01 \x01(\v2\x1b.muster.node.v1.SyncRequestR\x04sync\"A\n" +
+	"\x04sync\x18\x01 \x01(\v2\x1b.muster.node.v1.SyncRequestR\x04sync\"U\n" +
 	"\rSyncsResponse\x120\n" +
-	"\x04sync\x18\x01 \x01(\v2\x1c.muster.node.v1.SyncResponseR\x04sync*\x9f\x01\n" +
+	"\x04sync\x18\x01 \x01(\v2\x1c.muster.node.v1.SyncResponseR\x04sync\x12\x12\n" +
+	"\x04wake\x18\x02 \x01(\bR\x04wake*\x9f\x01\n" +
 	"\tWorkState\x12\x1a\n" +
 	"\x16WORK_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14WORK_STATE_PREPARING\x10\x01\x12\x17\n" +
@@ -4286,21 +4337,23 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v1.Condition)(nil),           // 54: muster.api.v1.Condition
 	(*v11.Inventory)(nil),          // 55: muster.log.v1.Inventory
 	(*v1.NodeLoad)(nil),            // 56: muster.api.v1.NodeLoad
-	(*v1.Step)(nil),                // 57: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 58: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 59: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 60: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 61: muster.api.v1.Checkpoint
-	(*v1.ResumePoint)(nil),         // 62: muster.api.v1.ResumePoint
-	(*v1.Notice)(nil),              // 63: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 64: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 65: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 66: muster.api.v1.Suspension
-	(*timestamppb.Timestamp)(nil),  // 67: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 68: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 69: muster.log.v1.Restore
-	(*v1.TaskExit)(nil),            // 70: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 71: muster.api.v1.CredentialOrigin
+	(*WitnessReport)(nil),          // 57: muster.node.v1.WitnessReport
+	(*v1.Step)(nil),                // 58: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 59: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 60: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 61: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 62: muster.api.v1.Checkpoint
+	(*v1.ResumePoint)(nil),         // 63: muster.api.v1.ResumePoint
+	(*v1.Notice)(nil),              // 64: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 65: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 66: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 67: muster.api.v1.Suspension
+	(*timestamppb.Timestamp)(nil),  // 68: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 69: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 70: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 71: muster.node.v1.WitnessList
+	(*v1.TaskExit)(nil),            // 72: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 73: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
 	44, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
@@ -4331,85 +4384,87 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	46, // 25: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
 	55, // 26: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
 	56, // 27: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	57, // 28: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,  // 29: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	58, // 30: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	50, // 31: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 32: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	15, // 33: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	59, // 34: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	60, // 35: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	61, // 36: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	62, // 37: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	63, // 38: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	64, // 39: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	61, // 40: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	65, // 41: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	16, // 42: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	66, // 43: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	64, // 44: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	18, // 45: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	48, // 46: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	61, // 47: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	61, // 48: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 49: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 50: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 51: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 52: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 53: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	67, // 54: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 55: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 56: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 57: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	68, // 58: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	69, // 59: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	1,  // 60: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 61: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 62: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 63: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	70, // 64: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	70, // 65: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 66: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 67: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	67, // 68: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 69: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	63, // 70: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	67, // 71: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	67, // 72: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	67, // 73: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 74: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	71, // 75: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 76: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 77: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 78: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 79: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 80: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 81: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 82: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 83: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 84: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 85: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 86: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 87: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 88: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 89: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 90: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 91: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 92: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 93: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 94: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 95: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 96: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 97: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 98: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 99: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 100: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 101: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	90, // [90:102] is the sub-list for method output_type
-	78, // [78:90] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	57, // 28: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	58, // 29: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,  // 30: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	59, // 31: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	50, // 32: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,  // 33: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	15, // 34: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	60, // 35: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	61, // 36: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	62, // 37: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	63, // 38: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	64, // 39: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	65, // 40: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	62, // 41: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	66, // 42: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	16, // 43: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	67, // 44: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	65, // 45: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	18, // 46: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	48, // 47: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	62, // 48: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	62, // 49: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 50: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 51: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 52: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 53: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 54: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	68, // 55: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 56: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 57: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 58: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	69, // 59: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	70, // 60: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	71, // 61: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	1,  // 62: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 63: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 64: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 65: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	72, // 66: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	72, // 67: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 68: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 69: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	68, // 70: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 71: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	64, // 72: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	68, // 73: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	68, // 74: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	68, // 75: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 76: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	73, // 77: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 78: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 79: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 80: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 81: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 82: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 83: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 84: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 85: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 86: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 87: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 88: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 89: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 90: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 91: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 92: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 93: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 94: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 95: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 96: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 97: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 98: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 99: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 100: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 101: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 102: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 103: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	92, // [92:104] is the sub-list for method output_type
+	80, // [80:92] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -4417,6 +4472,7 @@ func file_muster_node_v1_node_proto_init() {
 	if File_muster_node_v1_node_proto != nil {
 		return
 	}
+	file_muster_node_v1_witness_proto_init()
 	file_muster_node_v1_node_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_node_v1_node_proto_msgTypes[28].OneofWrappers = []any{}
 	file_muster_node_v1_node_proto_msgTypes[33].OneofWrappers = []any{}

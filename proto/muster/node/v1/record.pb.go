@@ -605,6 +605,8 @@ type WitnessRecord struct {
 	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Fence window in milliseconds.
 	FenceWindowMs uint32 `protobuf:"varint,3,opt,name=fence_window_ms,json=fenceWindowMs,proto3" json:"fence_window_ms,omitempty"`
+	// The node's witnesses. While it has some, the book's limit and version are stored as 0, so that no program polls the peers.
+	Witnesses     *WitnessList `protobuf:"bytes,4,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +660,13 @@ func (x *WitnessRecord) GetFenceWindowMs() uint32 {
 		return x.FenceWindowMs
 	}
 	return 0
+}
+
+func (x *WitnessRecord) GetWitnesses() *WitnessList {
+	if x != nil {
+		return x.Witnesses
+	}
+	return nil
 }
 
 // ClusterRecord is the cluster that a node belongs to, in "cluster". It outlasts reboots.
@@ -864,7 +873,7 @@ var File_muster_node_v1_record_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\"\x8f\x04\n" +
+	"\x1bmuster/node/v1/record.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x19muster/node/v1/node.proto\x1a\x1cmuster/node/v1/witness.proto\"\x8f\x04\n" +
 	"\rAttemptRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x17\n" +
@@ -912,11 +921,12 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x05signs\x18\x01 \x01(\rR\x05signs\x12\x1d\n" +
 	"\n" +
 	"longest_ms\x18\x02 \x01(\x04R\tlongestMs\x12\x12\n" +
-	"\x04step\x18\x03 \x01(\x04R\x04step\"\x80\x01\n" +
+	"\x04step\x18\x03 \x01(\x04R\x04step\"\xbb\x01\n" +
 	"\rWitnessRecord\x12,\n" +
 	"\x04book\x18\x01 \x01(\v2\x18.muster.node.v1.PeerBookR\x04book\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
-	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\xd1\x01\n" +
+	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\x129\n" +
+	"\twitnesses\x18\x04 \x01(\v2\x1b.muster.node.v1.WitnessListR\twitnesses\"\xd1\x01\n" +
 	"\rClusterRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -970,8 +980,9 @@ var file_muster_node_v1_record_proto_goTypes = []any{
 	(*DesiredAttempt)(nil),        // 15: muster.node.v1.DesiredAttempt
 	(v1.CheckpointVerdict)(0),     // 16: muster.api.v1.CheckpointVerdict
 	(*PeerBook)(nil),              // 17: muster.node.v1.PeerBook
-	(*v1.NodeSpec)(nil),           // 18: muster.api.v1.NodeSpec
-	(*v1.Condition)(nil),          // 19: muster.api.v1.Condition
+	(*WitnessList)(nil),           // 18: muster.node.v1.WitnessList
+	(*v1.NodeSpec)(nil),           // 19: muster.api.v1.NodeSpec
+	(*v1.Condition)(nil),          // 20: muster.api.v1.Condition
 }
 var file_muster_node_v1_record_proto_depIdxs = []int32{
 	10, // 0: muster.node.v1.AttemptRecord.fence:type_name -> muster.api.v1.Fence
@@ -986,13 +997,14 @@ var file_muster_node_v1_record_proto_depIdxs = []int32{
 	5,  // 9: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
 	16, // 10: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
 	17, // 11: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
-	18, // 12: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
-	19, // 13: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	18, // 12: muster.node.v1.WitnessRecord.witnesses:type_name -> muster.node.v1.WitnessList
+	19, // 13: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
+	20, // 14: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_record_proto_init() }
@@ -1001,6 +1013,7 @@ func file_muster_node_v1_record_proto_init() {
 		return
 	}
 	file_muster_node_v1_node_proto_init()
+	file_muster_node_v1_witness_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

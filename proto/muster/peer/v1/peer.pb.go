@@ -219,7 +219,9 @@ type Beat struct {
 	// What it found of its peers.
 	Findings []*v12.PeerFinding `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`
 	// Its latest sample of load and free memory.
-	Load          *v11.NodeLoad `protobuf:"bytes,360,opt,name=load,proto3" json:"load,omitempty"`
+	Load *v11.NodeLoad `protobuf:"bytes,360,opt,name=load,proto3" json:"load,omitempty"`
+	// The witnesses that it has; unset if its agent knows of none.
+	Witnesses     *v12.WitnessReport `protobuf:"bytes,8,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -306,6 +308,13 @@ func (x *Beat) GetFindings() []*v12.PeerFinding {
 func (x *Beat) GetLoad() *v11.NodeLoad {
 	if x != nil {
 		return x.Load
+	}
+	return nil
+}
+
+func (x *Beat) GetWitnesses() *v12.WitnessReport {
+	if x != nil {
+		return x.Witnesses
 	}
 	return nil
 }
@@ -1416,14 +1425,14 @@ var File_muster_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/peer/v1/peer.proto\x12\x0emuster.peer.v1\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/plan.proto\x1a\x17muster/log/v1/log.proto\x1a\x19muster/node/v1/node.proto\"D\n" +
+	"\x19muster/peer/v1/peer.proto\x12\x0emuster.peer.v1\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/plan.proto\x1a\x17muster/log/v1/log.proto\x1a\x19muster/node/v1/node.proto\x1a\x1cmuster/node/v1/witness.proto\"D\n" +
 	"\x0eProposeRequest\x122\n" +
 	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"B\n" +
 	"\x0fProposeResponse\x12/\n" +
 	"\aresults\x18\x01 \x03(\v2\x15.muster.log.v1.ResultR\aresults\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xbe\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xfb\x02\n" +
 	"\x04Beat\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x123\n" +
@@ -1433,7 +1442,8 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"last_grant\x18\x05 \x01(\x04R\tlastGrant\x125\n" +
 	"\x06actual\x18\x06 \x03(\v2\x1d.muster.node.v1.ActualAttemptR\x06actual\x127\n" +
 	"\bfindings\x18\a \x03(\v2\x1b.muster.node.v1.PeerFindingR\bfindings\x12,\n" +
-	"\x04load\x18\xe8\x02 \x01(\v2\x17.muster.api.v1.NodeLoadR\x04load\"C\n" +
+	"\x04load\x18\xe8\x02 \x01(\v2\x17.muster.api.v1.NodeLoadR\x04load\x12;\n" +
+	"\twitnesses\x18\b \x01(\v2\x1d.muster.node.v1.WitnessReportR\twitnesses\"C\n" +
 	"\x15ReportLivenessRequest\x12*\n" +
 	"\x05beats\x18\x01 \x03(\v2\x14.muster.peer.v1.BeatR\x05beats\"\\\n" +
 	"\x16ReportLivenessResponse\x12\x14\n" +
@@ -1557,25 +1567,26 @@ var file_muster_peer_v1_peer_proto_goTypes = []any{
 	(*v12.ActualAttempt)(nil),        // 24: muster.node.v1.ActualAttempt
 	(*v12.PeerFinding)(nil),          // 25: muster.node.v1.PeerFinding
 	(*v11.NodeLoad)(nil),             // 26: muster.api.v1.NodeLoad
-	(*v12.JoinRequest)(nil),          // 27: muster.node.v1.JoinRequest
-	(*v12.JoinResponse)(nil),         // 28: muster.node.v1.JoinResponse
-	(*v1.Position)(nil),              // 29: muster.log.v1.Position
-	(*v11.ChangeMemberRequest)(nil),  // 30: muster.api.v1.ChangeMemberRequest
-	(*v11.ChangeMemberResponse)(nil), // 31: muster.api.v1.ChangeMemberResponse
-	(*v11.Member)(nil),               // 32: muster.api.v1.Member
-	(*v11.SchedulerStatus)(nil),      // 33: muster.api.v1.SchedulerStatus
-	(*v11.Revision)(nil),             // 34: muster.api.v1.Revision
-	(*v11.SilentNode)(nil),           // 35: muster.api.v1.SilentNode
-	(*v11.CallStatistics)(nil),       // 36: muster.api.v1.CallStatistics
-	(*v11.Principal)(nil),            // 37: muster.api.v1.Principal
-	(*v11.ListStartsRequest)(nil),    // 38: muster.api.v1.ListStartsRequest
-	(*v11.ExplainJobRequest)(nil),    // 39: muster.api.v1.ExplainJobRequest
-	(*v11.TryJobRequest)(nil),        // 40: muster.api.v1.TryJobRequest
-	(*v11.PlanDrainRequest)(nil),     // 41: muster.api.v1.PlanDrainRequest
-	(*v11.ListStartsResponse)(nil),   // 42: muster.api.v1.ListStartsResponse
-	(*v11.ExplainJobResponse)(nil),   // 43: muster.api.v1.ExplainJobResponse
-	(*v11.TryJobResponse)(nil),       // 44: muster.api.v1.TryJobResponse
-	(*v11.PlanDrainResponse)(nil),    // 45: muster.api.v1.PlanDrainResponse
+	(*v12.WitnessReport)(nil),        // 27: muster.node.v1.WitnessReport
+	(*v12.JoinRequest)(nil),          // 28: muster.node.v1.JoinRequest
+	(*v12.JoinResponse)(nil),         // 29: muster.node.v1.JoinResponse
+	(*v1.Position)(nil),              // 30: muster.log.v1.Position
+	(*v11.ChangeMemberRequest)(nil),  // 31: muster.api.v1.ChangeMemberRequest
+	(*v11.ChangeMemberResponse)(nil), // 32: muster.api.v1.ChangeMemberResponse
+	(*v11.Member)(nil),               // 33: muster.api.v1.Member
+	(*v11.SchedulerStatus)(nil),      // 34: muster.api.v1.SchedulerStatus
+	(*v11.Revision)(nil),             // 35: muster.api.v1.Revision
+	(*v11.SilentNode)(nil),           // 36: muster.api.v1.SilentNode
+	(*v11.CallStatistics)(nil),       // 37: muster.api.v1.CallStatistics
+	(*v11.Principal)(nil),            // 38: muster.api.v1.Principal
+	(*v11.ListStartsRequest)(nil),    // 39: muster.api.v1.ListStartsRequest
+	(*v11.ExplainJobRequest)(nil),    // 40: muster.api.v1.ExplainJobRequest
+	(*v11.TryJobRequest)(nil),        // 41: muster.api.v1.TryJobRequest
+	(*v11.PlanDrainRequest)(nil),     // 42: muster.api.v1.PlanDrainRequest
+	(*v11.ListStartsResponse)(nil),   // 43: muster.api.v1.ListStartsResponse
+	(*v11.ExplainJobResponse)(nil),   // 44: muster.api.v1.ExplainJobResponse
+	(*v11.TryJobResponse)(nil),       // 45: muster.api.v1.TryJobResponse
+	(*v11.PlanDrainResponse)(nil),    // 46: muster.api.v1.PlanDrainResponse
 }
 var file_muster_peer_v1_peer_proto_depIdxs = []int32{
 	21, // 0: muster.peer.v1.ProposeRequest.commands:type_name -> muster.log.v1.Command
@@ -1584,53 +1595,54 @@ var file_muster_peer_v1_peer_proto_depIdxs = []int32{
 	24, // 3: muster.peer.v1.Beat.actual:type_name -> muster.node.v1.ActualAttempt
 	25, // 4: muster.peer.v1.Beat.findings:type_name -> muster.node.v1.PeerFinding
 	26, // 5: muster.peer.v1.Beat.load:type_name -> muster.api.v1.NodeLoad
-	4,  // 6: muster.peer.v1.ReportLivenessRequest.beats:type_name -> muster.peer.v1.Beat
-	27, // 7: muster.peer.v1.JoinNodeRequest.join:type_name -> muster.node.v1.JoinRequest
-	28, // 8: muster.peer.v1.JoinNodeResponse.join:type_name -> muster.node.v1.JoinResponse
-	29, // 9: muster.peer.v1.CheckHistoryRequest.seen:type_name -> muster.log.v1.Position
-	30, // 10: muster.peer.v1.ChangeMemberRequest.change:type_name -> muster.api.v1.ChangeMemberRequest
-	31, // 11: muster.peer.v1.ChangeMemberResponse.change:type_name -> muster.api.v1.ChangeMemberResponse
-	32, // 12: muster.peer.v1.StatusRequest.caller:type_name -> muster.api.v1.Member
-	32, // 13: muster.peer.v1.StatusResponse.member:type_name -> muster.api.v1.Member
-	33, // 14: muster.peer.v1.StatusResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	34, // 15: muster.peer.v1.StatusResponse.revision:type_name -> muster.api.v1.Revision
-	35, // 16: muster.peer.v1.StatusResponse.silent:type_name -> muster.api.v1.SilentNode
-	26, // 17: muster.peer.v1.StatusResponse.loads:type_name -> muster.api.v1.NodeLoad
-	36, // 18: muster.peer.v1.StatusResponse.calls:type_name -> muster.api.v1.CallStatistics
-	37, // 19: muster.peer.v1.AskPlanRequest.principal:type_name -> muster.api.v1.Principal
-	38, // 20: muster.peer.v1.AskPlanRequest.starts:type_name -> muster.api.v1.ListStartsRequest
-	39, // 21: muster.peer.v1.AskPlanRequest.explain:type_name -> muster.api.v1.ExplainJobRequest
-	40, // 22: muster.peer.v1.AskPlanRequest.try:type_name -> muster.api.v1.TryJobRequest
-	41, // 23: muster.peer.v1.AskPlanRequest.drain:type_name -> muster.api.v1.PlanDrainRequest
-	42, // 24: muster.peer.v1.AskPlanResponse.starts:type_name -> muster.api.v1.ListStartsResponse
-	43, // 25: muster.peer.v1.AskPlanResponse.explain:type_name -> muster.api.v1.ExplainJobResponse
-	44, // 26: muster.peer.v1.AskPlanResponse.try:type_name -> muster.api.v1.TryJobResponse
-	45, // 27: muster.peer.v1.AskPlanResponse.drain:type_name -> muster.api.v1.PlanDrainResponse
-	0,  // 28: muster.peer.v1.PeerService.Propose:input_type -> muster.peer.v1.ProposeRequest
-	2,  // 29: muster.peer.v1.PeerService.ReadIndex:input_type -> muster.peer.v1.ReadIndexRequest
-	5,  // 30: muster.peer.v1.PeerService.ReportLiveness:input_type -> muster.peer.v1.ReportLivenessRequest
-	7,  // 31: muster.peer.v1.PeerService.JoinNode:input_type -> muster.peer.v1.JoinNodeRequest
-	11, // 32: muster.peer.v1.PeerService.Digest:input_type -> muster.peer.v1.DigestRequest
-	13, // 33: muster.peer.v1.PeerService.Quarantine:input_type -> muster.peer.v1.QuarantineRequest
-	15, // 34: muster.peer.v1.PeerService.ChangeMember:input_type -> muster.peer.v1.ChangeMemberRequest
-	19, // 35: muster.peer.v1.PeerService.AskPlan:input_type -> muster.peer.v1.AskPlanRequest
-	17, // 36: muster.peer.v1.PeerService.Status:input_type -> muster.peer.v1.StatusRequest
-	9,  // 37: muster.peer.v1.HistoryService.CheckHistory:input_type -> muster.peer.v1.CheckHistoryRequest
-	1,  // 38: muster.peer.v1.PeerService.Propose:output_type -> muster.peer.v1.ProposeResponse
-	3,  // 39: muster.peer.v1.PeerService.ReadIndex:output_type -> muster.peer.v1.ReadIndexResponse
-	6,  // 40: muster.peer.v1.PeerService.ReportLiveness:output_type -> muster.peer.v1.ReportLivenessResponse
-	8,  // 41: muster.peer.v1.PeerService.JoinNode:output_type -> muster.peer.v1.JoinNodeResponse
-	12, // 42: muster.peer.v1.PeerService.Digest:output_type -> muster.peer.v1.DigestResponse
-	14, // 43: muster.peer.v1.PeerService.Quarantine:output_type -> muster.peer.v1.QuarantineResponse
-	16, // 44: muster.peer.v1.PeerService.ChangeMember:output_type -> muster.peer.v1.ChangeMemberResponse
-	20, // 45: muster.peer.v1.PeerService.AskPlan:output_type -> muster.peer.v1.AskPlanResponse
-	18, // 46: muster.peer.v1.PeerService.Status:output_type -> muster.peer.v1.StatusResponse
-	10, // 47: muster.peer.v1.HistoryService.CheckHistory:output_type -> muster.peer.v1.CheckHistoryResponse
-	38, // [38:48] is the sub-list for method output_type
-	28, // [28:38] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	27, // 6: muster.peer.v1.Beat.witnesses:type_name -> muster.node.v1.WitnessReport
+	4,  // 7: muster.peer.v1.ReportLivenessRequest.beats:type_name -> muster.peer.v1.Beat
+	28, // 8: muster.peer.v1.JoinNodeRequest.join:type_name -> muster.node.v1.JoinRequest
+	29, // 9: muster.peer.v1.JoinNodeResponse.join:type_name -> muster.node.v1.JoinResponse
+	30, // 10: muster.peer.v1.CheckHistoryRequest.seen:type_name -> muster.log.v1.Position
+	31, // 11: muster.peer.v1.ChangeMemberRequest.change:type_name -> muster.api.v1.ChangeMemberRequest
+	32, // 12: muster.peer.v1.ChangeMemberResponse.change:type_name -> muster.api.v1.ChangeMemberResponse
+	33, // 13: muster.peer.v1.StatusRequest.caller:type_name -> muster.api.v1.Member
+	33, // 14: muster.peer.v1.StatusResponse.member:type_name -> muster.api.v1.Member
+	34, // 15: muster.peer.v1.StatusResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	35, // 16: muster.peer.v1.StatusResponse.revision:type_name -> muster.api.v1.Revision
+	36, // 17: muster.peer.v1.StatusResponse.silent:type_name -> muster.api.v1.SilentNode
+	26, // 18: muster.peer.v1.StatusResponse.loads:type_name -> muster.api.v1.NodeLoad
+	37, // 19: muster.peer.v1.StatusResponse.calls:type_name -> muster.api.v1.CallStatistics
+	38, // 20: muster.peer.v1.AskPlanRequest.principal:type_name -> muster.api.v1.Principal
+	39, // 21: muster.peer.v1.AskPlanRequest.starts:type_name -> muster.api.v1.ListStartsRequest
+	40, // 22: muster.peer.v1.AskPlanRequest.explain:type_name -> muster.api.v1.ExplainJobRequest
+	41, // 23: muster.peer.v1.AskPlanRequest.try:type_name -> muster.api.v1.TryJobRequest
+	42, // 24: muster.peer.v1.AskPlanRequest.drain:type_name -> muster.api.v1.PlanDrainRequest
+	43, // 25: muster.peer.v1.AskPlanResponse.starts:type_name -> muster.api.v1.ListStartsResponse
+	44, // 26: muster.peer.v1.AskPlanResponse.explain:type_name -> muster.api.v1.ExplainJobResponse
+	45, // 27: muster.peer.v1.AskPlanResponse.try:type_name -> muster.api.v1.TryJobResponse
+	46, // 28: muster.peer.v1.AskPlanResponse.drain:type_name -> muster.api.v1.PlanDrainResponse
+	0,  // 29: muster.peer.v1.PeerService.Propose:input_type -> muster.peer.v1.ProposeRequest
+	2,  // 30: muster.peer.v1.PeerService.ReadIndex:input_type -> muster.peer.v1.ReadIndexRequest
+	5,  // 31: muster.peer.v1.PeerService.ReportLiveness:input_type -> muster.peer.v1.ReportLivenessRequest
+	7,  // 32: muster.peer.v1.PeerService.JoinNode:input_type -> muster.peer.v1.JoinNodeRequest
+	11, // 33: muster.peer.v1.PeerService.Digest:input_type -> muster.peer.v1.DigestRequest
+	13, // 34: muster.peer.v1.PeerService.Quarantine:input_type -> muster.peer.v1.QuarantineRequest
+	15, // 35: muster.peer.v1.PeerService.ChangeMember:input_type -> muster.peer.v1.ChangeMemberRequest
+	19, // 36: muster.peer.v1.PeerService.AskPlan:input_type -> muster.peer.v1.AskPlanRequest
+	17, // 37: muster.peer.v1.PeerService.Status:input_type -> muster.peer.v1.StatusRequest
+	9,  // 38: muster.peer.v1.HistoryService.CheckHistory:input_type -> muster.peer.v1.CheckHistoryRequest
+	1,  // 39: muster.peer.v1.PeerService.Propose:output_type -> muster.peer.v1.ProposeResponse
+	3,  // 40: muster.peer.v1.PeerService.ReadIndex:output_type -> muster.peer.v1.ReadIndexResponse
+	6,  // 41: muster.peer.v1.PeerService.ReportLiveness:output_type -> muster.peer.v1.ReportLivenessResponse
+	8,  // 42: muster.peer.v1.PeerService.JoinNode:output_type -> muster.peer.v1.JoinNodeResponse
+	12, // 43: muster.peer.v1.PeerService.Digest:output_type -> muster.peer.v1.DigestResponse
+	14, // 44: muster.peer.v1.PeerService.Quarantine:output_type -> muster.peer.v1.QuarantineResponse
+	16, // 45: muster.peer.v1.PeerService.ChangeMember:output_type -> muster.peer.v1.ChangeMemberResponse
+	20, // 46: muster.peer.v1.PeerService.AskPlan:output_type -> muster.peer.v1.AskPlanResponse
+	18, // 47: muster.peer.v1.PeerService.Status:output_type -> muster.peer.v1.StatusResponse
+	10, // 48: muster.peer.v1.HistoryService.CheckHistory:output_type -> muster.peer.v1.CheckHistoryResponse
+	39, // [39:49] is the sub-list for method output_type
+	29, // [29:39] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_muster_peer_v1_peer_proto_init() }

@@ -1,0 +1,59 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+
+	"github.com/muster-hpc/muster/fsm/level"
+)
+
+// The state remembers the last outage of the control plane, so that a node that self-fenced in it is not taken for faulty.
+
+const nsPerMs = 1_000_000
+
+// advance moves the state to a command's revision and time. Each renewal of a lease needs a log entry, so a gap of a whole lease
+// between two entries is an outage.
+func (m *Machine) advance(to *timestamppb.Timestamp) {
+	before := m.now()
+	m.s.Advance(m.rev, to)
+	if m.s.Level() >= level.ControlPlaneFailures && m.nowNs()-ns(before) >= int64(m.s.Settings().LeaseMs)*nsPerMs {
+		m.recordOutage(before)
+	}
+}
+
+// recordOutage notes an outage that has lasted until now. One that follows closely on the last continues it.
+func (m *Machine) recordOutage(start *timestamppb.Timestamp) {
+	if last := m.s.Outage(); last != nil && ns(start) <= lastSelfFenceNs(last, m.s.Settings()) {
+		start = last.StartTime
+	}
+	m.s.SetOutage(&logv1.Outage{StartTime: start, EndTime: m.now()})
+}
+
+// lastSelfFenceNs is the latest deadline that a node can have missed because of an outage.
+func lastSelfFenceNs(outage *logv1.Outage, settings *apiv1.Settings) int64 {
+	return ns(outage.EndTime) + (int64(settings.LeaseMs)+int64(settings.FenceWindowMs))*nsPerMs
+}
+
+// endIfSelfFencedInOutage ends a running attempt as a failure of the control plane if a node's step reached its fencing deadline in
+// the last outage.
+func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, node uint32, e *logv1.StepEnded) {
+	outage := m.s.Outage()
+	if outage == nil || a.State != attemptRunning || step.StartTime == nil || m.goesOnWithout(a, node) {
+		return
+	}
+	ranMs := min(e.ElapsedMs, uint64(max(0, m.nowNs()-ns(step.StartTime))/nsPerMs))
+	fencedAt := ns(step.StartTime) + int64(ranMs)*nsPerMs
+	if fencedAt < ns(outage.StartTime) || fencedAt > lastSelfFenceNs(outage, m.s.Settings()) {
+		return
+	}
+	m.finishAttempt(a, ending{
+		class:  classControlPlane,
+		failed: &timestamppb.Timestamp{Seconds: fencedAt / 1e9, Nanos: int32(fencedAt % 1e9)},
+		sentence: fmt.Sprintf("the controllers renewed no lease of node %s during an outage of %d s, and too few other nodes answered it, so it self-fenced",
+			m.s.Node(node).Spec.Name, outage.EndTime.Seconds-outage.StartTime.Seconds),
+	})
+}

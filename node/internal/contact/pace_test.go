@@ -1,0 +1,93 @@
+package contact
+
+import (
+	"context"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/ops/wake"
+)
+
+// restingRoute lets an agent rest for 4 s whenever it may.
+type restingRoute struct {
+	fakeRoute
+	isDown atomic.Bool
+	calls  atomic.Int64
+}
+
+func (r *restingRoute) Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	r.calls.Add(1)
+	switch {
+	case r.isDown.Load():
+		return nil, syscall.ECONNREFUSED
+	case req.GetMayRest():
+		return &nodev1.SyncResponse{Grant: &nodev1.Grant{}, RestMs: 4000}, nil
+	}
+	return r.fakeRoute.Sync(ctx, address, req)
+}
+
+// callsIn counts the calls in the coming period.
+func (r *restingRoute) callsIn(d time.Duration) int64 {
+	before := r.calls.Load()
+	time.Sleep(d)
+	synctest.Wait()
+	return r.calls.Load() - before
+}
+
+func runPaced(t *testing.T, nodes uint32) (route *restingRoute, wakeups, news wake.Signal) {
+	route, wakeups = new(restingRoute), wake.NewSignal()
+	client, hooks := newClient(t, route, nil), countingHooks(new(atomic.Int64))
+	client.cfg.Wakeups = wakeups
+	plain := hooks.NewSync
+	hooks.NewSync = func(address string) Sync {
+		next := plain(address)
+		if next.Pace = PaceFor(10*time.Second, nodes); !route.isDown.Load() {
+			next.LeaseLeft = 6 * time.Second
+		}
+		return next
+	}
+	go func() { _ = client.RunSync(t.Context(), hooks) }()
+	time.Sleep(time.Minute)
+	return route, wakeups, hooks.News
+}
+
+func TestAnIdleAgentSyncsFifteenTimesAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		route, _, _ := runPaced(t, 100)
+		if calls := route.callsIn(10 * time.Minute); calls < 150 || calls > 155 {
+			t.Errorf("%d calls in ten minutes", calls)
+		}
+	})
+}
+
+func TestARestingAgentSyncsAtOnceWhenEitherSideHasNews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		route, wakeups, news := runPaced(t, 100)
+		for _, signal := range []wake.Signal{wakeups, news} {
+			before := route.calls.Load()
+			signal.Notify()
+			if route.callsIn(10 * time.Millisecond); route.calls.Load() != before+1 {
+				t.Errorf("%d calls followed", route.calls.Load()-before)
+			}
+			time.Sleep(9 * time.Second)
+		}
+	})
+}
+
+func TestAgentsOfALargeClusterBackOffFurtherInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for nodes, most := range map[uint32]int64{100: 90, 10_000: 13} {
+			route, _, _ := runPaced(t, nodes)
+			route.isDown.Store(true)
+			time.Sleep(time.Minute)
+			if calls := route.callsIn(time.Minute); calls < most/2-1 || calls > most {
+				t.Errorf("with %d nodes there were %d calls in a minute", nodes, calls)
+			}
+		}
+	})
+}

@@ -1,0 +1,137 @@
+package extension
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/witness"
+	"github.com/muster-hpc/muster/ops/wake"
+)
+
+// FeatureLevel is the first at which the leader asks the witnesses before it fences a node. The agent does not import the package
+// that names the levels; a test compares the two.
+const FeatureLevel = 9
+
+// keepOpenInterval is the longest pause between calls to a witness. Agents close a connection that is idle for two minutes.
+const keepOpenInterval = 100 * time.Second
+
+// Caller calls witnesses, on connections that it keeps open.
+type Caller interface {
+	Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error)
+}
+
+// Config is the input of an Extender.
+type Config struct {
+	// Node is this node's name.
+	Node   string
+	Caller Caller
+	// Now is the boot-time clock.
+	Now func() time.Duration
+	// Register is this node's. It also remembers when the node's own extensions end.
+	Register *witness.Register
+	// List is what an earlier process saved, or nil. Save stores a list for the next one.
+	List *nodev1.WitnessList
+	Save func(*nodev1.WitnessList) error
+	// Lease returns the node's lease, and whether the node has self-fencing work.
+	Lease func() (lease witness.Lease, selfFences bool)
+	// Extend moves the fencing deadline, unless that has passed.
+	Extend func(deadline time.Duration)
+	Log    *slog.Logger
+}
+
+// Extender keeps a node's self-fencing work alive while the node has no lease. It is safe for concurrent use.
+type Extender struct {
+	cfg     Config
+	changed wake.Signal
+	// onlyInOutage is as in ExtendRequest.
+	onlyInOutage bool
+	// calls counts the goroutines that call witnesses.
+	calls sync.WaitGroup
+
+	mu      sync.Mutex
+	list    *nodev1.WitnessList
+	isSaved bool
+	// confirmed is nil until the list may be confirmed.
+	confirmed *apiv1.Revision
+	// answeredAt has the address at which each witness of the list answered last.
+	answeredAt map[string]string
+}
+
+// New returns an extender that does nothing until Run.
+func New(cfg Config) *Extender {
+	return &Extender{cfg: cfg, changed: wake.NewSignal(), list: cfg.List, isSaved: true, answeredAt: map[string]string{}}
+}
+
+// SetList replaces the witnesses; nil means none.
+func (e *Extender) SetList(list *nodev1.WitnessList) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if proto.Equal(list, e.list) {
+		return
+	}
+	e.list, e.confirmed, e.isSaved = list, nil, e.cfg.Save(list) == nil
+	clear(e.answeredAt)
+	e.changed.Notify()
+}
+
+func (e *Extender) currentList() *nodev1.WitnessList {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.list
+}
+
+// HasWitnesses reports whether the node asks witnesses instead of polling its peers.
+func (e *Extender) HasWitnesses() bool { return len(e.currentList().GetWitnesses()) > 0 }
+
+// Report is for a Sync.
+func (e *Extender) Report() *nodev1.WitnessReport {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.isSaved {
+		e.isSaved = e.cfg.Save(e.list) == nil
+	}
+	if e.confirmed == nil && e.list != nil && e.isSaved && e.ownExtensionsHaveEnded() {
+		e.confirmed = e.list.GetVersion()
+	}
+	return &nodev1.WitnessReport{Fingerprint: e.list.GetFingerprint(), Confirmed: e.confirmed}
+}
+
+func (e *Extender) ownExtensionsHaveEnded() bool {
+	left, err := e.cfg.Register.Inspect(&nodev1.InspectRequest{Node: e.cfg.Node})
+	return err == nil && left <= 0
+}
+
+// WorkChanged must be called when Config.Lease may begin to report self-fencing work, or the first lease after an expiry.
+func (e *Extender) WorkChanged() { e.changed.Notify() }
+
+// Run asks the witnesses whenever that is due, until ctx ends.
+func (e *Extender) Run(ctx context.Context) {
+	defer e.calls.Wait()
+	var connected *nodev1.WitnessList
+	var nextKeepOpen time.Duration
+	for ctx.Err() == nil {
+		list := e.currentList()
+		lease, selfFences := e.cfg.Lease()
+		now := e.cfg.Now()
+		nextRound := witness.NextRound(list, lease)
+		hasSelfFenced := lease.Deadline != 0 && now >= lease.Deadline
+		switch {
+		case !selfFences || hasSelfFenced || len(list.GetWitnesses()) == 0:
+			e.changed.Wait(ctx)
+		case now >= nextRound:
+			e.runRound(ctx, list)
+		case list != connected || now >= nextKeepOpen:
+			e.keepOpen(ctx, list, lease)
+			connected, nextKeepOpen = list, now+wake.Jitter(keepOpenInterval)
+		default:
+			wake.SleepOrWake(ctx, min(nextRound, nextKeepOpen)-now, e.changed)
+		}
+	}
+}

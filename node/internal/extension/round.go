@@ -1,0 +1,130 @@
+package extension
+
+import (
+	"context"
+	"time"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+	"github.com/muster-hpc/muster/node/witness"
+	"github.com/muster-hpc/muster/ops/wake"
+)
+
+// hedgeShare divides the lease. A round first asks only a quorum. After that part of a lease it asks the other witnesses too, and
+// after as much again their other addresses.
+const hedgeShare = 20
+
+// runRound asks until the witnesses have extended the deadline, the lease is renewed, or the round's time is over.
+func (e *Extender) runRound(ctx context.Context, list *nodev1.WitnessList) {
+	lease, _ := e.cfg.Lease()
+	round := witness.NewRound(list, lease, e.cfg.Now())
+	round.Request.OnlyInOutage = e.onlyInOutage
+	hedge := max(lease.Length/hedgeShare, time.Millisecond)
+	// From here on Report confirms no other list. One that it has confirmed already must not be undercut by this round.
+	if _, err := e.cfg.Register.Extend(e.cfg.Node, round.Request); err != nil {
+		e.cfg.Log.Error("cannot ask the witnesses; self-fencing steps are killed at the deadline unless a controller answers", "err", err)
+		wake.Sleep(ctx, round.Timeout)
+		return
+	}
+	if e.currentList() != list {
+		return
+	}
+	asking, stopAsking := context.WithTimeout(ctx, round.Timeout)
+	defer stopAsking()
+	responses := make(chan *nodev1.ExtendResponse)
+	for i, w := range list.GetWitnesses() {
+		for j, address := range e.addressesOf(w) {
+			delay := 2 * hedge
+			if j == 0 && i < int(list.GetQuorum()) {
+				delay = 0
+			} else if j == 0 {
+				delay = hedge
+			}
+			e.calls.Go(func() {
+				// A call outlives the round: cancelling it would close its connection.
+				for pause := hedge; wake.Sleep(asking, delay); pause = min(2*pause, lease.Length/2+hedge) {
+					if response, ok := e.call(ctx, round.Timeout, w, address, round.Request); ok {
+						deliver(asking, responses, response)
+						return
+					}
+					delay = wake.Jitter(pause)
+				}
+			})
+		}
+	}
+	e.awaitQuorum(asking, round, responses, func() bool {
+		now, _ := e.cfg.Lease()
+		return now.End > lease.End
+	})
+}
+
+func deliver(ctx context.Context, responses chan<- *nodev1.ExtendResponse, response *nodev1.ExtendResponse) {
+	select {
+	case responses <- response:
+	case <-ctx.Done():
+	}
+}
+
+func (e *Extender) awaitQuorum(ctx context.Context, round *witness.Round, responses <-chan *nodev1.ExtendResponse, wasRenewed func() bool) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-e.changed:
+			if wasRenewed() {
+				return
+			}
+		case response := <-responses:
+			if deadline, extended := round.Count(response); extended {
+				e.cfg.Extend(deadline)
+				return
+			}
+		}
+	}
+}
+
+// keepOpen calls each witness once, at the first of its addresses that answers.
+func (e *Extender) keepOpen(ctx context.Context, list *nodev1.WitnessList, lease witness.Lease) {
+	round := witness.NewRound(list, lease, e.cfg.Now())
+	round.Request.DurationMs = 0
+	for _, w := range list.GetWitnesses() {
+		e.calls.Go(func() {
+			for _, address := range e.addressesOf(w) {
+				if _, ok := e.call(ctx, min(round.Timeout, keepOpenInterval), w, address, round.Request); ok {
+					return
+				}
+			}
+			if ctx.Err() == nil {
+				e.cfg.Log.Info("a witness does not answer", "witness", w.GetName(), "addresses", w.GetAddresses())
+			}
+		})
+	}
+}
+
+// call returns false unless the witness itself answered.
+func (e *Extender) call(ctx context.Context, timeout time.Duration, w *nodev1.WitnessAddress, address string,
+	request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	response, err := e.cfg.Caller.Extend(ctx, address, request)
+	if err != nil || response.GetWitness() != w.GetName() {
+		return nil, false
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.answeredAt[w.GetName()] = address
+	return response, true
+}
+
+// addressesOf returns a witness's addresses, beginning with the one that has a connection.
+func (e *Extender) addressesOf(w *nodev1.WitnessAddress) []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	addresses := append([]string(nil), w.GetAddresses()...)
+	for i, address := range addresses {
+		if address == e.answeredAt[w.GetName()] {
+			addresses[0], addresses[i] = address, addresses[0]
+		}
+	}
+	return addresses
+}

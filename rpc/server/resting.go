@@ -1,0 +1,65 @@
+package server
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// A held Sync carries its grant only at the end of the hold, so a lease must cover two holds. An idle agent gets its grant at once
+// instead, and rests until the next renewal is due. Meanwhile the controller wakes it over the open stream if there is news.
+
+// restPercent is the part of a lease between an idle agent's Syncs. The remainder covers an election and a change of controller.
+const restPercent = 40
+
+// restFor returns SyncResponse.rest_ms. Agents that waited for a lease got it at the same moment, and are scattered once.
+func restFor(view *fsm.View, wasHurried bool) uint32 {
+	rest := uint32(uint64(view.Settings().GetLeaseMs()) * restPercent / 100)
+	if wasHurried && view.PoweredNodeCount() > scatterAbove {
+		return rest - rand.N(rest*3/4+1)
+	}
+	return rest
+}
+
+// restingAgent is an agent between a response with rest_ms and its next Sync.
+type restingAgent struct {
+	hold *hold
+	send func(*nodev1.SyncsResponse) error
+
+	// mu is held while the agent is woken. isOver is set by that, and when the stream is needed again.
+	mu     sync.Mutex
+	isOver bool
+}
+
+// wakeOnNews sends one wake-up when the node has news. The caller calls end before it uses the stream again.
+func (h *hold) wakeOnNews(send func(*nodev1.SyncsResponse) error) (end func()) {
+	agent := &restingAgent{hold: h, send: send}
+	unregister := h.server.hub.onNode(h.request.Node, func() { h.server.background.Go(agent.wakeInTurn) })
+	agent.wakeIfNews() // what happened before the registration
+	return func() {
+		unregister()
+		agent.mu.Lock()
+		defer agent.mu.Unlock()
+		agent.isOver = true
+	}
+}
+
+func (a *restingAgent) wakeInTurn() {
+	server := a.hold.server
+	if server.replica.View().PoweredNodeCount() > scatterAbove {
+		server.hub.crowd.pass(time.After(handshakeWait))
+	}
+	a.wakeIfNews()
+}
+
+func (a *restingAgent) wakeIfNews() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.isOver && a.hold.hasNewsOrQuestions(a.hold.server.replica.View()) {
+		a.isOver = true
+		_ = a.send(&nodev1.SyncsResponse{Wake: true}) // A broken stream wakes the agent too.
+	}
+}

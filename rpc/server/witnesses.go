@@ -1,0 +1,60 @@
+package server
+
+import (
+	"encoding/binary"
+	"hash/fnv"
+	"io"
+
+	"github.com/muster-hpc/muster/fsm"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/outage"
+)
+
+// WitnessesFor returns SyncResponse.witnesses for a node whose agent has sent a report: its newest witnesses, or nil if the agent has
+// them or knows of none.
+func WitnessesFor(view *fsm.View, number uint32, has *nodev1.WitnessReport) *nodev1.WitnessList {
+	set := newestWitnesses(view.Node(number))
+	fingerprint := fingerprintOfWitnesses(view, set)
+	if has == nil || has.Fingerprint == fingerprint {
+		return nil
+	}
+	list := &nodev1.WitnessList{Version: set.GetVersion(), Fingerprint: fingerprint, Quorum: set.GetQuorum(), ExtensionMs: set.GetExtensionMs()}
+	for _, witness := range set.GetNodes() {
+		spec := view.Node(witness).GetSpec()
+		list.Witnesses = append(list.Witnesses, &nodev1.WitnessAddress{Name: spec.GetName(), Addresses: outage.AgentAddresses(spec)})
+	}
+	return list
+}
+
+func newestWitnesses(n *apiv1.Node) *apiv1.WitnessSet {
+	if sets := n.GetWitnessSets(); len(sets) > 0 {
+		return sets[len(sets)-1]
+	}
+	return nil
+}
+
+// fingerprintOfWitnesses is 0 only for no set.
+func fingerprintOfWitnesses(view *fsm.View, set *apiv1.WitnessSet) uint64 {
+	if set == nil {
+		return 0
+	}
+	hash := fnv.New64a()
+	version := binary.LittleEndian.AppendUint64(nil, set.Version.GetIncarnation())
+	version = binary.LittleEndian.AppendUint64(version, set.Version.GetIndex())
+	hash.Write(binary.LittleEndian.AppendUint32(version, set.Version.GetOrdinal()))
+	for _, witness := range set.Nodes {
+		spec := view.Node(witness).GetSpec()
+		for _, address := range [...]string{spec.GetAgentAddress(), spec.GetKeeperAddress(), spec.GetTaskAddress()} {
+			_, _ = io.WriteString(hash, address) // never fails
+		}
+	}
+	return max(hash.Sum64(), 1)
+}
+
+// mayHavePeerBook reports whether an agent may be sent a peer book. One that knows of no witnesses would poll its peers, for which
+// the leader allows only when the node's newest set says so.
+func mayHavePeerBook(view *fsm.View, request *nodev1.SyncRequest) bool {
+	set := newestWitnesses(view.Node(request.Node))
+	return request.Witnesses != nil || set == nil || set.PollsPeers
+}

@@ -1,0 +1,194 @@
+package liveness
+
+import (
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+const (
+	// witnessCount witnesses are spread evenly over the nodes in the order of their names, which usually follow the racks. With
+	// usualQuorum, a node survives an outage with four dead witnesses, and is fenced when a third of the names fail with it.
+	witnessCount, usualQuorum = 7, 3
+	// toleranceShare divides the number of nodes. A witness that is this close to its ideal place is kept.
+	toleranceShare = 32
+	// maxChanges bounds one command, and the agents that it wakes.
+	maxChanges = 500
+	// planPausePerNode bounds the share of the leader's time that planning takes.
+	planPausePerNode = 200 * time.Microsecond
+)
+
+// ring has the nodes that can be witnesses, in the order of their names.
+type ring struct {
+	// members has their numbers in ascending order, by which a change is noticed.
+	members []uint32
+	byName  []uint32
+	places  map[uint32]int
+	// isStable is set while the number of members changes by under 1 % between plans. Spreading is pointless before that.
+	isStable bool
+	nextPlan time.Time
+}
+
+func (g *ring) update(v *fsm.View, members []uint32) {
+	change := len(members) - len(g.members)
+	g.isStable = max(change, -change)*100 <= len(members)
+	if slices.Equal(members, g.members) {
+		return
+	}
+	nodes := make([]*apiv1.Node, len(members))
+	for i, number := range members {
+		nodes[i] = v.Node(number)
+	}
+	slices.SortStableFunc(nodes, func(a, b *apiv1.Node) int { return notation.Compare(a.Spec.Name, b.Spec.Name) })
+	g.members, g.byName, g.places = members, make([]uint32, len(nodes)), make(map[uint32]int, len(nodes))
+	for place, n := range nodes {
+		g.byName[place], g.places[n.Number] = n.Number, place
+	}
+}
+
+// witnessesOf returns the witnesses for a member. It keeps those of a present set that are close to their ideal places.
+func (g *ring) witnessesOf(number uint32, present []uint32) []uint32 {
+	size := len(g.byName)
+	count := min(witnessCount, size-1)
+	witnesses := make([]uint32, count)
+	for i := range witnesses {
+		ideal := (g.places[number] + (i+1)*size/(count+1)) % size
+		witnesses[i] = g.byName[ideal]
+		if len(present) != count {
+			continue
+		}
+		place, isMember := g.places[present[i]]
+		if distance := (place - ideal + size) % size; isMember && min(distance, size-distance) <= size/toleranceShare {
+			witnesses[i] = present[i]
+		}
+	}
+	return witnesses
+}
+
+// quorumOf returns how many of a node's witnesses must agree. With fewer than that silent, the others can confirm that it has
+// self-fenced. In a small cluster it is therefore the outage limit, and it grows if the site has raised that limit.
+func quorumOf(v *fsm.View, witnesses int) uint32 {
+	byPercent := (int(v.Settings().GetLostLimitPercent())*(witnessCount+1) + 99) / 100
+	return uint32(min(max(usualQuorum, byPercent), int(v.LostLimit()), witnesses))
+}
+
+// reporter is a healthy node that has synced in this term.
+type reporter struct {
+	*apiv1.Node
+	isOlderAgent bool
+	// confirmed is the version that its agent has confirmed. olderAgentSince is as in record.
+	confirmed       *apiv1.Revision
+	olderAgentSince time.Time
+}
+
+// PlanWitnesses returns the command that brings the witnesses of healthy nodes up to date, or nil.
+func (t *Tracker) PlanWitnesses(v *fsm.View, at time.Time) *logv1.Command {
+	if v.Level() < level.Witnesses || at.Before(t.ring.nextPlan) || t.IsMassOutage() {
+		return nil
+	}
+	t.ring.nextPlan = at.Add(time.Duration(v.NodeCount()) * planPausePerNode)
+	reporters, members := t.findReporters(v, at)
+	t.ring.update(v, members)
+	// Old agents are no witnesses. Among them, a few new ones are better off polling their peers, and so is the only node.
+	hasOlderAgents := slices.ContainsFunc(reporters, func(r reporter) bool { return r.isOlderAgent })
+	hasEnough := len(members) > witnessCount || len(members) > 1 && !hasOlderAgents
+	var changes []*logv1.WitnessChange
+	for _, r := range reporters {
+		var change *logv1.WitnessChange
+		if r.isOlderAgent {
+			change = t.changeForOlderAgent(r, at)
+		} else {
+			change = t.changeFor(v, r, hasEnough)
+		}
+		if change.Confirmed != nil || change.Add != nil {
+			changes = append(changes, change)
+		}
+		if len(changes) == maxChanges {
+			break
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return &logv1.Command{Op: &logv1.Command_AssignWitnesses{AssignWitnesses: &logv1.AssignWitnesses{Changes: changes}}}
+}
+
+// findReporters also returns the nodes that can be witnesses. One that this term has not heard can be if it has witnesses itself.
+func (t *Tracker) findReporters(v *fsm.View, at time.Time) (reporters []reporter, members []uint32) {
+	timing := TimingOf(v)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for n := range v.Nodes() {
+		if !isUp(n) || n.Suspect {
+			continue
+		}
+		r := t.recordOf(n)
+		hasSynced := r.sequence != 0 && r.epoch == n.Epoch
+		if hasSynced && r.witnesses != nil || !hasSynced && hasWitnesses(newestSet(n)) {
+			members = append(members, n.Number)
+		}
+		if hasSynced && r.stateByTime(timing, at) == Healthy {
+			reporters = append(reporters, reporter{n, r.witnesses == nil, r.witnesses.GetConfirmed(), r.olderAgentSince})
+		}
+	}
+	return reporters, members
+}
+
+func newestSet(n *apiv1.Node) *apiv1.WitnessSet {
+	if len(n.WitnessSets) == 0 {
+		return &apiv1.WitnessSet{PollsPeers: true}
+	}
+	return n.WitnessSets[len(n.WitnessSets)-1]
+}
+
+func (t *Tracker) changeFor(v *fsm.View, r reporter, hasEnough bool) *logv1.WitnessChange {
+	change, newest := &logv1.WitnessChange{Node: r.Number}, newestSet(r.Node)
+	isStale := len(r.WitnessSets) > 0 && newest.Version.GetIncarnation() < v.Incarnation()
+	if len(r.WitnessSets) > 1 && !isStale {
+		if fsm.CompareRevisions(r.confirmed, newest.Version) != 0 {
+			return change
+		}
+		change.Confirmed = r.confirmed
+	}
+	wanted := &apiv1.WitnessSet{PollsPeers: true}
+	if hasEnough {
+		witnesses := t.ring.witnessesOf(r.Number, newest.Nodes)
+		wanted = &apiv1.WitnessSet{Nodes: witnesses, Quorum: quorumOf(v, len(witnesses)), ExtensionMs: TimingOf(v).extensionMS()}
+	}
+	isBadlySpread := t.ring.isStable && !slices.Equal(wanted.Nodes, newest.Nodes)
+	if isStale || isBadlySpread || !t.isAsGoodAs(v, newest, wanted) {
+		change.Add = wanted
+	}
+	return change
+}
+
+// isAsGoodAs reports whether a set has the wanted size and rules, and every witness is in the epoch of its assignment.
+func (t *Tracker) isAsGoodAs(v *fsm.View, set, wanted *apiv1.WitnessSet) bool {
+	for i, number := range set.Nodes {
+		if _, isMember := t.ring.places[number]; !isMember || v.Node(number).Epoch != set.Epochs[i] {
+			return false
+		}
+	}
+	return len(set.Nodes) == len(wanted.Nodes) && set.Quorum == wanted.Quorum && set.ExtensionMs == wanted.ExtensionMs
+}
+
+// changeForOlderAgent lets a node whose agent was downgraded poll its peers again. That agent confirms nothing, so the leader drops
+// an older set once an extension from before the downgrade must have ended.
+func (t *Tracker) changeForOlderAgent(r reporter, at time.Time) *logv1.WitnessChange {
+	change, newest := &logv1.WitnessChange{Node: r.Number}, newestSet(r.Node)
+	if len(r.WitnessSets) > 1 {
+		if at.Sub(r.olderAgentSince) < milliseconds(r.WitnessSets[0].ExtensionMs) {
+			return change
+		}
+		change.Confirmed = newest.Version
+	}
+	if hasWitnesses(newest) {
+		change.Add = &apiv1.WitnessSet{PollsPeers: true}
+	}
+	return change
+}

@@ -1,0 +1,21 @@
+// Package liveness is what the leader knows about nodes being alive, and what it concludes from that. docs/dev/leases.md explains the
+// protocol. Each node is in one State:
+//
+//	Healthy --> Overdue --> Silent --> Expired --> SelfFenced
+//	                           |         ^ |
+//	                           v         | v
+//	                           +-----> Extended
+//
+// Time moves a node to the right, its witnesses' answers move it to and from Extended and to SelfFenced, and a granted Sync takes it
+// back to Healthy from any state.
+//
+// A Tracker takes in Syncs (Hear, Grant) and answers of witnesses (Answer). Survey classifies the nodes, applies the outage limit and
+// chooses commands and questions; PlanWitnesses keeps the witness sets complete. The package has no clock, goroutine or I/O, so the
+// leader's loop and the tests in virtual time run the same code.
+//
+// Invariants:
+//   - A new leader assumes that every lease was granted when its term began.
+//   - Only in SelfFenced does the passing of time confirm the cleanup of tasks that have started.
+//   - While more nodes are overdue than Settings.lost_limit_percent allows, and for a lease and a fence window afterwards, no node is
+//     suspected, lost or fenced, and no witness is asked.
+package liveness

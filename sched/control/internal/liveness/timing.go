@@ -1,0 +1,40 @@
+package liveness
+
+import (
+	"math"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm"
+)
+
+const (
+	// overduePercent is the part of a lease after which a silent node has missed a renewal. An idle agent syncs after 40 %, and its
+	// Sync may wait for another 10 % on the way to the leader.
+	overduePercent = 70
+	// extensionFactor makes an extension two minutes by default: enough for thousands of nodes to reconnect after an outage. It is
+	// also the longest that a restart waits for a node that died in one.
+	extensionFactor = 8
+)
+
+// Timing has the settings of the lease protocol.
+type Timing struct {
+	Lease, FenceWindow, LostAfter time.Duration
+}
+
+// TimingOf returns the cluster's settings.
+func TimingOf(v *fsm.View) Timing {
+	s := v.Settings()
+	return Timing{Lease: milliseconds(s.GetLeaseMs()), FenceWindow: milliseconds(s.GetFenceWindowMs()), LostAfter: milliseconds(s.GetLostAfterMs())}
+}
+
+func milliseconds(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// Overdue is the silence after which a node has missed a renewal.
+func (t Timing) Overdue() time.Duration { return t.Lease * overduePercent / 100 }
+
+// Deadline is the time from a grant until the node self-fences, unless it obtains an extension.
+func (t Timing) Deadline() time.Duration { return t.Lease + t.FenceWindow }
+
+func (t Timing) extensionMS() uint32 {
+	return uint32(min(extensionFactor*t.Deadline().Milliseconds(), math.MaxUint32))
+}
