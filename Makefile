@@ -68,7 +68,7 @@ TEST = CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
-SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster,$(patsubst %/,%,$(wildcard ./e2e/*/)))
+SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -80,6 +80,7 @@ test: build ## unit tests and quick cluster tests; needs only Go, runs as any us
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
 	$(TEST) -tags integration -p 2 -timeout 45m ./e2e/recovery ./e2e/failover ./e2e/launch $(SLOW_SUITES) $(TAGGED)
+	$(TEST) -tags integration -timeout 45m ./e2e/outage
 
 .PHONY: test-systemd
 test-systemd: ## install and upgrade the deb under a real systemd in a QEMU guest (needs root, qemu-system-x86 and mmdebstrap)
