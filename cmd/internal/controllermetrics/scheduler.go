@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
+	"github.com/muster-hpc/muster/sched/control"
 )
 
 var (
@@ -19,11 +20,24 @@ var (
 	leasesGranted         = metrics.Family{Name: "muster_leases_granted_total", Help: "Leases that this controller granted as leader."}
 	leasesOverdue         = metrics.Family{Name: "muster_leases_overdue", Help: "Nodes that missed a renewal or do not confirm their lease."}
 	leasesExpired         = metrics.Family{Name: "muster_leases_expired", Help: "Nodes that are up and were silent for a whole lease."}
+	leasesLeastLeft       = metrics.Family{Name: "muster_leases_least_remaining_seconds", Help: "Least time that was left of any lease at its renewal, in the last minute or two."}
+	leasesLength          = metrics.Family{Name: "muster_leases_length_seconds", Help: "Length of a lease."}
 )
+
+// leaseWindow is the least time for which a low is reported: the longest usual interval between scrapes.
+const leaseWindow = time.Minute
+
+// leaseLows has the least time that was left of a lease, in the present window and in the one before.
+type leaseLows struct {
+	since                     time.Time
+	present, previous, length time.Duration
+}
 
 // leaderTerm has what the control loops of one term have reported.
 type leaderTerm struct {
 	considered, overdue, expired atomic.Int64
+	// leases is nil before the first renewal. It is replaced, never changed.
+	leases atomic.Pointer[leaseLows]
 	// alarms is replaced, never changed.
 	alarms atomic.Pointer[map[string]bool]
 }
@@ -62,6 +76,25 @@ func (m *Metrics) LeasesSurveyed(overdue, expired int) {
 	}
 }
 
+var _ control.LeaseObserver = (*Metrics)(nil)
+
+// LeastLeaseLeft is control.LeaseObserver.
+func (m *Metrics) LeastLeaseLeft(left, length time.Duration) {
+	term := m.term.Load()
+	if term == nil {
+		return
+	}
+	next := leaseLows{since: time.Now(), present: left, previous: left, length: length}
+	switch old := term.leases.Load(); {
+	case old == nil:
+	case time.Since(old.since) >= leaseWindow:
+		next.previous = old.present
+	default:
+		next.since, next.present, next.previous = old.since, min(old.present, left), old.previous
+	}
+	term.leases.Store(&next)
+}
+
 // AlarmChecked is part of control.Observer.
 func (m *Metrics) AlarmChecked(key string, raised bool) {
 	term := m.term.Load()
@@ -85,6 +118,10 @@ func (t *leaderTerm) collect(batch *metrics.Batch) {
 	batch.Gauge(schedulerConsidered, float64(t.considered.Load()))
 	batch.Gauge(leasesOverdue, float64(t.overdue.Load()))
 	batch.Gauge(leasesExpired, float64(t.expired.Load()))
+	if lows := t.leases.Load(); lows != nil {
+		batch.Gauge(leasesLeastLeft, min(lows.present, lows.previous).Seconds())
+		batch.Gauge(leasesLength, lows.length.Seconds())
+	}
 	for key, raised := range *t.alarms.Load() {
 		batch.Flag(schedulerAlarm, raised, attribute.String("alarm", key))
 	}

@@ -113,6 +113,13 @@ groups:
         annotations:
           summary: '{{ $value }} requests for nodes of pool {{ $labels.pool }} failed in a row.'
           runbook: *runbook
+      - alert: MusterLeasesNearlyExpire
+        expr: min by (cluster) (muster_leases_least_remaining_seconds / muster_leases_length_seconds) < 0.2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Leases are renewed with less than a fifth of their time left.'
+          runbook: *runbook
       - alert: MusterAgentWithoutLease
         expr: muster_agent_lease_remaining_seconds == 0
         for: 2m

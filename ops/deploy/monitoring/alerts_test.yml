@@ -158,6 +158,17 @@ tests:
       - expr: count by (cluster) (ALERTS{alertname="MusterPoolFailing", alertstate="firing"})
         eval_time: 45m
         exp_samples: [{labels: '{cluster="bad"}', value: 1}]
+  - name: MusterLeasesNearlyExpire
+    interval: 1m
+    input_series:
+      - {series: 'muster_leases_least_remaining_seconds{cluster="bad",instance="c1"}', values: '1+0x30'}
+      - {series: 'muster_leases_length_seconds{cluster="bad",instance="c1"}', values: '10+0x30'}
+      - {series: 'muster_leases_least_remaining_seconds{cluster="good",instance="c1"}', values: '5+0x28 0 0'}
+      - {series: 'muster_leases_length_seconds{cluster="good",instance="c1"}', values: '10+0x30'}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="MusterLeasesNearlyExpire", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{cluster="bad"}', value: 1}]
   - name: MusterAgentWithoutLease
     interval: 1m
     input_series:
