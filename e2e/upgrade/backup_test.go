@@ -4,12 +4,11 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/e2e/upgrade/release"
 )
 
 func TestOneUpgradedControllerIsEnoughForABackup(t *testing.T) {
 	s := newSite(t)
-	old, current := s.addRelease(release.Previous(t).Build(t)), s.addRelease(cluster.Bin(t))
+	old, current := s.addRelease(releaseAt(t, 7).Build(t)), s.addRelease(cluster.Bin(t))
 	s.start(old)
 	s.await(current, "muster cluster upgrade check c1 && [ $(sinfo -hN -t idle | wc -l) = 3 ]")
 	s.must(old, "sbatch --hold --wrap true")

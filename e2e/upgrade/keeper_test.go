@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/e2e/upgrade/release"
 )
 
 // holdKeeper makes the node's next lease keeper hang while it reads the agent's directory, as on a slow disk. It replaces a file
@@ -29,7 +28,7 @@ func holdKeeper(t *testing.T, c *cluster.Cluster, node string) (await func() (re
 }
 
 func TestASlowLeaseKeeperYieldsToAnAgentThatWasRolledBack(t *testing.T) {
-	old := release.Previous(t).Build(t)
+	old := releaseAt(t, 7).Build(t) // the last without keepers
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1", "--lease", "30s", "--bin", old)
 	c.Dev("stop", "n1")
 	c.Dev("start", "--bin", cluster.Bin(t), "n1")

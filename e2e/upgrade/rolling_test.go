@@ -40,8 +40,14 @@ func pageCommand(t *testing.T, prefix string) string {
 }
 
 func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
+	for _, from := range []release.Release{releaseAt(t, 7), release.Previous(t)} { // The page has a section for level 7.
+		t.Run(from.Name, func(t *testing.T) { followUpgradePage(t, from) })
+	}
+}
+
+func followUpgradePage(t *testing.T, from release.Release) {
 	s := newSite(t)
-	old, current := s.addRelease(release.Previous(t).Build(t)), s.addRelease(cluster.Bin(t))
+	old, current := s.addRelease(from.Build(t)), s.addRelease(cluster.Bin(t))
 	s.start(old)
 	s.await(current, "muster cluster upgrade check c1 && [ $(sinfo -hN -t idle | wc -l) = 3 ]")
 	// New commands meet old controllers on a host that is upgraded early. There, API clients' jobs have a umask of 0 by default.
@@ -52,7 +58,7 @@ func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
 	s.await(old, "[ $(wc -l <starts) = 4 ]")
 
 	upgrade := pageCommand(t, "muster cluster upgrade run")
-	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "ad523a8", old, 1)
+	rollback := strings.Replace(pageCommand(t, "muster cluster upgrade rollback"), "7a1c3511", old, 1)
 	finalize := pageCommand(t, "muster cluster upgrade finalize\n")
 	versions := "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"
 	s.checkRefusals(old, current, upgrade)
@@ -68,11 +74,14 @@ func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
 		t.Errorf("the next step is not to finalize:\n%s", status)
 	}
 	s.must(current, pageCommand(t, "muster cluster upgrade finalize --dry-run"))
-	s.must(current, "muster cluster level | grep '^level 7;'")
-	s.mustRefuse(current, "muster console", "at level 7; upgrade every controller, then run `muster cluster upgrade finalize`")
+	isAtOldLevel := fmt.Sprintf("muster cluster level | grep '^level %d;'", from.Level)
+	s.must(current, isAtOldLevel)
+	if from.Level == 7 {
+		s.mustRefuse(current, "muster console", "at level 7; upgrade every controller, then run `muster cluster upgrade finalize`")
+	}
 	s.must(current, finalize)
 	s.await(current, "muster console | grep '^https://.*/login#'")
-	s.mustRefuse(current, "muster cluster level | grep '^level 7;'", "")
+	s.mustRefuse(current, isAtOldLevel, "")
 	stop()
 	s.mustRefuse(current, rollback, "cannot open its state")
 

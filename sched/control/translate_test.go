@@ -152,7 +152,7 @@ func random(r *rig, rnd *rand.Rand) {
 		do(&apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_NODE, Name: name}, &logv1.Command{Op: &logv1.Command_ReportHealth{ReportHealth: report}})
 	case 12:
 		if node != nil {
-			do(self, suspecting(node, rnd.IntN(2) == 0))
+			do(self, &logv1.Command{Op: &logv1.Command_SuspectNode{SuspectNode: &logv1.SuspectNode{Node: node.Number, Epoch: node.Epoch, Suspect: rnd.IntN(2) == 0}}})
 		}
 	case 14, 15, 16:
 		do(root, randomCustoms(r, rnd, a))
