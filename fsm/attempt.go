@@ -154,7 +154,11 @@ func (m *Machine) endAttempt(c *logv1.EndAttempt) *logv1.Result {
 		}
 	}
 	storage := c.Failure == classLaunch && lacksStorage(a, c.FaultNode)
-	m.finishAttempt(a, ending{class: c.Failure, storage: storage, sentence: c.Sentence, fault: c.FaultNode, failed: c.FaultTime})
+	e := ending{class: c.Failure, storage: storage, sentence: c.Sentence, fault: c.FaultNode, failed: c.FaultTime}
+	if c.Failure == classLaunch && !isUnprepared(a, c.FaultNode) && m.hadOutageSince(a.PlaceTime) {
+		e.isOutage, e.fault = true, 0 // No node has reported a failure; the launch only took too long.
+	}
+	m.finishAttempt(a, e)
 	return &logv1.Result{Attempt: a.Number}
 }
 
@@ -168,6 +172,8 @@ type ending struct {
 	usersFault bool
 	// storage marks a storage or name service outage, which the job waits out.
 	storage bool
+	// isOutage marks a launch that an outage of the control plane has delayed. It does not count towards launch_tries.
+	isOutage bool
 	// hold holds the job when it is queued again.
 	hold bool
 	// notBefore is before when the job is not placed again; nil if it need not wait.
@@ -324,7 +330,7 @@ func (m *Machine) planAgain(s *apiv1.JobStatus, e ending, f followUp) {
 		return
 	}
 	s.StorageFault, s.StorageFailures = nil, 0
-	if e.class != classLaunch {
+	if e.class != classLaunch || e.isOutage {
 		return
 	}
 	s.LaunchFailures++

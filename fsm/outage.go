@@ -33,6 +33,11 @@ func (m *Machine) recordOutage(start *timestamppb.Timestamp) {
 	m.s.SetOutage(&logv1.Outage{StartTime: start, EndTime: m.now()})
 }
 
+// hadOutageSince reports whether an outage has lasted until after some time.
+func (m *Machine) hadOutageSince(t *timestamppb.Timestamp) bool {
+	return m.s.Outage() != nil && later(m.s.Outage().EndTime, t)
+}
+
 // lastSelfFenceNs is the latest deadline that a node can have missed because of an outage.
 func lastSelfFenceNs(outage *logv1.Outage, settings *apiv1.Settings) int64 {
 	return ns(outage.EndTime) + (int64(settings.LeaseMs)+int64(settings.FenceWindowMs))*nsPerMs

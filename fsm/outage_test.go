@@ -90,3 +90,18 @@ func TestAWitnessSetStaysUntilItsSuccessorIsConfirmed(t *testing.T) {
 		t.Errorf("after the confirmation: %q, %v", refusal, sets)
 	}
 }
+
+func TestALaunchThatTimesOutInAnOutageIsChargedToNobody(t *testing.T) {
+	for _, isOutage := range []bool{false, true} {
+		r := rigOfFourNodes(t, level.ControlPlaneFailures)
+		job := r.submit(alice, batchSpec())
+		r.must(member, &logv1.Place{JobId: job, Attempt: 1, PlacementNumber: 1, Placement: r.placement(1, 0, 1), Partition: "main"})
+		r.ms += 1000
+		r.must(member, &logv1.Tick{Outage: isOutage})
+		r.must(member, &logv1.EndAttempt{JobId: job, Fence: r.check().Attempt(job, 1).Fence, Failure: classLaunch, FaultNode: 1, Sentence: "late"})
+		v := r.check()
+		if ofJob, ofNode := v.Job(job).Status.LaunchFailures, v.Node(1).LaunchFailures; (ofJob == 0) != isOutage || (ofNode == 0) != isOutage {
+			t.Errorf("outage: %t; the job has %d failed launches, and the node %d", isOutage, ofJob, ofNode)
+		}
+	}
+}

@@ -86,8 +86,8 @@ type hold struct {
 
 func (c *controller) wall() time.Time { return c.s.wall().Add(c.offset) }
 
-// reign begins the duties of a leader.
-func (c *controller) reign() {
+// beginLeading starts the control loops.
+func (c *controller) beginLeading() {
 	c.s.trace("lead", uint64(c.id), c.disk.term)
 	c.ticking = false
 	c.manual = control.NewManual(c.principal().Name, c.disk.term, c.wall(), c.s.bugs.control)
@@ -97,7 +97,7 @@ func (c *controller) reign() {
 	c.duties()
 }
 
-// every does something again and again while this reign lasts.
+// every does something again and again while this term lasts.
 func (c *controller) every(d time.Duration, do func()) {
 	manual := c.manual
 	var again func()

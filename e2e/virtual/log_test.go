@@ -413,7 +413,7 @@ func (c *controller) advance() {
 	c.apply()
 	c.replicate()
 	if c.leads && c.manual == nil && c.began != 0 && c.commit >= c.began {
-		c.reign()
+		c.beginLeading()
 	}
 }
 

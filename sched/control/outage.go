@@ -20,7 +20,11 @@ func (w *waiting) waitsForAgent(v *fsm.View, nodes []uint32, at time.Time) bool 
 }
 
 // blameworthy returns the late nodes that are charged a launch failure: not those whose agents are away or silent, which never tried.
+// In a mass outage the controllers may not have heard them.
 func (g *gate) blameworthy(v *fsm.View, late []uint32) []uint32 {
+	if g.r.nodes.IsMassOutage() {
+		return nil
+	}
 	silent := g.r.silentNodes()
 	return slices.DeleteFunc(slices.Clone(late), func(n uint32) bool { return silent[n] || outage.AgentAway(v.Node(n)) })
 }

@@ -45,8 +45,8 @@ func checkRestartsCaused(r history.Record) Result {
 				if attempt.Failure == history.UserCode {
 					judgeFailedScript(r, job, attempt, &result)
 				}
-			case attempt.Failure != history.UserCode && hasBriefReturn(recent, r.Controllers):
-				result.Exceptions = append(result.Exceptions, message+", after the controllers had returned only briefly")
+			case attempt.Failure != history.UserCode && isBeforeRaise(r, to) && hasBriefReturn(recent, r.Controllers):
+				result.Exceptions = append(result.Exceptions, message+", after the controllers had returned only briefly, at the previous feature level")
 			default:
 				result.addViolation("%s, and no fault explains that", message)
 			}
@@ -63,7 +63,7 @@ func findRecentFaults(r history.Record, from, to time.Time) []history.Fault {
 }
 
 // hasBriefReturn reports whether a fault hit a controller just as an outage of the controllers had ended. Some nodes may then have a
-// lease, so that the others self-fence.
+// lease, so that the others self-fence unless they have witnesses.
 func hasBriefReturn(faults []history.Fault, controllers []string) bool {
 	for _, next := range faults {
 		earlier := slices.DeleteFunc(slices.Clone(faults), func(f history.Fault) bool {
