@@ -52,11 +52,15 @@ func (a *twinAttempt) has(node uint32) bool {
 	return has && !s.leftover
 }
 
-// lost takes in that nothing of a live attempt is left on a node.
-func (w *twin) lost(j *twinJob, a *twinAttempt, node uint32) {
+func (w *twin) goesOnWithout(j *twinJob, a *twinAttempt, node uint32) bool {
 	others := slices.ContainsFunc(a.nodes, func(n uint32) bool { return n != node && a.has(n) })
 	script := j.spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && a.nodes[0] == node
-	if !j.spec.NoKill || a.state != attemptRunning || !others || script {
+	return j.spec.NoKill && a.state == attemptRunning && others && !script
+}
+
+// lost takes in that nothing of a live attempt is left on a node.
+func (w *twin) lost(j *twinJob, a *twinAttempt, node uint32) {
+	if !w.goesOnWithout(j, a, node) {
 		w.end(j, classHardware, node, false, false)
 		return
 	}

@@ -47,7 +47,9 @@ func lastSelfFenceNs(outage *logv1.Outage, settings *apiv1.Settings) int64 {
 // the last outage.
 func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, node uint32, e *logv1.StepEnded) {
 	outage := m.s.Outage()
-	if outage == nil || a.State != attemptRunning || step.StartTime == nil || m.goesOnWithout(a, node) {
+	isScriptFailure := step.Id == BatchStep && e.FirstFailure != nil // An agent reports a partition within the job so.
+	hasSelfFenced := m.s.Job(a.JobId).Spec.AutomaticRecovery && !isScriptFailure && step.StartTime != nil
+	if outage == nil || !hasSelfFenced || a.State != attemptRunning || m.goesOnWithout(a, node) {
 		return
 	}
 	ranMs := min(e.ElapsedMs, uint64(max(0, m.nowNs()-ns(step.StartTime))/nsPerMs))

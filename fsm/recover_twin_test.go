@@ -26,7 +26,10 @@ type twinEntry struct {
 
 // follow says what follows on a failure by class. hold means that a budget is used up, or that the user wants it so.
 func (w *twin) follow(j *twinJob, a *twinAttempt, class apiv1.FailureClass) (action apiv1.RecoveryAction, stalled uint32) {
-	tries := uint32(0)
+	tries, isFree := uint32(0), class == classPreemption || class == classControlPlane
+	if class == classControlPlane {
+		class = classHardware
+	}
 	for _, r := range j.spec.Recovery.GetRules() {
 		if r.Failure == class {
 			action, tries = r.Action, r.Tries
@@ -40,7 +43,7 @@ func (w *twin) follow(j *twinJob, a *twinAttempt, class apiv1.FailureClass) (act
 			action = actionRequeue
 		}
 	}
-	if action == actionFail || !a.started || class == classPreemption {
+	if action == actionFail || !a.started || isFree {
 		return action, j.stalled
 	}
 	if stalled = j.stalled + 1; w.advanced(j, a) {
@@ -142,7 +145,7 @@ func (w *twin) enter(j *twinJob, a *twinAttempt, c *apiv1.Checkpoint) {
 		j.ledger = slices.Delete(j.ledger, i, i+1)
 	}
 	j.ledger = append(j.ledger, e)
-	if a == nil || a.live() || a.final != jobPending || j.stalled == 0 || slices.Contains([]apiv1.FailureClass{classLaunch, classRequeued, classPreemption}, a.class) {
+	if a == nil || a.live() || a.final != jobPending || j.stalled == 0 || slices.Contains([]apiv1.FailureClass{classLaunch, classRequeued, classPreemption, classControlPlane}, a.class) {
 		return
 	}
 	action, stalled := w.follow(j, a, a.class)

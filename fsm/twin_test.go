@@ -21,6 +21,8 @@ type twin struct {
 	nextJob  uint32
 	nextNode uint32
 	drains   []int64 // automatic ones
+	// outageFrom and outageTo are the last gaps of a lease between commands that follow closely on each other.
+	outageFrom, outageTo int64
 }
 
 type twinRequest struct {
@@ -46,23 +48,24 @@ type twinJob struct {
 }
 
 type twinAttempt struct {
-	number, placement uint32
-	state             apiv1.AttemptState
-	final             apiv1.JobState
-	class             apiv1.FailureClass
-	shares            map[uint32]twinShare // of every node not accounted for, leftovers too
-	nodes             []uint32             // present placement
-	started           bool
-	step              *twinStep // first step
-	unprepared        []uint32
-	extras            []*twinExtra
-	kept              map[uint32]twinShare
-	keeping, survived bool
-	action            apiv1.RecoveryAction
-	fault             uint32
-	resume            string
-	startMs, endedMs  int64
-	published         map[string]int
+	number, placement         uint32
+	state                     apiv1.AttemptState
+	final                     apiv1.JobState
+	class                     apiv1.FailureClass
+	shares                    map[uint32]twinShare // of every node not accounted for, leftovers too
+	nodes                     []uint32             // present placement
+	started                   bool
+	step                      *twinStep // first step
+	unprepared                []uint32
+	extras                    []*twinExtra
+	kept                      map[uint32]twinShare
+	keeping, survived         bool
+	action                    apiv1.RecoveryAction
+	fault                     uint32
+	resume                    string
+	placeMs, startMs, endedMs int64
+	wasDelayedByOutage        bool
+	published                 map[string]int
 }
 
 type twinShare struct {
@@ -102,6 +105,12 @@ func newTwin() *twin {
 
 // apply returns the reason of the refusal, "" if there is none, and a word about the answer.
 func (w *twin) apply(cmd *logv1.Command, ms, minted int64) (reason, answer string) {
+	if w.ms != 0 && ms-w.ms >= 10_000 {
+		if w.ms > w.outageTo+15_000 {
+			w.outageFrom = w.ms
+		}
+		w.outageTo = ms
+	}
 	w.ms = max(w.ms, ms)
 	defer w.settle()
 	if cmd.RequestId != "" {
@@ -352,7 +361,7 @@ func (w *twin) place(p *logv1.Place) string {
 		return "PLACEMENT_INVALID"
 	}
 	if !replacing {
-		a = &twinAttempt{number: p.Attempt, state: attemptPreparing, shares: make(map[uint32]twinShare)}
+		a = &twinAttempt{number: p.Attempt, placeMs: w.ms, state: attemptPreparing, shares: make(map[uint32]twinShare)}
 	}
 	g := p.Placement.Groups[0]
 	for i, number := range g.Nodes {
@@ -514,6 +523,11 @@ func (w *twin) endAttempt(c *logv1.EndAttempt) string {
 	case !a.live():
 		return "ATTEMPT_ENDED"
 	}
+	if c.Failure == classLaunch && !slices.Contains(a.unprepared, c.FaultNode) && w.outageTo > a.placeMs {
+		a.wasDelayedByOutage = true
+		w.end(j, c.Failure, 0, false, false)
+		return ""
+	}
 	w.end(j, c.Failure, c.FaultNode, false, false)
 	return ""
 }
@@ -551,7 +565,7 @@ func (w *twin) end(j *twinJob, class apiv1.FailureClass, fault uint32, users, ho
 		defer w.charge(fault)
 	}
 	final := map[apiv1.FailureClass]apiv1.JobState{
-		0: 4, classHardware: 8, classLaunch: 5, classPreemption: 11, 4: 5, 5: 9, 6: 7, 7: 5, 8: 6,
+		0: 4, classHardware: 8, classControlPlane: 8, classLaunch: 5, classPreemption: 11, 4: 5, 5: 9, 6: 7, 7: 5, 8: 6,
 	}
 	a.final = final[class]
 	if requeue {
@@ -560,7 +574,7 @@ func (w *twin) end(j *twinJob, class apiv1.FailureClass, fault uint32, users, ho
 			j.held = 1
 		}
 	}
-	if class == classLaunch && !users {
+	if class == classLaunch && !users && !a.wasDelayedByOutage {
 		j.failures++
 		if j.failures >= 3 {
 			j.held, j.notBefore = 2, 0
@@ -725,6 +739,10 @@ func (w *twin) stepEnded(j *twinJob, a *twinAttempt, node uint32, e *logv1.StepE
 	}
 	if e.Deadline && s.final == 0 {
 		s.final = apiv1.StepState_STEP_STATE_NODE_FAIL
+	}
+	fencedInOutage := e.Deadline && j.spec.AutomaticRecovery && a.startMs >= w.outageFrom && a.startMs <= w.outageTo+15_000
+	if fencedInOutage && a.state == attemptRunning && !w.goesOnWithout(j, a, node) {
+		w.end(j, classControlPlane, 0, false, false)
 	}
 	s.ending = s.ending || len(s.unreported) > 1 && (e.Deadline || s.launch)
 	w.leave(j, a, node)

@@ -72,6 +72,9 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	a.mu.Unlock()
 
 	a.members.Save()
+	if err := a.extensionFile.MarkJoined(); err != nil {
+		a.log.Error("this node can neither ask its witnesses nor be one; check the disk of the agent's directory and restart the agent", "err", err)
+	}
 	a.rebooter.Reset()
 	level := slog.LevelInfo
 	if sameIdentity {

@@ -25,9 +25,6 @@ type Witnesses interface {
 // openWitnesses follows loadIdentity: a witness's memory belongs to one instance.
 func (a *Agent) openWitnesses() {
 	a.extensionFile = extension.OpenFile(a.cfg.Dir, a.instance, a.isKeeper())
-	if err := a.extensionFile.Err(); err != nil {
-		a.log.Error("this node can neither ask its witnesses nor be one until its agent is restarted", "err", err)
-	}
 	a.register = witness.NewRegister(a.boot, a.extensionFile)
 	a.extender = extension.New(extension.Config{
 		Node: a.cfg.Spec.GetName(), Caller: a.cfg.Witnesses, Now: a.boot, Register: a.register, Log: a.log,

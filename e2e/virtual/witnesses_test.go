@@ -99,7 +99,7 @@ func (m *machine) askWitnesses(round *witness.Round) {
 	for _, address := range m.list.Witnesses {
 		w := m.s.machineNamed(address.Name)
 		m.sendToPeer(w, func() {
-			if w.isOlder {
+			if w.isOlder || w.joinedBoot != w.boots {
 				return
 			}
 			agreed, _ := w.register.Extend(m.name, round.Request)

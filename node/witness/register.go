@@ -40,12 +40,12 @@ func NewRegister(now func() time.Duration, memory Memory) *Register {
 	return &Register{now: now, memory: memory, nodes: map[string]extensions{}}
 }
 
-// Extend agrees to an extension of a node, unless the leader has revoked its extensions since its last lease began.
+// Extend agrees to an extension of a node, unless the leader has revoked its extensions since its last lease ended.
 func (r *Register) Extend(node string, request *nodev1.ExtendRequest) (agreed bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, entry := r.now(), r.nodes[node]
-	isRevoked := entry.revokedAt != 0 && request.GetLeaseAgeMs() >= uint64((now-entry.revokedAt).Milliseconds())
+	isRevoked := entry.revokedAt != 0 && request.GetExpiredMs() > uint64((now-entry.revokedAt).Milliseconds())
 	if isRevoked {
 		return false, nil
 	}

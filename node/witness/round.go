@@ -47,9 +47,8 @@ type Round struct {
 
 // NewRound begins a round. It must be called before the first request is sent: the extension counts from now.
 func NewRound(list *nodev1.WitnessList, lease Lease, now time.Duration) *Round {
-	leaseAge := now - max(0, lease.End-lease.Length)
 	return &Round{
-		Request: &nodev1.ExtendRequest{DurationMs: list.GetExtensionMs(), LeaseAgeMs: uint64(max(0, leaseAge.Milliseconds()))},
+		Request: &nodev1.ExtendRequest{DurationMs: list.GetExtensionMs(), ExpiredMs: uint64(max(0, now-lease.End).Milliseconds())},
 		Timeout: extensionOf(list) / refreshShare,
 		list:    list,
 		began:   now,

@@ -165,7 +165,7 @@ func newBook(specs map[uint32]*apiv1.NodeSpec, without map[uint32]struct{}, limi
 			all.Write([]byte{0})
 		}
 	}
-	k.version = max(all.Sum64(), 1) // 0 means that an agent has none.
+	k.version = max(all.Sum64(), 2) // 0 means that an agent has none; for 1 see peerBookFor.
 	return k
 }
 

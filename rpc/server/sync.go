@@ -378,8 +378,8 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 		response.Grant = &nodev1.Grant{Sequence: sequence, LeaseMs: settings.GetLeaseMs(), FenceWindowMs: settings.GetFenceWindowMs()}
 	}
 	// An agent with a lease ignores a book that comes without a grant. The book is as new as the grant: the view may be from before its commit.
-	if (response.Grant != nil || h.request.LastGrant == 0) && mayHavePeerBook(view, h.request) {
-		response.PeerBook = h.server.neighbours.bookFor(h.server.replica.View(), h.request.Node, h.request.PeerBook, time.Now())
+	if response.Grant != nil || h.request.LastGrant == 0 {
+		response.PeerBook = h.server.peerBookFor(h.server.replica.View(), h.request)
 	}
 	if r := h.server.rosterAt(view); h.session.tell(r.fingerprint) {
 		response.Members = r.members

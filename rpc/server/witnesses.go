@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/fnv"
 	"io"
+	"time"
 
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -52,9 +53,18 @@ func fingerprintOfWitnesses(view *fsm.View, set *apiv1.WitnessSet) uint64 {
 	return max(hash.Sum64(), 1)
 }
 
-// mayHavePeerBook reports whether an agent may be sent a peer book. One that knows of no witnesses would poll its peers, for which
-// the leader allows only when the node's newest set says so.
-func mayHavePeerBook(view *fsm.View, request *nodev1.SyncRequest) bool {
+// peerBookFor returns SyncResponse.peer_book. An agent that knows of no witnesses polls its peers against the book's limit, for which
+// the leader allows only when the node's newest set says so. Until then it gets a book without a limit. Storing that also removes the
+// witnesses that a newer agent left on its disk.
+func (s *Server) peerBookFor(view *fsm.View, request *nodev1.SyncRequest) *nodev1.PeerBook {
 	set := newestWitnesses(view.Node(request.Node))
-	return request.Witnesses != nil || set == nil || set.PollsPeers
+	if request.Witnesses != nil || set == nil || set.PollsPeers {
+		return s.neighbours.bookFor(view, request.Node, request.PeerBook, time.Now())
+	}
+	const versionWithoutLimit = 1
+	if request.PeerBook == versionWithoutLimit {
+		return nil
+	}
+	book := s.neighbours.bookFor(view, request.Node, 0, time.Now())
+	return &nodev1.PeerBook{Version: versionWithoutLimit, Nodes: book.GetNodes(), Peers: book.GetPeers()}
 }

@@ -40,6 +40,9 @@ func newRig(t *testing.T, delays ...time.Duration) *rig {
 	newRegister := func() *witness.Register {
 		file := OpenFile(t.TempDir(), instance, false)
 		t.Cleanup(func() { file.Close() })
+		if err := file.MarkJoined(); err != nil {
+			t.Fatal(err)
+		}
 		return witness.NewRegister(r.now, file)
 	}
 	list := &nodev1.WitnessList{Version: &apiv1.Revision{Index: 1}, Quorum: 3, ExtensionMs: 120_000}
@@ -188,6 +191,13 @@ func TestAWitnessRemembersAcrossProcessesButNotAcrossInstances(t *testing.T) {
 		if left, err := r.Inspect(&nodev1.InspectRequest{Node: node}); err != nil || left > 0 != isInForce {
 			t.Errorf("the extension of %s has %d ms left: %v", node, left, err)
 		}
+	}
+	if agreed, _ := open(instance, false).Extend("n1", &nodev1.ExtendRequest{DurationMs: 1000}); agreed {
+		t.Error("an instance that has not joined agreed to an extension")
+	}
+	first := OpenFile(dir, instance, false)
+	if err := errors.Join(first.MarkJoined(), first.Close()); err != nil {
+		t.Fatal(err)
 	}
 	hungAgent, keeper := open(instance, false), open(instance, true)
 	if agreed, err := keeper.Extend("n1", &nodev1.ExtendRequest{DurationMs: 1000}); !agreed {

@@ -7,7 +7,10 @@ import (
 	"hash/fnv"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -15,8 +18,8 @@ import (
 // FileName is that of the File in the agent's directory.
 const FileName = "extensions"
 
-// The file has four numbers of 8 bytes. The agent, the lease keeper and the supervisors each write only their own, so they need no
-// lock. It is written in place, which works on a full disk, and never synced, because a crash of the machine ends the instance.
+// The file has four numbers of 8 bytes. The agent, the lease keeper and the supervisors each write only their own, so none
+// waits for another. It is written in place, which works on a full disk, and never synced, because a crash of the machine ends the instance.
 const (
 	instanceSlot = iota
 	agentSlot
@@ -26,14 +29,20 @@ const (
 	slotBytes = 8
 )
 
-// File is a witness.Memory. A witness.Register serializes the calls.
+// errNotJoined keeps a machine that the leader knows as powered off from agreeing to an extension after it has booted again.
+var errNotJoined = errors.New("it has not joined the cluster since it booted")
+
+// File is a witness.Memory. A witness.Register serializes its calls.
 type File struct {
 	file *os.File
+	// instance identifies the node's instance. The file has it from that instance's first join on, and hasJoined says so.
+	instance  uint64
+	hasJoined atomic.Bool
 	// failure is why the file could not be opened. The node then is no witness, but works otherwise.
 	failure error
 	own     int
-	// inherited is what the own slot held at first, and stored what it holds now.
-	inherited, stored time.Duration
+	// inherited is what the own slot held at first.
+	inherited time.Duration
 }
 
 // OpenFile opens the file in an agent's directory, and empties it if it is of another instance.
@@ -50,6 +59,7 @@ func OpenFile(dir string, instance *apiv1.Instance, isKeeper bool) *File {
 func openForSupervisor(dir string) *File {
 	f := &File{own: supervisorSlot}
 	f.file, f.failure = os.OpenFile(filepath.Join(dir, FileName), os.O_RDWR, 0)
+	f.hasJoined.Store(true) // or it would run no step
 	return f
 }
 
@@ -69,14 +79,13 @@ func (f *File) open(path string, instance *apiv1.Instance) (err error) {
 			return err
 		}
 	}
-	if owner != hash.Sum64() {
-		empty := make([]byte, slots*slotBytes)
-		binary.LittleEndian.PutUint64(empty, hash.Sum64())
-		_, err := f.file.WriteAt(empty, 0)
+	if f.instance = hash.Sum64(); owner != f.instance {
+		_, err := f.file.WriteAt(make([]byte, slots*slotBytes), 0)
 		return err
 	}
+	f.hasJoined.Store(true)
 	own, err := f.read(f.own)
-	f.inherited, f.stored = time.Duration(own), time.Duration(own)
+	f.inherited = time.Duration(own)
 	return err
 }
 
@@ -86,19 +95,40 @@ func (f *File) read(slot int) (uint64, error) {
 	return binary.LittleEndian.Uint64(value[:]), err
 }
 
-// Err returns why the file could not be opened, or nil.
-func (f *File) Err() error { return f.failure }
+// MarkJoined records that the controllers know the instance.
+func (f *File) MarkJoined() error {
+	if f.failure != nil || f.hasJoined.Load() {
+		return f.failure
+	}
+	err := f.write(instanceSlot, f.instance)
+	f.hasJoined.Store(err == nil)
+	return err
+}
+
+func (f *File) write(slot int, value uint64) error {
+	_, err := f.file.WriteAt(binary.LittleEndian.AppendUint64(nil, value), int64(slot)*slotBytes)
+	return err
+}
 
 // Raise implements witness.Memory.
 func (f *File) Raise(end time.Duration) error {
-	if f.failure != nil || end <= f.stored {
+	if f.failure != nil {
 		return f.failure
 	}
-	if _, err := f.file.WriteAt(binary.LittleEndian.AppendUint64(nil, uint64(end)), int64(f.own)*slotBytes); err != nil {
+	if !f.hasJoined.Load() {
+		return errNotJoined
+	}
+	if f.own == supervisorSlot { // The supervisors share it.
+		if err := unix.Flock(int(f.file.Fd()), unix.LOCK_EX); err != nil {
+			return err
+		}
+		defer func() { _ = unix.Flock(int(f.file.Fd()), unix.LOCK_UN) }() // Close unlocks too
+	}
+	stored, err := f.read(f.own)
+	if err != nil || end <= time.Duration(stored) {
 		return err
 	}
-	f.stored = end
-	return nil
+	return f.write(f.own, uint64(end))
 }
 
 // OfOthers implements witness.Memory.

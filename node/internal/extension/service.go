@@ -43,5 +43,5 @@ func (s Service) Inspect(_ context.Context, request *nodev1.InspectRequest) (*no
 
 func (s Service) refuse(err error) error {
 	return rpc.Refuse(connect.CodeUnavailable, "WITNESS_UNAVAILABLE", "node "+s.Node,
-		"node "+s.Node+" cannot act as a witness: "+err.Error()+"; check the disk of the agent's directory and restart the agent")
+		"node "+s.Node+" cannot act as a witness: "+err.Error())
 }

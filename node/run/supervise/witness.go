@@ -109,7 +109,7 @@ func (s *supervisor) witnessEnded(pid int, status unix.WaitStatus) bool {
 		s.log.Warn("the witness printed no deadline", "error", err)
 		return true
 	}
-	if bootTime(deadline) > s.deadline {
+	if bootTime(deadline) > s.deadline && !s.deadline.reached(now()) { // The leader relies on a passed deadline being final.
 		s.deadline, s.witnessed, s.changed = bootTime(deadline), bootTime(deadline), true
 		s.log.Info("other nodes have no lease either: the step continues", "left", time.Duration(s.deadline-now()))
 	}

@@ -222,8 +222,8 @@ type ExtendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long the witness must report the extension to the leader, in milliseconds from now. 0 only keeps the connection open.
 	DurationMs uint32 `protobuf:"varint,1,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
-	// Milliseconds since the node sent the Sync of its last lease, or since its machine booted if that is unknown.
-	LeaseAgeMs uint64 `protobuf:"varint,2,opt,name=lease_age_ms,json=leaseAgeMs,proto3" json:"lease_age_ms,omitempty"`
+	// Milliseconds since the node's last lease ended, or since its machine booted if that is unknown; 0 if it still has the lease.
+	ExpiredMs uint64 `protobuf:"varint,2,opt,name=expired_ms,json=expiredMs,proto3" json:"expired_ms,omitempty"`
 	// A supervisor asks, because its node has no agent. A witness that has a lease answers UNAVAILABLE.
 	OnlyInOutage  bool `protobuf:"varint,3,opt,name=only_in_outage,json=onlyInOutage,proto3" json:"only_in_outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -267,9 +267,9 @@ func (x *ExtendRequest) GetDurationMs() uint32 {
 	return 0
 }
 
-func (x *ExtendRequest) GetLeaseAgeMs() uint64 {
+func (x *ExtendRequest) GetExpiredMs() uint64 {
 	if x != nil {
-		return x.LeaseAgeMs
+		return x.ExpiredMs
 	}
 	return 0
 }
@@ -462,12 +462,12 @@ const file_muster_node_v1_witness_proto_rawDesc = "" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\"h\n" +
 	"\rWitnessReport\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\x06R\vfingerprint\x125\n" +
-	"\tconfirmed\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\tconfirmed\"x\n" +
+	"\tconfirmed\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\tconfirmed\"u\n" +
 	"\rExtendRequest\x12\x1f\n" +
 	"\vduration_ms\x18\x01 \x01(\rR\n" +
-	"durationMs\x12 \n" +
-	"\flease_age_ms\x18\x02 \x01(\x04R\n" +
-	"leaseAgeMs\x12$\n" +
+	"durationMs\x12\x1d\n" +
+	"\n" +
+	"expired_ms\x18\x02 \x01(\x04R\texpiredMs\x12$\n" +
 	"\x0eonly_in_outage\x18\x03 \x01(\bR\fonlyInOutage\"B\n" +
 	"\x0eExtendResponse\x12\x18\n" +
 	"\awitness\x18\x01 \x01(\tR\awitness\x12\x16\n" +

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/outage"
@@ -85,16 +84,18 @@ func (p *pass) consultWitnesses(n *absentNode, mayStillPoll bool) {
 	if !n.hasSelfFencingWork || n.state != Silent && n.state != Expired {
 		return
 	}
-	found := verdict{hasSelfFenced: n.state == Expired}
+	// The witnesses' answers count only for a moment at which nothing but they can have kept the node running.
+	isPastDeadline := n.state == Expired && !mayStillPoll && !p.mayHoldLostExtension(n.Node)
+	found := verdict{hasSelfFenced: isPastDeadline}
 	if slices.ContainsFunc(n.WitnessSets, hasWitnesses) {
-		found = p.inquire(n)
+		found = p.inquire(n, isPastDeadline)
 	}
 	switch {
 	case found.mayBeExtended:
 		n.state = Extended
 	case found.lacksAnswers || found.hasSelfFenced && hasStaleWitnesses(p.view, n.Node):
 		p.Unconfirmed = append(p.Unconfirmed, n.Spec.Name)
-	case found.hasSelfFenced && !mayStillPoll && !p.mayHoldLostExtension(n.Node):
+	case found.hasSelfFenced:
 		n.state = SelfFenced
 	}
 }
@@ -105,10 +106,10 @@ type verdict struct {
 }
 
 // inquire weighs the answers of the last round, and begins the next when that is due.
-func (p *pass) inquire(n *absentNode) verdict {
+func (p *pass) inquire(n *absentNode, isPastDeadline bool) verdict {
 	p.tracker.mu.Lock()
 	defer p.tracker.mu.Unlock()
-	r, isPastDeadline := p.tracker.records[n.Number], n.state == Expired
+	r := p.tracker.records[n.Number]
 	if r.stateByTime(p.timing, p.at) != n.state { // It was heard during this survey.
 		return verdict{mayBeExtended: true}
 	}
@@ -192,8 +193,12 @@ func (p *pass) knownEnds(set *apiv1.WitnessSet, i *inquiry) []time.Time {
 	var ends []time.Time
 	for index, number := range set.Nodes {
 		said, hasAnswered := i.round.answers[number]
-		if !hasAnswered && !isPoweredOff(p.view.Node(number)) {
-			continue
+		if !hasAnswered {
+			witness := p.view.Node(number)
+			if !isPoweredOff(witness) {
+				continue
+			}
+			said.epoch = witness.Epoch
 		}
 		if !hasAnswered || said.epoch != set.Epochs[index] {
 			if since, known := i.forgetfulSince[number]; !known || since.epoch != said.epoch {
@@ -211,7 +216,7 @@ func hasWitnesses(set *apiv1.WitnessSet) bool { return !set.PollsPeers }
 
 // isPoweredOff reports whether an operator, the power fence or a pool's provider has confirmed that a node's machine is off.
 func isPoweredOff(n *apiv1.Node) bool {
-	return !isUp(n) && (n.FencedEpoch >= n.Epoch || n.Power != nil && n.Power.State == pools.Down)
+	return !isUp(n) && n.FencedEpoch >= n.Epoch
 }
 
 // mayHoldLostExtension reports whether a node that polls its peers had witnesses in history that a restore has lost, for all that
