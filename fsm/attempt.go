@@ -125,8 +125,9 @@ func stepPrepared(p *apiv1.Placement, prepared []*apiv1.PreparedNode) []*apiv1.P
 		return prepared
 	}
 	var own []*apiv1.PreparedNode
+	isOwn := setOf(nodes)
 	for _, n := range prepared {
-		if slices.Contains(nodes, n.Node) {
+		if isOwn[n.Node] {
 			own = append(own, n)
 		}
 	}
@@ -379,7 +380,7 @@ func (m *Machine) accountFor(a *apiv1.Attempt, node uint32, kept *apiv1.Leftover
 	} else {
 		next.Kept = append(slices.Clone(a.Kept), kept)
 	}
-	next.Unaccounted = slices.DeleteFunc(slices.Clone(a.Unaccounted), func(n uint32) bool { return n == node })
+	next.Unaccounted = withoutNode(a.Unaccounted, node)
 	next.Leftovers = slices.DeleteFunc(slices.Clone(a.Leftovers), func(l *apiv1.Leftover) bool { return l.Node == node })
 	m.s.PutAccounted(next, node)
 	m.s.Touch(node)

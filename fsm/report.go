@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -256,10 +257,25 @@ func (m *Machine) checkExits(step *apiv1.Step, node uint32, e *logv1.StepEnded) 
 	return nil
 }
 
-// mergeExits adds ranges of exits and folds neighbours that ended in the same way.
+// mergeExits adds ranges of exits to the result of an earlier call. It looks only at their neighbours, because the nodes of a wide step
+// report in any order and leave many gaps meanwhile.
 func mergeExits(known, more []*apiv1.TaskExit) []*apiv1.TaskExit {
-	all := append(slices.Clone(known), more...)
-	slices.SortStableFunc(all, func(a, b *apiv1.TaskExit) int { return cmp.Compare(a.FirstRank, b.FirstRank) })
+	if len(more) == 0 {
+		return known
+	}
+	firstAfter := func(x *apiv1.TaskExit) int {
+		return sort.Search(len(known), func(i int) bool { return known[i].FirstRank > x.FirstRank })
+	}
+	from := max(firstAfter(slices.MinFunc(more, compareFirstRanks))-1, 0)
+	to := min(firstAfter(slices.MaxFunc(more, compareFirstRanks))+1, len(known))
+	return slices.Concat(known[:from], foldExits(slices.Concat(known[from:to], more)), known[to:])
+}
+
+func compareFirstRanks(a, b *apiv1.TaskExit) int { return cmp.Compare(a.FirstRank, b.FirstRank) }
+
+// foldExits sorts ranges of exits in place, and returns them with the neighbours folded that ended in the same way.
+func foldExits(all []*apiv1.TaskExit) []*apiv1.TaskExit {
+	slices.SortStableFunc(all, compareFirstRanks)
 	var merged []*apiv1.TaskExit
 	for _, x := range all {
 		if n := len(merged); n > 0 && follows(merged[n-1], x) {

@@ -228,7 +228,7 @@ func (m *Machine) abandonSteps(a *apiv1.Attempt, node uint32) {
 func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 	next := state.CopyStep(step)
 	next.Revision = m.rev
-	next.Unreported = slices.DeleteFunc(slices.Clone(step.Unreported), func(n uint32) bool { return n == node })
+	next.Unreported = withoutNode(step.Unreported, node)
 	if len(next.Unreported) > 0 {
 		m.s.PutStep(next)
 		return
@@ -241,6 +241,15 @@ func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 	m.s.PutStep(next)
 	m.touchPlacement(next.Placement)
 	m.stepOver(next, result)
+}
+
+// withoutNode returns a copy of a list without a node. It runs for each report on lists of all nodes, so it copies in blocks.
+func withoutNode(nodes []uint32, node uint32) []uint32 {
+	rest := make([]uint32, 0, len(nodes))
+	for i := slices.Index(nodes, node); i >= 0; i = slices.Index(nodes, node) {
+		rest, nodes = append(rest, nodes[:i]...), nodes[i+1:]
+	}
+	return append(rest, nodes...)
 }
 
 // stepOver draws the job's conclusions from the end of a step.

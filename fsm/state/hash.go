@@ -48,7 +48,10 @@ type hasher struct {
 // omitsText reports whether the digest leaves message text out at a feature level.
 func omitsText(featureLevel uint32) bool { return featureLevel >= level.DigestWithoutText }
 
-func (h *hasher) message(tag byte, m proto.Message) uint64 {
+func (h *hasher) message(tag byte, m proto.Message) uint64 { return xxhash.Sum64(h.encode(tag, m)) }
+
+// encode returns the tag and the encoding that is hashed. The result is valid until the next call.
+func (h *hasher) encode(tag byte, m proto.Message) []byte {
 	buf, err := canonical.MarshalAppend(append(h.buf[:0], tag), m)
 	if err != nil {
 		// Only invalid UTF-8 makes this fail, and nothing gets into the state without having been decoded from valid UTF-8.
@@ -57,9 +60,9 @@ func (h *hasher) message(tag byte, m proto.Message) uint64 {
 	h.buf = buf
 	if h.omitText {
 		h.stripped = msgtext.AppendWithout(append(h.stripped[:0], tag), m.ProtoReflect().Descriptor(), buf[1:])
-		return xxhash.Sum64(h.stripped)
+		return h.stripped
 	}
-	return xxhash.Sum64(buf)
+	return buf
 }
 
 func (h *hasher) job(j storedJob) uint64          { return h.message(tagJob, j.read(&h.unpacked)) }

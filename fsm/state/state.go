@@ -28,6 +28,7 @@ type State struct {
 // New returns the empty state before Bootstrap.
 func New() *State {
 	h := &hasher{}
+	wide := &wideHasher{hasher: h}
 	s := &State{hash: h, packer: &packer{from: packFromJobs}, tally: tally.New(), keys: newKeyIndex()}
 	s.lineage = Lineage{new(byte)}
 	s.sums = &s.tally.Sums
@@ -37,10 +38,10 @@ func New() *State {
 	less32 := func(a, b uint32) bool { return a < b }
 	less64 := func(a, b uint64) bool { return a < b }
 	s.jobs = table.New(less32, h.job)
-	s.attempts = table.New(less64, h.attempt)
+	s.attempts = table.New(less64, wide.attempt)
 	s.steps = table.New(func(a, b stepKey) bool {
 		return a.attempt < b.attempt || a.attempt == b.attempt && a.order < b.order
-	}, h.step)
+	}, wide.step)
 	s.nodes = table.New(less32, h.node)
 	s.members = table.New(func(a, b string) bool { return a < b }, h.member)
 	s.blobs = table.New(func(a, b BlobKey) bool {
