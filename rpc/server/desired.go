@@ -51,7 +51,7 @@ func desired(view desiredView, number uint32, known *gangs) []*nodev1.DesiredAtt
 			}
 		}
 		if spot, ok := find(attempt.Placement, number); ok && slices.Contains(attempt.Unaccounted, number) {
-			orders = append(orders, order(view, job, attempt, number, spot, known.of(view, attempt.Placement)))
+			orders = append(orders, order(view, job, attempt, number, spot, known))
 		}
 	}
 	return orders
@@ -79,7 +79,8 @@ func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *ap
 }
 
 // order is the order for a node of an attempt's placement.
-func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint32, spot spot, gang *gangFacts) *nodev1.DesiredAttempt {
+func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint32, spot spot, known *gangs) *nodev1.DesiredAttempt {
+	gang := known.of(view, attempt.Placement)
 	d := &nodev1.DesiredAttempt{
 		Job:          job,
 		Fence:        attempt.Fence,
@@ -124,7 +125,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		return d // whatever steps there are end with it
 	}
 	for step := range view.AttemptSteps(job.Id, attempt.Number) {
-		if s := orderStep(view, step, number); s != nil {
+		if s := orderStep(view, step, number, known); s != nil {
 			d.Steps = append(d.Steps, s)
 		}
 	}
@@ -209,9 +210,8 @@ func wantAttempt(state apiv1.AttemptState) nodev1.WorkState {
 
 // orderStep returns the order for one step, or nil if there is nothing to do for it on this node: it is not part of it,
 // or has reported its end.
-func orderStep(view desiredView, step *apiv1.Step, number uint32) *nodev1.DesiredStep {
-	spot, ok := find(step.Placement, number)
-	if !ok {
+func orderStep(view desiredView, step *apiv1.Step, number uint32, known *gangs) *nodev1.DesiredStep {
+	if _, ok := find(step.Placement, number); !ok {
 		return nil
 	}
 	awaited := slices.Contains(step.Unreported, number)
@@ -230,37 +230,16 @@ func orderStep(view desiredView, step *apiv1.Step, number uint32) *nodev1.Desire
 		}
 		want = nodev1.WorkState_WORK_STATE_RUNNING
 	}
-	index, tasks := stepNodes(step, spot, number)
+	layout := known.layoutOf(step)
 	d := &nodev1.DesiredStep{
 		Step:         slim(step, number, awaited),
 		Want:         want,
-		NodeIndex:    index,
+		NodeIndex:    layout.index[number],
 		Ranks:        shape.Ranks(step, number),
-		TasksPerNode: tasks,
+		TasksPerNode: layout.tasks,
 	}
 	d.MasterAddress, d.MasterPort, d.PmiPort = master(view, step)
 	return d
-}
-
-// stepNodes returns a node's index among those of a step, and the tasks of each of them. Of a step of several parts (srun A : B) a node has the
-// tasks of all parts.
-func stepNodes(step *apiv1.Step, spot spot, number uint32) (uint32, []uint32) {
-	if len(step.PartRanks) == 0 {
-		_, tasks, _ := counts(step.Placement)
-		return uint32(spot.index), tasks
-	}
-	nodes := shape.Nodes(step.Placement)
-	index := make(map[uint32]int, len(nodes))
-	for i, n := range nodes {
-		index[n] = i
-	}
-	tasks := make([]uint32, len(nodes))
-	for _, group := range step.Placement.Groups {
-		for _, n := range group.Nodes {
-			tasks[index[n]] += group.Tasks
-		}
-	}
-	return uint32(index[number]), tasks
 }
 
 // slim leaves out of a step what a node does not need of the others: a gang of 10,000 nodes would send each of them the

@@ -48,6 +48,28 @@ func componentsOf(view desiredView, placement *apiv1.Placement) []*nodev1.Desire
 	return all
 }
 
+// stepLayout is what the orders of all nodes of a step have in common.
+type stepLayout struct {
+	// index has each node's index among those of the step.
+	index map[uint32]uint32
+	// tasks are those of each node. In a step of several parts (srun A : B) a node has the tasks of all parts.
+	tasks []uint32
+}
+
+func newStepLayout(placement *apiv1.Placement) *stepLayout {
+	layout := &stepLayout{index: map[uint32]uint32{}}
+	for _, group := range placement.GetGroups() {
+		for _, number := range group.Nodes {
+			if _, isListed := layout.index[number]; !isListed {
+				layout.index[number] = uint32(len(layout.tasks))
+				layout.tasks = append(layout.tasks, 0)
+			}
+			layout.tasks[layout.index[number]] += group.Tasks
+		}
+	}
+	return layout
+}
+
 // gangs remembers gangs, because each node of one asks for its own order: without it, the answers to a gang of n nodes fold a list of n
 // names n times. It is safe for concurrent use; nil remembers nothing.
 //
@@ -56,9 +78,12 @@ func componentsOf(view desiredView, placement *apiv1.Placement) []*nodev1.Desire
 type gangs struct {
 	mu    sync.Mutex
 	known map[*apiv1.Placement]*gangFacts
+	steps map[*apiv1.Placement]*stepLayout
 }
 
-func newGangs() *gangs { return &gangs{known: map[*apiv1.Placement]*gangFacts{}} }
+func newGangs() *gangs {
+	return &gangs{known: map[*apiv1.Placement]*gangFacts{}, steps: map[*apiv1.Placement]*stepLayout{}}
+}
 
 // of returns the gang of a placement of the view.
 func (g *gangs) of(view desiredView, placement *apiv1.Placement) *gangFacts {
@@ -67,13 +92,26 @@ func (g *gangs) of(view desiredView, placement *apiv1.Placement) *gangFacts {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock() // also while it is made: the others that ask would make the same
-	if found := g.known[placement]; found != nil {
+	return findOrMake(g.known, placement, func() *gangFacts { return newGang(view, placement) })
+}
+
+// layoutOf returns the layout of a step of the view.
+func (g *gangs) layoutOf(step *apiv1.Step) *stepLayout {
+	if g == nil {
+		return newStepLayout(step.Placement)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return findOrMake(g.steps, step.Placement, func() *stepLayout { return newStepLayout(step.Placement) })
+}
+
+func findOrMake[T any](known map[*apiv1.Placement]*T, placement *apiv1.Placement, build func() *T) *T {
+	if found := known[placement]; found != nil {
 		return found
 	}
-	if len(g.known) >= mostGangs {
-		clear(g.known)
+	if len(known) >= mostGangs {
+		clear(known)
 	}
-	made := newGang(view, placement)
-	g.known[placement] = made
-	return made
+	known[placement] = build()
+	return known[placement]
 }
