@@ -37,6 +37,8 @@ type workKey struct {
 type waiting struct {
 	fence *apiv1.Fence
 	since time.Time
+	// nodes are the node numbers in rank order, which the fence fixes; nil before the first look.
+	nodes []uint32
 	// first is the index of the first node that was not prepared at the last look; those before it stay prepared, mostly.
 	first int
 	// steps are those that each node must have prepared, besides knowing the attempt; nil before the first look, and for a step.
@@ -69,13 +71,16 @@ type gate struct {
 	// works is guarded by mu, and so are its values.
 	works map[workKey]*waiting
 	ended signal
+	// agentsAway are the nodes on which a lease keeper stands in for the agent, as of at.
+	agentsAway map[uint32]bool
 	// spares knows which nodes are free; it follows the state only when nodes are to be replaced. taken are those chosen at this revision.
 	spares mirror
 	taken  map[sched.NodeID]bool
 }
 
 func newGate(r *leaderTerm, clock func() time.Time) *gate {
-	return &gate{r: r, clock: clock, works: map[workKey]*waiting{}, ended: newSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{}}
+	return &gate{r: r, clock: clock, works: map[workKey]*waiting{}, ended: newSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{},
+		agentsAway: map[uint32]bool{}}
 }
 
 // barrier is the duty that starts what is prepared on all its nodes, and ends what does not get ready in time or fails on one of them.
@@ -133,7 +138,10 @@ func (g *gate) due(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.C
 		return noticed(v, v.Attempt(key.job, key.attempt), at)
 	}
 	timeout := time.Duration(v.Settings().GetPrepareTimeoutMs()) * time.Millisecond
-	nodes := g.nodes(v, key)
+	if w.nodes == nil {
+		w.nodes = g.nodes(v, key)
+	}
+	nodes := w.nodes
 	if w.steps == nil && !key.isStep {
 		w.steps = expected(v, key)
 	}
@@ -148,7 +156,7 @@ func (g *gate) due(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.C
 		return g.withoutFailed(v, key, w, nodes, at, timeout)
 	}
 	missing := g.missing(key, w, nodes)
-	if missing > 0 && key.isStep && w.waitsForAgent(v, nodes, at) {
+	if missing > 0 && key.isStep && w.waitsForAgent(g.agentsAway, at) {
 		return nil, barrierIdle // The agent's return is a change, and wakes the barrier.
 	}
 	if missing > 0 {
@@ -199,6 +207,10 @@ func (w *waiting) tried(at time.Time) {
 func (g *gate) follow(v *fsm.View) {
 	changes, ok := v.ChangedSince(g.at)
 	if !ok {
+		clear(g.agentsAway)
+		for n := range v.Nodes() {
+			g.followAgent(v, n.Number)
+		}
 		seen := map[workKey]bool{}
 		for a := range v.LiveAttempts() {
 			g.attempt(v, a.JobId, a.Number, seen)
@@ -229,7 +241,9 @@ func (g *gate) follow(v *fsm.View) {
 						}
 					}
 				}
-			case state.ChangeNode, state.ChangeCluster, state.ChangeLedger:
+			case state.ChangeNode:
+				g.followAgent(v, c.Node)
+			case state.ChangeCluster, state.ChangeLedger:
 			}
 		}
 	}

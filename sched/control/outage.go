@@ -8,10 +8,20 @@ import (
 	"github.com/muster-hpc/muster/proto/outage"
 )
 
+// followAgent keeps agentsAway equal to a node's record. The barrier looks at a gang whenever one of its nodes is prepared, and must
+// not read the records of all the others each time.
+func (g *gate) followAgent(v *fsm.View, number uint32) {
+	if outage.AgentAway(v.Node(number)) {
+		g.agentsAway[number] = true
+	} else {
+		delete(g.agentsAway, number)
+	}
+}
+
 // waitsForAgent reports whether a step must wait because a lease keeper, which prepares nothing, stands in for the agent of one of its
 // nodes. Timing the step out would fail the job's script. The time for preparing starts again when the last agent is back.
-func (w *waiting) waitsForAgent(v *fsm.View, nodes []uint32, at time.Time) bool {
-	away := slices.ContainsFunc(nodes, func(n uint32) bool { return outage.AgentAway(v.Node(n)) })
+func (w *waiting) waitsForAgent(agentsAway map[uint32]bool, at time.Time) bool {
+	away := len(agentsAway) > 0 && slices.ContainsFunc(w.nodes, func(n uint32) bool { return agentsAway[n] })
 	if away || w.agentWasAway {
 		w.since = at
 	}

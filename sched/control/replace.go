@@ -9,7 +9,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/proto/outage"
 	"github.com/muster-hpc/muster/sched"
 )
 
@@ -72,12 +71,12 @@ func (g *gate) without(v *fsm.View, key workKey, w *waiting, nodes []uint32) *lo
 	if !g.r.nodes.IsMassOutage() {
 		gone = g.r.silentNodes()
 	}
-	if key.isStep {
+	if key.isStep || len(gone)+len(g.agentsAway) == 0 {
 		return nil
 	}
 	var leave []uint32
 	for _, n := range nodes {
-		if gone[n] || outage.AgentAway(v.Node(n)) {
+		if gone[n] || g.agentsAway[n] {
 			leave = append(leave, n)
 		}
 	}
