@@ -3,8 +3,15 @@ SHELL   := /bin/bash
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X github.com/muster-hpc/muster/ops/version.Version=$(VERSION)
+# PGO is the CPU profile that guides the compiler, or off. Changing it recompiles everything, so only the builds that are shipped or
+# compared with Slurm use one; `make build` and the tests share their compiled packages.
+PROFILE := ops/deploy/pgo/cpu.pgo
+ifeq ($(origin PGO),undefined)
+PGO := off
+install package image bench-slurm: PGO := $(PROFILE)
+endif
 # The tag removes the planted bugs that tests switch on; see fsm/planted.
-BUILD   := CGO_ENABLED=0 $(GO) build -tags release -trimpath -ldflags '$(LDFLAGS)'
+BUILD    = CGO_ENABLED=0 $(GO) build -tags release -trimpath -pgo='$(PGO)' -ldflags '$(LDFLAGS)'
 TOOL    := $(GO) tool -modfile=tools.mod
 # Only muster-gpu (NVIDIA's library) and muster-pmix (libpmix) have cgo. Without a C compiler they are built, too, and say so when
 # asked. The libraries are found at run time, so that symbols must not be bound before they are called.
@@ -39,7 +46,7 @@ NEWER_SOURCES = $(shell find go.mod $(PKGS:/...=) -type f -newer bin/muster -pri
 
 .PHONY: install
 install: ## install into PREFIX (/usr/local) under DESTDIR; SLURM_LINKS=no keeps sbatch and its siblings out of PREFIX/bin
-	@$(if $(or $(NEWER_SOURCES),$(filter command,$(origin VERSION))),$(MAKE) --no-print-directory build)
+	@$(if $(or $(NEWER_SOURCES),$(filter command,$(origin VERSION))),$(MAKE) --no-print-directory build PGO='$(PGO)')
 	SLURM_LINKS='$(SLURM_LINKS)' ops/deploy/install.sh install bin '$(PREFIX)' '$(DESTDIR)'
 
 .PHONY: uninstall
@@ -52,7 +59,7 @@ DIST    ?= bin/packages
 
 .PHONY: package
 package: ## build packages into DIST (bin/packages), for ARCHS (amd64 arm64) and FORMATS (deb rpm tar.gz)
-	GO='$(GO)' VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' ARCHS='$(ARCHS)' FORMATS='$(FORMATS)' ops/deploy/package.sh '$(DIST)'
+	GO='$(GO)' VERSION='$(VERSION)' LDFLAGS='$(LDFLAGS)' PGO='$(PGO)' ARCHS='$(ARCHS)' FORMATS='$(FORMATS)' ops/deploy/package.sh '$(DIST)'
 
 .PHONY: image
 image: build ## build the container image as bin/muster-image.tar; BASE= names another base than Debian, IMAGE= its name
@@ -62,8 +69,8 @@ image: build ## build the container image as bin/muster-image.tar; BASE= names a
 demo: build ## kill controllers and a node under a training job on a local cluster (under 2 minutes)
 	bin/muster dev demo
 
-# Tests use the flags of the build, so that both share compiled packages.
-TEST = CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
+# Tests use the flags of the build, so that both share compiled packages. So do the tests that run `make package` or `make install`.
+TEST = PGO=off CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
@@ -88,7 +95,7 @@ test-systemd: ## install and upgrade the deb under a real systemd in a QEMU gues
 
 .PHONY: test-kubernetes
 test-kubernetes: ## install, use and upgrade the chart under a real kubelet (needs root, cgroup v1 and .ci/install-kubelet)
-	$(MAKE) --no-print-directory image IMAGE=localhost/muster:old
+	$(MAKE) --no-print-directory image IMAGE=localhost/muster:old PGO=off
 	$(TEST) -tags integration -count 1 -timeout 30m -v -exec $(CURDIR)/e2e/kubernetes/live/sandbox.sh ./e2e/kubernetes/live
 
 .PHONY: test-race
@@ -133,6 +140,10 @@ bench: build ## measure the figures of docs/benchmarks.md
 .PHONY: bench-slurm
 bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); ARGS='--rounds 1 sinfo sbatch' selects
 	bin/muster bench slurm $(ARGS)
+
+.PHONY: profile
+profile: build ## record the CPU profile for profile-guided builds anew (about 3 minutes); commit the result
+	GO='$(GO)' ops/deploy/pgo/record.sh $(PROFILE)
 
 .PHONY: generate
 generate: ## regenerate the protobuf and Connect code

@@ -2,7 +2,7 @@
 # Usage: package.sh DIST
 #
 # Builds packages and SHA256SUMS in the directory DIST. `make package` runs it at the top of the repository, and sets GO, VERSION,
-# LDFLAGS, ARCHS and FORMATS. docs/operator/packages.md describes the other variables.
+# LDFLAGS, PGO, ARCHS and FORMATS. docs/operator/packages.md describes the other variables.
 set -euo pipefail
 umask 022
 
@@ -44,7 +44,7 @@ check_arguments() {
 
 # build_static ARCH PACKAGE... builds into $work/ARCH/bin.
 build_static() {
-  CGO_ENABLED=0 GOOS=linux GOARCH=$1 $GO build -tags release -trimpath -ldflags "$LDFLAGS" -o "$work/$1/bin/" "${@:2}"
+  CGO_ENABLED=0 GOOS=linux GOARCH=$1 $GO build -tags release -trimpath -pgo="${PGO:-off}" -ldflags "$LDFLAGS" -o "$work/$1/bin/" "${@:2}"
 }
 
 build_programs() {
