@@ -173,11 +173,10 @@ func (p *pass) endSelfFencedAttempt(n *absentNode, a *apiv1.Attempt) {
 		fmt.Sprintf("node %s did not respond for %v, and the job's tasks on it have self-fenced", n.Spec.Name, p.timing.Deadline()))
 }
 
-// confirmUnstartedAttempts needs no evidence: no order to execute these attempts was or will be given on the node.
+// confirmUnstartedAttempts is for jobs that do not self-fence. It needs no evidence: the node was never told to execute them.
 func (p *pass) confirmUnstartedAttempts(n *absentNode) {
 	for a := range p.view.NodeAttempts(n.Number) {
-		waitsForDeadline := selfFences(p.view, a) && (n.state == Silent || n.state == SelfFenced)
-		if !waitsForDeadline && fsm.NeverStartsOn(p.view, a, n.Number) {
+		if !selfFences(p.view, a) && fsm.NeverStartsOn(p.view, a, n.Number) {
 			p.confirmCleanup(n, a)
 		}
 	}
