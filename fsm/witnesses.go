@@ -8,8 +8,12 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// maxWitnesses bounds a witness set, and with it the node's record. The leader assigns seven.
-const maxWitnesses = 16
+const (
+	// maxWitnesses bounds a witness set, and with it the node's record. The leader assigns seven.
+	maxWitnesses = 16
+	// maxWokenForWitnesses is the largest cluster whose agents are woken for new witnesses. Others get them with the next renewal.
+	maxWokenForWitnesses = 256
+)
 
 // assignWitnesses keeps Node.witness_sets a superset of what each node may be using: a set is added before the node hears of it, and
 // dropped only when the node has confirmed its successor.
@@ -28,7 +32,7 @@ func (m *Machine) assignWitnesses(c *logv1.AssignWitnesses) *logv1.Result {
 			continue
 		}
 		m.changeNode(n, func(n *apiv1.Node) { n.WitnessSets = sets })
-		if change.Add != nil {
+		if change.Add != nil && m.s.PoweredNodeCount() <= maxWokenForWitnesses {
 			m.s.Touch(n.Number)
 		}
 	}

@@ -185,7 +185,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 		a.followRestore(res.GetRestore(), res.GetPosition())
 		a.health.retest.SetWanted(res.GetTestWanted())
 		c.level = res.GetFeatureLevel()
-		changed = a.applyWitnesses(res)
+		a.applyWitnesses(res)
 		if !a.isKeeper() { // the agent must see for itself that a drain has ended
 			a.health.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
 		}
@@ -202,7 +202,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 		a.extender.WorkChanged()
 	}
 	a.work.Notify() // also when unchanged: a report may be due again
-	return changed || !res.GetUnchanged()
+	return !res.GetUnchanged()
 }
 
 // acknowledge settles the journal's lines up to id; false if none waited.

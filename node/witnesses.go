@@ -78,15 +78,12 @@ func (a *Agent) applyExtension(deadline time.Duration) {
 }
 
 // applyWitnesses takes the witnesses from a response that was not overtaken. a.mu is held.
-func (a *Agent) applyWitnesses(res *nodev1.SyncResponse) (changed bool) {
-	switch {
-	case !a.usesWitnesses():
+func (a *Agent) applyWitnesses(res *nodev1.SyncResponse) {
+	if !a.usesWitnesses() {
 		a.extender.SetList(nil) // also after a restore to a lower feature level
-	case res.GetWitnesses() != nil:
+	} else if res.GetWitnesses() != nil {
 		a.extender.SetList(res.GetWitnesses())
-		return true
 	}
-	return false
 }
 
 // usesWitnesses reports whether the leader knows of witnesses. a.mu is held.

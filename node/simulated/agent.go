@@ -301,7 +301,7 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 		a.extender.SetList(res.GetWitnesses())
 	}
 	a.followOrders() // also when unchanged: a start may have waited for the lease
-	return res.GetUnchanged() && !acknowledged && res.GetWitnesses() == nil
+	return res.GetUnchanged() && !acknowledged
 }
 
 // followOrders does what the controllers desire, and tells them and the readers of output. a.mu is held.

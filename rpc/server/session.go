@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -31,6 +32,9 @@ type session struct {
 	asked      string        // nodes that it was asked about last
 	refused    string        // what checks found, as it was refused last
 	wake       chan struct{}
+	// bookAt is when the next peer book is due, and bookNodes the cluster's size at the last.
+	bookAt    time.Time
+	bookNodes int
 }
 
 // grantedSync is the Sync from which a lease counts. Its time decides only when a grant is answered, never how long a lease lasts.
@@ -122,6 +126,20 @@ func (s *session) deliver(lastGrant uint64) uint64 {
 	}
 	s.delivered = s.granted
 	return s.granted.sequence
+}
+
+// relayBookInterval is how often a node of a large cluster gets a new sample of relays, at 10 KB each.
+const relayBookInterval = 10 * time.Minute
+
+// isBookDue reports whether an agent's peer book may be that old, or is of a cluster of half the size. It counts as new at first.
+func (s *session) isBookDue(nodes int, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isDue := !s.bookAt.IsZero() && (now.After(s.bookAt) || nodes >= 2*s.bookNodes)
+	if isDue || s.bookAt.IsZero() {
+		s.bookAt, s.bookNodes = now.Add(wake.Jitter(relayBookInterval)), nodes
+	}
+	return isDue
 }
 
 // tell reports whether the controllers are to be told: they are not what they were when they were told last.

@@ -379,7 +379,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	}
 	// An agent with a lease ignores a book that comes without a grant. The book is as new as the grant: the view may be from before its commit.
 	if response.Grant != nil || h.request.LastGrant == 0 {
-		response.PeerBook = h.server.peerBookFor(h.server.replica.View(), h.request)
+		response.PeerBook = h.server.peerBookFor(h.server.replica.View(), h.request, h.session)
 	}
 	if r := h.server.rosterAt(view); h.session.tell(r.fingerprint) {
 		response.Members = r.members

@@ -56,8 +56,15 @@ func fingerprintOfWitnesses(view *fsm.View, set *apiv1.WitnessSet) uint64 {
 // peerBookFor returns SyncResponse.peer_book. An agent that knows of no witnesses polls its peers against the book's limit, for which
 // the leader allows only when the node's newest set says so. Until then it gets a book without a limit. Storing that also removes the
 // witnesses that a newer agent left on its disk.
-func (s *Server) peerBookFor(view *fsm.View, request *nodev1.SyncRequest) *nodev1.PeerBook {
+func (s *Server) peerBookFor(view *fsm.View, request *nodev1.SyncRequest, session *session) *nodev1.PeerBook {
 	set := newestWitnesses(view.Node(request.Node))
+	needsOnlyRelays := request.Witnesses != nil && len(set.GetNodes()) > 0 && request.PeerBook != 0
+	if needsOnlyRelays && !view.Forgets() {
+		if !session.isBookDue(view.PoweredNodeCount(), time.Now()) {
+			return nil
+		}
+		return s.neighbours.bookFor(view, request.Node, 0, time.Now())
+	}
 	if request.Witnesses != nil || set == nil || set.PollsPeers {
 		return s.neighbours.bookFor(view, request.Node, request.PeerBook, time.Now())
 	}

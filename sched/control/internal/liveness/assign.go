@@ -17,10 +17,10 @@ const (
 	witnessCount, usualQuorum = 7, 3
 	// toleranceShare divides the number of nodes. A witness that is this close to its ideal place is kept.
 	toleranceShare = 32
-	// maxChanges bounds one command, and the agents that it wakes.
-	maxChanges = 500
+	// maxChanges bounds one command to a third of a log entry.
+	maxChanges = 2000
 	// planPausePerNode bounds the share of the leader's time that planning takes.
-	planPausePerNode = 200 * time.Microsecond
+	planPausePerNode = 500 * time.Microsecond
 )
 
 // ring has the nodes that can be witnesses, in the order of their names.
