@@ -112,7 +112,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 			m.runStep(step, stepPrepared(step.Placement, c.Prepared))
 		}
 	}
-	m.forgiveNodes(nodesOf(a.Placement))
+	m.clearLaunchFailures(nodesOf(a.Placement))
 	m.countRecovery(next)
 	m.touchPlacement(a.Placement)
 	return &logv1.Result{Attempt: a.Number}
@@ -192,8 +192,8 @@ type ending struct {
 // exit is a code and a signal.
 type exit struct{ code, signal uint32 }
 
-// again is the requeue rule: whether a job is queued again after an attempt that ended like this.
-func again(spec *apiv1.JobSpec, e ending) bool {
+// isRequeued is the requeue rule: whether a job is queued again after an attempt that ended like this.
+func isRequeued(spec *apiv1.JobSpec, e ending) bool {
 	switch e.class {
 	case classHardware, classControlPlane, classPreemption:
 		return spec.Requeue && !e.survived && !e.cancelled
@@ -206,8 +206,8 @@ func again(spec *apiv1.JobSpec, e ending) bool {
 	}
 }
 
-// outcome returns the final state and reason of a job that is not queued again.
-func outcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
+// finalOutcome returns the final state and reason of a job that is not queued again.
+func finalOutcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 	switch e.class {
 	case apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED:
 		return apiv1.JobState_JOB_STATE_COMPLETED, apiv1.WaitReason_WAIT_REASON_UNSPECIFIED
@@ -236,7 +236,7 @@ func outcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 	}
 }
 
-// finishAttempt ends a live attempt: every way an attempt can end goes through here. It is not accounted for by that.
+// finishAttempt ends a live attempt: every way an attempt can end goes through here. Its nodes confirm the cleanup later.
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	next := state.CopyAttempt(a)
@@ -253,17 +253,17 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		next.FaultNode = n.Spec.Name
 	}
 	var reason apiv1.WaitReason
-	f := m.follow(job, a, e)
-	if f.again {
+	f := m.decideFollowUp(job, a, e)
+	if f.requeues {
 		next.FinalState = jobPending
 	} else {
-		next.FinalState, reason = outcome(e)
+		next.FinalState, reason = finalOutcome(e)
 		if e.class == apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT && m.reachedDeadline(job, a) {
 			next.FinalState, reason = jobDeadline, apiv1.WaitReason_WAIT_REASON_DEADLINE
 		}
 	}
 	if m.s.Level() >= level.Recovery {
-		m.note(next, f)
+		m.recordFollowUp(next, f)
 		next.FaultTime = m.faultTime(a, e)
 	}
 	if next.FinalState != jobCompleted {
@@ -283,7 +283,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		s.Completing, s.Sentence, s.Suspension = true, e.sentence, next.Suspension
 		s.ExitCode, s.ExitSignal = e.exit.code, e.exit.signal
 		if next.FinalState == jobPending {
-			m.planAgain(s, e, f)
+			m.scheduleRestart(s, e, f)
 			return
 		}
 		s.Reason, s.EndTime, s.Ahead = reason, e.at, false
@@ -292,10 +292,10 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		}
 	})
 	if e.class == classLaunch && !e.usersFault && e.fault != 0 && !isUnprepared(a, e.fault) {
-		m.blame(e.fault, e.sentence)
+		m.recordLaunchFailure(e.fault, e.sentence)
 	}
 	if e.class == classHardware && m.s.Level() >= level.Recovery && !isUnprepared(a, e.fault) {
-		m.charge(e.fault, a.JobId, e.sentence)
+		m.recordHardwareFault(e.fault, a.JobId, e.sentence)
 	}
 	m.touchAttempt(next)
 }
@@ -314,8 +314,8 @@ func (m *Machine) faultTime(a *apiv1.Attempt, e ending) *timestamppb.Timestamp {
 	return e.failed
 }
 
-// planAgain sets when and whether a job that is queued again may be placed.
-func (m *Machine) planAgain(s *apiv1.JobStatus, e ending, f followUp) {
+// scheduleRestart sets when and whether a job that is queued again may be placed.
+func (m *Machine) scheduleRestart(s *apiv1.JobStatus, e ending, f followUp) {
 	s.Reason = apiv1.WaitReason_WAIT_REASON_CLEANING
 	if e.hold {
 		s.Held = heldByUser
@@ -324,7 +324,7 @@ func (m *Machine) planAgain(s *apiv1.JobStatus, e ending, f followUp) {
 		s.NotBefore = e.notBefore
 	}
 	if m.s.Level() >= level.Recovery {
-		noteAgain(s, e.class, f)
+		recordRequeue(s, e.class, f)
 	}
 	if e.storage {
 		m.waitForStorage(s, e)
@@ -345,8 +345,8 @@ func (m *Machine) planAgain(s *apiv1.JobStatus, e ending, f followUp) {
 	s.NotBefore = &timestamppb.Timestamp{Seconds: m.now().Seconds + min(delay, 3600), Nanos: m.now().Nanos}
 }
 
-// blame charges a launch failure to a node, and drains it when it was one too many in a row.
-func (m *Machine) blame(number uint32, sentence string) {
+// recordLaunchFailure charges a launch failure to a node, and drains it when it was one too many in a row.
+func (m *Machine) recordLaunchFailure(number uint32, sentence string) {
 	m.changeNode(m.s.Node(number), func(n *apiv1.Node) {
 		n.LaunchFailures++
 		if n.LaunchFailures >= nodeLaunchFailures && !n.Drain {
@@ -355,8 +355,8 @@ func (m *Machine) blame(number uint32, sentence string) {
 	})
 }
 
-// forgiveNodes ends the row of launch failures of nodes that prepared something in time.
-func (m *Machine) forgiveNodes(numbers []uint32) {
+// clearLaunchFailures ends the row of launch failures of nodes that prepared something in time.
+func (m *Machine) clearLaunchFailures(numbers []uint32) {
 	for _, number := range numbers {
 		if n := m.s.Node(number); n.LaunchFailures > 0 {
 			m.changeNode(n, func(n *apiv1.Node) { n.LaunchFailures = 0 })
@@ -364,12 +364,14 @@ func (m *Machine) forgiveNodes(numbers []uint32) {
 	}
 }
 
-// account records that nothing of an attempt is left on a node: its devices are free. The attempt has ended, or the node has
+// confirmCleanup records that nothing of an attempt is left on a node: its devices are free. The attempt has ended, or the node has
 // left it; the last node concludes an ended attempt.
-func (m *Machine) account(a *apiv1.Attempt, node uint32) { m.accountFor(a, node, nil) }
+func (m *Machine) confirmCleanup(a *apiv1.Attempt, node uint32) {
+	m.confirmCleanupKeeping(a, node, nil)
+}
 
-// accountFor is account for a node that is kept for the job, if kept is not nil.
-func (m *Machine) accountFor(a *apiv1.Attempt, node uint32, kept *apiv1.Leftover) {
+// confirmCleanupKeeping confirms the cleanup on one node, and keeps the node for the job if kept is not nil.
+func (m *Machine) confirmCleanupKeeping(a *apiv1.Attempt, node uint32, kept *apiv1.Leftover) {
 	if !slices.Contains(a.Unaccounted, node) {
 		return
 	}
@@ -386,13 +388,13 @@ func (m *Machine) accountFor(a *apiv1.Attempt, node uint32, kept *apiv1.Leftover
 	m.s.Touch(node)
 	m.abandonSteps(next, node)
 	if len(next.Unaccounted) == 0 {
-		m.conclude(next)
+		m.concludeAttempt(next)
 	}
 }
 
-// conclude ends an attempt that every node has accounted for. When that is so for all attempts of the job, it takes the state decided at the last
-// one's end: another may have been placed, and even have ended, while nodes had yet to account for this one.
-func (m *Machine) conclude(a *apiv1.Attempt) {
+// concludeAttempt ends an attempt whose cleanup every node has confirmed. Once that holds for all attempts of the job, the job takes the state
+// decided at the last one's end. A later attempt may have been placed, and even have ended, while this one's cleanup was unconfirmed.
+func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 	next := state.CopyAttempt(a)
 	next.State, next.Revision = attemptEnded, m.rev
 	m.s.PutAttempt(next)
@@ -413,14 +415,14 @@ func (m *Machine) conclude(a *apiv1.Attempt) {
 			m.settleOutputs(s, last)
 			return
 		}
-		m.restarted(s, last)
-		m.waitAgain(s)
+		m.countRestart(s, last)
+		m.markRequeued(s)
 	})
 	m.refreshHolders(job)
 }
 
-// waitAgain sets what a job shows that waits once more.
-func (m *Machine) waitAgain(s *apiv1.JobStatus) {
+// markRequeued sets what a job shows that waits once more.
+func (m *Machine) markRequeued(s *apiv1.JobStatus) {
 	s.Completing, s.EligibleTime = false, m.now()
 	switch {
 	case s.Held == heldByOperator:
@@ -436,8 +438,8 @@ func (m *Machine) waitAgain(s *apiv1.JobStatus) {
 	}
 }
 
-// queueAgain takes an ended job up again.
-func (m *Machine) queueAgain(s *apiv1.JobStatus, sentence string, hold bool) {
+// requeueEndedJob takes an ended job up again.
+func (m *Machine) requeueEndedJob(s *apiv1.JobStatus, sentence string, hold bool) {
 	s.State, s.EndTime, s.CancelledBy, s.Sentence, s.NotBefore = jobPending, nil, 0, sentence, nil
 	s.LaunchFailures, s.StalledRestarts = 0, 0
 	if s.Attempt > 0 {
@@ -449,5 +451,5 @@ func (m *Machine) queueAgain(s *apiv1.JobStatus, sentence string, hold bool) {
 	if hold {
 		s.Held = heldByUser
 	}
-	m.waitAgain(s)
+	m.markRequeued(s)
 }

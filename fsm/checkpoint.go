@@ -102,7 +102,7 @@ func (m *Machine) enterCheckpoint(a *apiv1.Attempt, writer *apiv1.Fence, e *apiv
 	if entered == e {
 		m.putLedger(a.JobId, next)
 		if wrote := m.s.Attempt(a.JobId, writer.Attempt); wrote != nil {
-			m.reconsider(wrote)
+			m.reconsiderRecovery(wrote)
 			m.gotFurther(m.s.Attempt(a.JobId, writer.Attempt))
 		}
 	}

@@ -56,7 +56,7 @@ func (m *Machine) changeNode(n *apiv1.Node, change func(*apiv1.Node)) *apiv1.Nod
 	next.Revision = m.rev
 	change(next)
 	m.putNode(next)
-	m.doubt(next, n.Epoch)
+	m.queueKeptCheck(next, n.Epoch)
 	m.noteDueForRelease(next)
 	if isDueForReboot(next) {
 		m.dueForReboot = append(m.dueForReboot, next.Number)

@@ -35,9 +35,9 @@ func (m *Machine) suspectNode(c *logv1.SuspectNode) *logv1.Result {
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
-// charge charges a failure of hardware to a node, and drains it when there are too many. One failure counts once, however many attempts it ends:
+// recordHardwareFault charges a failure of hardware to a node, and drains it when there are too many. One failure counts once, however many attempts it ends:
 // until the node's checks have passed, whatever else fails there is the same.
-func (m *Machine) charge(number, job uint32, sentence string) {
+func (m *Machine) recordHardwareFault(number, job uint32, sentence string) {
 	n := m.s.Node(number)
 	if n == nil || n.Untested {
 		return
@@ -60,8 +60,8 @@ func (m *Machine) charge(number, job uint32, sentence string) {
 	m.s.Touch(number)
 }
 
-// tested notes that a node's checks have run since its last failure.
-func (m *Machine) tested(n *apiv1.Node) *apiv1.Node {
+// markTested notes that a node's checks have run since its last failure.
+func (m *Machine) markTested(n *apiv1.Node) *apiv1.Node {
 	if !n.Untested {
 		return n
 	}

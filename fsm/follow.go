@@ -20,15 +20,15 @@ const (
 
 // followUp is what follows on the end of an attempt.
 type followUp struct {
-	// again says that the job is queued again.
-	again bool
+	// requeues is set if the job is queued again.
+	requeues bool
 	// The rest holds from feature level 3 on.
 	recovery.Decision
 }
 
-// follow says what follows on the end of an attempt.
-func (m *Machine) follow(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
-	f := followUp{again: again(job.Spec, e)}
+// decideFollowUp says what follows on the end of an attempt.
+func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
+	f := followUp{requeues: isRequeued(job.Spec, e)}
 	if m.s.Level() < level.Recovery {
 		return f
 	}
@@ -42,21 +42,21 @@ func (m *Machine) follow(job *apiv1.Job, a *apiv1.Attempt, e ending) followUp {
 		f.Action = actionRequeue
 	default:
 		if (!e.survived || e.class != classHardware) && !e.cancelled {
-			f.Decision = m.decide(job, a, e.class, e.sentence, e.at)
+			f.Decision = m.decideRecovery(job, a, e.class, e.sentence, e.at)
 			if f.Action == actionInPlace && m.staysAway(a, e.class) {
 				f.Action = actionFront
 			}
-			f.again = f.Action != actionFail
+			f.requeues = f.Action != actionFail
 			return f
 		}
 	}
-	if !f.again {
+	if !f.requeues {
 		f.Action = actionFail
 	}
 	return f
 }
 
-func (m *Machine) decide(job *apiv1.Job, a *apiv1.Attempt, class apiv1.FailureClass, sentence string, at *timestamppb.Timestamp) recovery.Decision {
+func (m *Machine) decideRecovery(job *apiv1.Job, a *apiv1.Attempt, class apiv1.FailureClass, sentence string, at *timestamppb.Timestamp) recovery.Decision {
 	decision := recovery.Decide(recovery.Case{
 		Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
 		Failure: class, Sentence: sentence, Started: a.StartTime != nil, RanS: ranS(a, at),
@@ -65,16 +65,16 @@ func (m *Machine) decide(job *apiv1.Job, a *apiv1.Attempt, class apiv1.FailureCl
 	return decision
 }
 
-// note writes into an ended attempt what follows on it, and for how long its nodes are kept.
-func (m *Machine) note(a *apiv1.Attempt, f followUp) {
+// recordFollowUp writes into an ended attempt what follows on it, and for how long its nodes are kept.
+func (m *Machine) recordFollowUp(a *apiv1.Attempt, f followUp) {
 	a.Action, a.KeepUntil = f.Action, nil
 	if f.Action == actionInPlace {
 		a.KeepUntil = &timestamppb.Timestamp{Seconds: m.now().Seconds + int64(m.s.Settings().KeepNodesS), Nanos: m.now().Nanos}
 	}
 }
 
-// noteAgain writes into the status of a job that is queued again how it waits.
-func noteAgain(s *apiv1.JobStatus, class apiv1.FailureClass, f followUp) {
+// recordRequeue writes into the status of a job that is queued again how it waits.
+func recordRequeue(s *apiv1.JobStatus, class apiv1.FailureClass, f followUp) {
 	s.StalledRestarts = f.Stalled
 	if class != classLaunch {
 		s.Ahead = f.Action == actionFront || f.Action == actionInPlace
@@ -84,8 +84,8 @@ func noteAgain(s *apiv1.JobStatus, class apiv1.FailureClass, f followUp) {
 	}
 }
 
-// reconsider decides once more what follows on an attempt that has ended, when a checkpoint of it came to light that shows that it got further.
-func (m *Machine) reconsider(a *apiv1.Attempt) {
+// reconsiderRecovery decides once more what follows on an attempt that has ended, when a checkpoint of it came to light that shows that it got further.
+func (m *Machine) reconsiderRecovery(a *apiv1.Attempt) {
 	job := m.s.Job(a.JobId)
 	if isLive(a) || a.FinalState != jobPending || job.Status.StalledRestarts == 0 {
 		return
@@ -94,7 +94,7 @@ func (m *Machine) reconsider(a *apiv1.Attempt) {
 	case classLaunch, classRequeued, classPreemption, classControlPlane:
 		return
 	}
-	f := followUp{again: true, Decision: m.decide(job, a, a.Failure, a.EndSentence, a.EndTime)}
+	f := followUp{requeues: true, Decision: m.decideRecovery(job, a, a.Failure, a.EndSentence, a.EndTime)}
 	if f.Stalled > 0 {
 		return
 	}
@@ -105,19 +105,19 @@ func (m *Machine) reconsider(a *apiv1.Attempt) {
 	if f.Action != a.Action {
 		next := state.CopyAttempt(a)
 		next.Revision = m.rev
-		m.note(next, f)
+		m.recordFollowUp(next, f)
 		m.s.PutAttempt(next)
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		if a.Action == actionHold {
 			s.Held, s.Sentence = 0, a.EndSentence
 		}
-		noteAgain(s, a.Failure, f)
+		recordRequeue(s, a.Failure, f)
 	})
 }
 
-// restarted counts a restart, when the job leaves the attempt that it follows on. What was never started is not repeated.
-func (m *Machine) restarted(s *apiv1.JobStatus, a *apiv1.Attempt) {
+// countRestart counts a restart, when the job leaves the attempt that it follows on. What was never started is not repeated.
+func (m *Machine) countRestart(s *apiv1.JobStatus, a *apiv1.Attempt) {
 	if a.StartTime == nil {
 		return
 	}

@@ -56,7 +56,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.expire()
 	m.expireKeys(keysExpiredPerCommand)
 
-	id, remembered, refusal := m.recall(cmd)
+	id, remembered, refusal := m.findRepeatedRequest(cmd)
 	switch {
 	case refusal != nil:
 		return &logv1.Result{Refusal: refusal, Revision: m.rev}, nil
@@ -75,7 +75,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.audit(cmd, configuration, result)
 	m.releaseWaiting()
 	m.removeStandIns(standIns)
-	m.settle()
+	m.releaseUnusableKept()
 	m.resumeLenders()
 	m.releaseDueNodes()
 	m.issueReboots()
@@ -118,8 +118,8 @@ func (m *Machine) gate(cmd *logv1.Command, term uint64, needs uint32) *apiv1.Err
 	return m.authorise(cmd)
 }
 
-// recall looks for the answer to a request that came before. At most one of answer and refusal is set.
-func (m *Machine) recall(cmd *logv1.Command) (id state.RequestID, answer *logv1.Result, refusal *apiv1.ErrorDetail) {
+// findRepeatedRequest looks for the answer to a request that came before. At most one of answer and refusal is set.
+func (m *Machine) findRepeatedRequest(cmd *logv1.Command) (id state.RequestID, answer *logv1.Result, refusal *apiv1.ErrorDetail) {
 	if cmd.RequestId == "" || planted.Active(m.faults.SkipRequestIDs) {
 		return id, nil, nil
 	}

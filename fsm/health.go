@@ -45,7 +45,7 @@ func (m *Machine) reportHealth(r *logv1.ReportHealth) *logv1.Result {
 		c.Waived = knownCondition(n, c).GetWaived()
 	}
 	if r.Tested {
-		n = m.tested(n)
+		n = m.markTested(n)
 	}
 	before := n.Conditions
 	if !slices.EqualFunc(before, found, func(a, b *apiv1.Condition) bool { return proto.Equal(a, b) }) {
@@ -146,7 +146,7 @@ func (m *Machine) judge(n *apiv1.Node) *apiv1.Node {
 	}
 	next.Revision = m.rev
 	m.putNode(next)
-	m.doubt(next, n.Epoch)
+	m.queueKeptCheck(next, n.Epoch)
 	return next
 }
 
@@ -247,7 +247,7 @@ func (m *Machine) endByCondition(n *apiv1.Node, c *apiv1.Condition, before []*ap
 		}
 	}
 	sentence := fmt.Sprintf("node %s: %s", n.Spec.Name, conditionSentence(c))
-	for _, a := range m.liveOn(n.Number) {
+	for _, a := range m.liveAttemptsOn(n.Number) {
 		if h, _ := holding(a, n.Number); whole || shape.Overlap(h.gpus, gpus) || shape.Overlap(h.cpus, cpus) {
 			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 		}

@@ -215,7 +215,7 @@ func checkDevices(v *View) error {
 				if err := own(a, l.Node, &held{cpus: l.CpuMask, gpus: l.GpuMask, memory: l.MemoryMb, gres: l.Gres}); err != nil {
 					return err
 				}
-				if !fit(v.Node(l.Node), l) {
+				if !isKeptUsable(v.Node(l.Node), l) {
 					return fmt.Errorf("node %d is kept for job %d and of no use to it", l.Node, j.Id)
 				}
 			}

@@ -22,21 +22,21 @@ func keptOn(a *apiv1.Attempt, node uint32) *apiv1.Leftover {
 	return nil
 }
 
-// fit reports whether what is kept on a node could be used.
-func fit(n *apiv1.Node, l *apiv1.Leftover) bool {
+// isKeptUsable reports whether what is kept on a node could be used.
+func isKeptUsable(n *apiv1.Node, l *apiv1.Leftover) bool {
 	return n.State == nodeUp && !n.Drain && n.Epoch == l.Epoch && !shape.Overlap(n.CpusUnusableMask, l.CpuMask) && !shape.Overlap(n.GpusUnusableMask, l.GpuMask)
 }
 
-// survivor returns what is kept for the job on a node that reports that nothing of an ended attempt is left; nil if the node is given back: nobody
-// waits for it, or it is not good.
-func (m *Machine) survivor(a *apiv1.Attempt, node uint32) *apiv1.Leftover {
+// keepIfHealthy returns what the job keeps on a node that has confirmed the cleanup of an ended attempt. It returns nil if the node is
+// released, because no restart waits for it or it is unusable.
+func (m *Machine) keepIfHealthy(a *apiv1.Attempt, node uint32) *apiv1.Leftover {
 	h, index := holding(a, node)
 	if a.KeepUntil == nil || a.State != attemptEnding || index < 0 {
 		return nil
 	}
 	n := m.s.Node(node)
 	l := &apiv1.Leftover{Node: node, Placement: a.Fence.Placement, Epoch: h.epoch, CpuMask: h.cpus, GpuMask: h.gpus, MemoryMb: h.memory, Gres: h.gres}
-	if !fit(n, l) || n.Suspect || n.Spec.Name == a.FaultNode || isUnprepared(a, node) {
+	if !isKeptUsable(n, l) || n.Suspect || n.Spec.Name == a.FaultNode || isUnprepared(a, node) {
 		return nil
 	}
 	return l
@@ -66,7 +66,7 @@ func (m *Machine) dropKept(a *apiv1.Attempt, which func(*apiv1.Leftover) bool) *
 
 func allKept(*apiv1.Leftover) bool { return true }
 
-// stopKeeping gives back everything that is kept for a job, also what nodes have yet to account for.
+// stopKeeping releases everything that is kept for a job, also on nodes whose cleanup is unconfirmed.
 func (m *Machine) stopKeeping(a *apiv1.Attempt) *apiv1.Attempt {
 	if a == nil || a.KeepUntil == nil && len(a.Kept) == 0 {
 		return a
@@ -95,23 +95,23 @@ func (m *Machine) releaseNodes(c *logv1.ReleaseNodes) *logv1.Result {
 	return &logv1.Result{Attempt: a.Number}
 }
 
-// doubt notes that a node may have stopped being good for whom it is kept; settle looks at it when the command is applied.
-func (m *Machine) doubt(n *apiv1.Node, epoch uint32) {
+// queueKeptCheck notes that a kept node may have become unusable. releaseUnusableKept checks it at the end of the command.
+func (m *Machine) queueKeptCheck(n *apiv1.Node, epoch uint32) {
 	if m.s.Level() < level.Recovery || len(n.Owners) == 0 {
 		return
 	}
 	if n.State != nodeUp || n.Drain || n.Epoch != epoch || len(n.GpusUnusableMask) > 0 || len(n.CpusUnusableMask) > 0 {
-		m.doubted = append(m.doubted, n.Number)
+		m.keptToCheck = append(m.keptToCheck, n.Number)
 	}
 }
 
-// settle gives back what is kept on nodes that a command made useless for that: lost, drained, or with a failed device.
-func (m *Machine) settle() {
-	for _, number := range m.doubted {
+// releaseUnusableKept gives back what is kept on nodes that a command made useless for that: lost, drained, or with a failed device.
+func (m *Machine) releaseUnusableKept() {
+	for _, number := range m.keptToCheck {
 		n := m.s.Node(number)
 		for _, owner := range n.Owners {
-			m.dropKept(m.s.Attempt(state.UnpackAttempt(owner)), func(l *apiv1.Leftover) bool { return l.Node == number && !fit(n, l) })
+			m.dropKept(m.s.Attempt(state.UnpackAttempt(owner)), func(l *apiv1.Leftover) bool { return l.Node == number && !isKeptUsable(n, l) })
 		}
 	}
-	m.doubted = m.doubted[:0]
+	m.keptToCheck = m.keptToCheck[:0]
 }

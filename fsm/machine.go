@@ -117,8 +117,8 @@ type Machine struct {
 	rev *apiv1.Revision
 	// book has the reservations; nil if one changed since it was made. It is a cache.
 	book *reserve.Book
-	// doubted has the nodes that it may have made useless for those for whom they are kept.
-	doubted []uint32
+	// keptToCheck has the nodes that it may have made unusable for the jobs that keep them.
+	keptToCheck []uint32
 	// dueForReboot has the nodes that it may have left idle while they wait for a reboot.
 	dueForReboot []uint32
 	// dueForRelease has the nodes that it may have left idle while they wait for their release.

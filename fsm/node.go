@@ -137,7 +137,7 @@ func (m *Machine) returnNode(n *apiv1.Node, j *logv1.JoinNode) {
 		if !sameSpec {
 			n.Spec = j.Spec
 		}
-		m.comeUp(n)
+		m.markUp(n)
 	})
 	if !sameSpec && m.s.Level() >= level.DeviceRenumbering {
 		n = m.refitted(n, before.Spec)
@@ -145,8 +145,8 @@ func (m *Machine) returnNode(n *apiv1.Node, j *logv1.JoinNode) {
 	m.judge(m.compareHardware(before, n))
 }
 
-// comeUp marks a node as joined.
-func (m *Machine) comeUp(n *apiv1.Node) {
+// markUp marks a node as joined.
+func (m *Machine) markUp(n *apiv1.Node) {
 	n.Suspect = false
 	if n.State == nodeUp {
 		return
@@ -173,7 +173,7 @@ func (m *Machine) replaceInstance(n *apiv1.Node, j *logv1.JoinNode) {
 			n.FormerBootIds = boots[max(0, len(boots)-maxFormerBoots):]
 		}
 		n.Spec, n.Instance = j.Spec, j.Instance
-		m.comeUp(n)
+		m.markUp(n)
 	})
 	gone := uint32(0)
 	if rebooted {
@@ -182,39 +182,39 @@ func (m *Machine) replaceInstance(n *apiv1.Node, j *logv1.JoinNode) {
 	m.endOnNode(n, sentence, gone)
 	if rebooted {
 		for _, a := range slices.Collect(m.s.NodeAttempts(n.Number)) {
-			m.account(a, n.Number)
+			m.confirmCleanup(a, n.Number)
 		}
 	}
 	m.s.Touch(n.Number)
 	m.judge(m.compareHardware(before, m.s.Node(n.Number)))
 }
 
-// liveOn returns the live attempts that have a node. An attempt of which only a leftover is there does not count.
-func (m *Machine) liveOn(number uint32) []*apiv1.Attempt {
+// liveAttemptsOn returns the live attempts that have a node. An attempt of which only a leftover is there does not count.
+func (m *Machine) liveAttemptsOn(number uint32) []*apiv1.Attempt {
 	return slices.DeleteFunc(slices.Collect(m.s.NodeAttempts(number)), func(a *apiv1.Attempt) bool {
 		_, index := holding(a, number)
 		return index < 0 || a.State != attemptPreparing && a.State != attemptRunning
 	})
 }
 
-// endOnNode ends every live attempt that has the node. Of those placed there in an epoch up to gone nothing is left for sure: they go on elsewhere
-// if their jobs go on without lost nodes.
+// endOnNode ends every live attempt on the node. Attempts placed there in an epoch up to gone have certainly stopped, so they continue on
+// their other nodes if the job tolerates lost nodes.
 func (m *Machine) endOnNode(n *apiv1.Node, sentence string, gone uint32) {
-	for _, a := range m.liveOn(n.Number) {
+	for _, a := range m.liveAttemptsOn(n.Number) {
 		if h, _ := holding(a, n.Number); h.epoch > gone {
 			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 			continue
 		}
 		if a = m.loseFrom(a, n, sentence); a.State == attemptRunning {
-			m.account(a, n.Number)
+			m.confirmCleanup(a, n.Number)
 		}
 	}
 }
 
-// endOnSilence ends what a node that is not heard of would end by itself, and what has executed nothing yet. Whatever else runs there goes on
-// for as long as nothing says that it does not: silence is no evidence.
+// endOnSilence ends the attempts that a lost node self-fences, and those that have not started. Other attempts keep running, because
+// silence does not prove that they have stopped.
 func (m *Machine) endOnSilence(n *apiv1.Node, sentence string) {
-	for _, a := range m.liveOn(n.Number) {
+	for _, a := range m.liveAttemptsOn(n.Number) {
 		switch {
 		case m.s.Job(a.JobId).Spec.AutomaticRecovery || planted.Active(m.faults.EndOnSilence):
 			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
@@ -238,13 +238,13 @@ func (m *Machine) loseNode(l *logv1.LoseNode) *logv1.Result {
 	case n.State != nodeUp:
 		return refused(refuse("NODE_DOWN", subject, "node %s is lost already", n.Spec.Name))
 	}
-	n = m.takeDown(n, l.Sentence, "muster", true)
+	n = m.markDown(n, l.Sentence, "muster", true)
 	m.endOnSilence(n, lostSentence(n, l.Sentence))
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
-// takeDown takes a node down: its epoch rises, so that nothing that was decided for it before is placed there.
-func (m *Machine) takeDown(n *apiv1.Node, sentence, by string, silent bool) *apiv1.Node {
+// markDown takes a node down: its epoch rises, so that nothing that was decided for it before is placed there.
+func (m *Machine) markDown(n *apiv1.Node, sentence, by string, silent bool) *apiv1.Node {
 	m.s.Touch(n.Number)
 	return m.changeNode(n, func(n *apiv1.Node) {
 		n.State, n.Epoch, n.LostOnSilence, n.Suspect = nodeDown, n.Epoch+1, silent, false
@@ -258,7 +258,7 @@ func lostSentence(n *apiv1.Node, why string) string {
 	return fmt.Sprintf("node %s was lost: %s", n.Spec.Name, why)
 }
 
-// fenceNode accounts for the ended attempts of a lost node that stop themselves, or for all if it is powered off.
+// fenceNode confirms the cleanup of a lost node's ended attempts that self-fence, or of all its attempts if it is powered off.
 func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 	n := m.s.Node(f.Node)
 	if n == nil {
@@ -275,20 +275,20 @@ func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 		return refused(refuse("NODE_NOT_LOST", subject, "node %s is up in epoch %d; declare it lost first", n.Spec.Name, n.Epoch))
 	}
 	if f.PoweredOff && n.State == nodeDown { // Also what went on through its silence is over.
-		n = m.provedDead(n)
+		n = m.markConfirmedDead(n)
 		m.endOnNode(n, fmt.Sprintf("node %s was powered off", n.Spec.Name), f.Epoch)
 	}
-	n = m.fence(n, f.Epoch, f.PoweredOff)
+	n = m.fenceEndedAttempts(n, f.Epoch, f.PoweredOff)
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
-// NeverStartsOn reports whether an attempt has left a node, or has ended, before it was started: no order to execute it was or will be given there, so
-// nobody need wait for that node's word.
+// NeverStartsOn reports whether an attempt left a node, or ended, before it started. The node never gets a launch order for it, so its
+// cleanup needs no confirmation.
 func NeverStartsOn(v *View, a *apiv1.Attempt, node uint32) bool {
 	return v.Level() >= level.UnstartedNeedsNoCleanup && (a.StartTime == nil && !isLive(a) || slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node }))
 }
 
-// fenceAttempt accounts for one attempt on a node where it has stopped itself, or never started. The node's own state does not matter.
+// fenceAttempt confirms the cleanup of one attempt on a node where it has self-fenced or never started, whatever the node's state.
 func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result {
 	subject := jobSubject(f.JobId)
 	a := m.s.Attempt(f.JobId, f.Attempt)
@@ -306,12 +306,12 @@ func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result 
 			return refused(refuse("NODE_EPOCH", subject, "attempt %d of job %d was placed on node %s in epoch %d, not by %d", a.Number, f.JobId,
 				n.Spec.Name, h.epoch, f.Epoch))
 		}
-		m.account(a, n.Number)
+		m.confirmCleanup(a, n.Number)
 	}
 	return &logv1.Result{NodeNumber: n.Number, NodeEpoch: n.Epoch}
 }
 
-func (m *Machine) fence(n *apiv1.Node, epoch uint32, poweredOff bool) *apiv1.Node {
+func (m *Machine) fenceEndedAttempts(n *apiv1.Node, epoch uint32, poweredOff bool) *apiv1.Node {
 	for _, a := range slices.Collect(m.s.NodeAttempts(n.Number)) {
 		h, index := holding(a, n.Number)
 		live := index >= 0 && (a.State == attemptPreparing || a.State == attemptRunning)
@@ -319,7 +319,7 @@ func (m *Machine) fence(n *apiv1.Node, epoch uint32, poweredOff bool) *apiv1.Nod
 			continue
 		}
 		if poweredOff || m.s.Job(a.JobId).Spec.AutomaticRecovery {
-			m.account(a, n.Number)
+			m.confirmCleanup(a, n.Number)
 		}
 	}
 	n = m.s.Node(n.Number)
@@ -412,17 +412,18 @@ func (m *Machine) resume(n *apiv1.Node) {
 	})
 }
 
-// declareDown ends what runs on the node, also what goes on there though the node is lost, and drains it so that it stays without work though its agent may come back.
+// declareDown ends all attempts on the node, including those that tolerate a lost node. It drains the node, so that it gets no work if its
+// agent returns.
 func (m *Machine) declareDown(n *apiv1.Node, reason string, gone uint32) {
-	n = m.provedDead(m.drain(n, reason))
+	n = m.markConfirmedDead(m.drain(n, reason))
 	if n.State == nodeUp {
-		n = m.takeDown(n, reason, m.cmd.Principal.Name, false)
+		n = m.markDown(n, reason, m.cmd.Principal.Name, false)
 	}
 	m.endOnNode(n, lostSentence(n, reason), gone)
 }
 
-// provedDead notes that a lost node is known to be dead, or that an operator answers for it.
-func (m *Machine) provedDead(n *apiv1.Node) *apiv1.Node {
+// markConfirmedDead notes that a lost node is known to be dead, or that an operator answers for it.
+func (m *Machine) markConfirmedDead(n *apiv1.Node) *apiv1.Node {
 	if !n.LostOnSilence {
 		return n
 	}
@@ -435,5 +436,5 @@ func (m *Machine) declareFenced(n *apiv1.Node, reason string) {
 	}
 	m.declareDown(n, reason, n.Epoch)
 	n = m.s.Node(n.Number)
-	m.fence(n, n.Epoch, true)
+	m.fenceEndedAttempts(n, n.Epoch, true)
 }

@@ -124,7 +124,7 @@ func (m *Machine) issueReboots() {
 			continue
 		}
 		n = m.advanceReboot(n, rebootIssued)
-		m.judge(m.takeDown(n, rebootReason(n.Reboot), "muster", false))
+		m.judge(m.markDown(n, rebootReason(n.Reboot), "muster", false))
 	}
 	m.dueForReboot = due[:0]
 }

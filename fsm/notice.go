@@ -73,7 +73,7 @@ func (m *Machine) answerNotice(a *apiv1.Attempt) {
 
 // endWorkAfter gives notice to everything on a node that is drained.
 func (m *Machine) endWorkAfter(n *apiv1.Node, reason string, leadS uint32) {
-	for _, a := range m.liveOn(n.Number) {
+	for _, a := range m.liveAttemptsOn(n.Number) {
 		m.notice(a, &apiv1.Notice{Cause: apiv1.NoticeCause_NOTICE_CAUSE_DRAIN, Time: m.now(), LeadS: leadS,
 			Sentence: fmt.Sprintf("node %s is drained: %s", n.Spec.Name, reason)})
 	}
@@ -81,7 +81,7 @@ func (m *Machine) endWorkAfter(n *apiv1.Node, reason string, leadS uint32) {
 
 // withdrawNotices takes back the notices of a node that works again, unless another node of the attempt is drained still.
 func (m *Machine) withdrawNotices(n *apiv1.Node) {
-	for _, a := range m.liveOn(n.Number) {
+	for _, a := range m.liveAttemptsOn(n.Number) {
 		drained := func(other uint32) bool { return other != n.Number && m.s.Node(other).Drain }
 		if NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !slices.ContainsFunc(nodesOf(a.Placement), drained) {
 			m.takeBack(a)

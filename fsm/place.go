@@ -411,7 +411,7 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.PartitionContainer = partitionContainer(&m.s.View, job, p.Partition)
 		if s.Completing { // It begins before its last attempt is concluded.
-			m.restarted(s, m.s.Attempt(job.Id, s.Attempt))
+			m.countRestart(s, m.s.Attempt(job.Id, s.Attempt))
 		}
 		s.State, s.Attempt, s.Partition, s.Completing = jobConfiguring, p.Attempt, p.Partition, false
 		s.Reason, s.Sentence, s.NotBefore, s.EndTime = apiv1.WaitReason_WAIT_REASON_UNSPECIFIED, "", nil, nil

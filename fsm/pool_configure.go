@@ -196,7 +196,7 @@ func (m *Machine) storePoolNodes(c *apiv1.Configuration, nodes []*apiv1.Node) {
 			m.s.TakeNodeNumber()
 		}
 		m.putNode(n)
-		m.doubt(n, n.Epoch) // A drained node cannot stay kept for a restart.
+		m.queueKeptCheck(n, n.Epoch) // A drained node cannot stay kept for a restart.
 		m.noteDueForRelease(n)
 	}
 	for _, entry := range slices.Collect(m.s.Entries(state.EntryPool)) {

@@ -96,7 +96,7 @@ func (m *Machine) stopNode(n *apiv1.Node, cause apiv1.PowerCause) *apiv1.Node {
 		m.revokePoolMachine(n.Spec.Name)
 	}
 	// What went on through the node's silence is not known to have ended until the machine is gone.
-	mayRunWork := len(m.liveOn(n.Number)) > 0
+	mayRunWork := len(m.liveAttemptsOn(n.Number)) > 0
 	m.s.Touch(n.Number)
 	return m.changeNode(n, func(n *apiv1.Node) {
 		m.enterPowerState(n, pools.Stopping, cause)
@@ -157,7 +157,7 @@ func (m *Machine) finishPower(numbers []uint32, finish *logv1.FinishPower) {
 		for _, n := range m.nodesOfRequests(numbers, finish.Requests, pools.Up) {
 			m.stopNode(n, causeEvicted)
 		}
-		m.settle()
+		m.releaseUnusableKept()
 	}
 	names := map[string]map[string]bool{} // of each pool
 	for _, n := range m.nodesOfRequests(numbers, finish.Requests, pools.Stopping) {
@@ -175,13 +175,13 @@ func (m *Machine) finishPower(numbers []uint32, finish *logv1.FinishPower) {
 
 // endWorkOfMachine ends the attempts that a released node still has. Only the provider's confirmation confirms their cleanup.
 func (m *Machine) endWorkOfMachine(n *apiv1.Node, confirmed bool) *apiv1.Node {
-	n = m.provedDead(m.s.Node(n.Number))
+	n = m.markConfirmedDead(m.s.Node(n.Number))
 	if !confirmed {
 		m.endOnNode(n, fmt.Sprintf("node %s was lost and handed back to its provider", n.Spec.Name), 0)
 		return m.s.Node(n.Number)
 	}
 	m.endOnNode(n, fmt.Sprintf("the machine of node %s is gone", n.Spec.Name), n.Epoch)
-	return m.fence(n, n.Epoch, true)
+	return m.fenceEndedAttempts(n, n.Epoch, true)
 }
 
 // powerDown makes a stopping node requestable again.

@@ -20,7 +20,7 @@ func (m *Machine) refitted(n *apiv1.Node, before *apiv1.NodeSpec) *apiv1.Node {
 	if !slices.ContainsFunc(n.Spec.Gpus, func(g *apiv1.Gpu) bool { return g.Uuid != "" }) {
 		return n // Nothing is known of its GPUs, which ends nothing.
 	}
-	for _, a := range m.liveOn(n.Number) {
+	for _, a := range m.liveAttemptsOn(n.Number) {
 		h, index := holding(a, n.Number)
 		gone := slices.IndexFunc(before.Gpus, func(g *apiv1.Gpu) bool {
 			return g.Uuid != "" && notation.Mask(h.gpus).Has(int(g.Index)) &&

@@ -79,7 +79,7 @@ func (m *Machine) attemptReaped(node uint32, line *logv1.TaskReport) {
 		// Nothing is left of work that should be there: that is a failure of the node.
 		a = m.loseFrom(a, m.s.Node(node), fmt.Sprintf("node %s reported that nothing is left of the attempt", m.s.Node(node).Spec.Name))
 	}
-	m.accountFor(a, node, m.survivor(a, node))
+	m.confirmCleanupKeeping(a, node, m.keepIfHealthy(a, node))
 }
 
 // leftoverReaped accounts for an earlier placement on a node that left the attempt.
@@ -89,7 +89,7 @@ func (m *Machine) leftoverReaped(node uint32, line *logv1.TaskReport) {
 		return
 	}
 	if h, _ := holding(a, node); h != nil && h.leftover && h.placement == line.Fence.Placement {
-		m.account(a, node)
+		m.confirmCleanup(a, node)
 	}
 }
 
@@ -117,7 +117,7 @@ func (m *Machine) prepareFailed(node uint32, line *logv1.TaskReport, f *logv1.Pr
 			// The node has nothing of the step; the others end what they prepared.
 			isNodesFault, wasWanted := !f.UsersFault && f.StorageFault == nil, !step.Ending
 			if m.s.Level() >= level.Launch && isNodesFault {
-				m.blame(node, sentence)
+				m.recordLaunchFailure(node, sentence)
 			}
 			step = m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, sentence)
 			m.requeueForStorage(a, node, f.StorageFault)
@@ -140,7 +140,7 @@ func (m *Machine) markUnprepared(a *apiv1.Attempt, node uint32, sentence string)
 	next.Revision = m.rev
 	next.Unprepared = append(slices.Clone(a.Unprepared), &apiv1.UnpreparedNode{Node: node, Placement: a.Fence.Placement, Sentence: sentence})
 	m.s.PutAttempt(next)
-	m.blame(node, sentence)
+	m.recordLaunchFailure(node, sentence)
 }
 
 // isUnprepared reports whether a node could not prepare an attempt.
@@ -193,7 +193,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 	}
 	if e.Deadline {
 		m.endIfSelfFencedInOutage(a, next, node, e)
-		next = m.stoppedItself(m.s.Attempt(a.JobId, a.Number), m.s.Step(next.JobId, next.Attempt, next.Id), node)
+		next = m.endIfSelfFenced(m.s.Attempt(a.JobId, a.Number), m.s.Step(next.JobId, next.Attempt, next.Id), node)
 	} else if e.StorageFault != nil {
 		m.requeueForStorage(m.s.Attempt(a.JobId, a.Number), node, e.StorageFault)
 		next = m.s.Step(next.JobId, next.Attempt, next.Id)
@@ -211,9 +211,9 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 	return refusal
 }
 
-// stoppedItself draws the conclusion from a step that a node stopped because it was cut off: the attempt has failed with the node. Left to the job's
+// endIfSelfFenced draws the conclusion from a step that a node stopped because it was cut off: the attempt has failed with the node. Left to the job's
 // script, on another node, it would be an error of the job. A first step says so by its own end.
-func (m *Machine) stoppedItself(a *apiv1.Attempt, step *apiv1.Step, node uint32) *apiv1.Step {
+func (m *Machine) endIfSelfFenced(a *apiv1.Attempt, step *apiv1.Step, node uint32) *apiv1.Step {
 	first, has := firstStepID(m.s.Job(a.JobId).Spec.Kind)
 	if m.s.Level() < level.Recovery || !has || step.Id == first || a.State != attemptRunning || m.goesOnWithout(a, node) {
 		return step

@@ -48,7 +48,7 @@ func (m *Machine) beginRestore() {
 		}
 		m.finishAttempt(a, ending{class: classRequeued, sentence: "the state was restored during the launch"})
 		for _, node := range a.Unaccounted {
-			m.account(m.s.Attempt(a.JobId, a.Number), node)
+			m.confirmCleanup(m.s.Attempt(a.JobId, a.Number), node)
 		}
 	}
 	for _, a := range slices.Collect(m.s.Keeping()) {

@@ -142,7 +142,7 @@ func (m *Machine) startStep(c *logv1.StartStep) *logv1.Result {
 	}
 	m.runStep(step, c.Prepared)
 	if m.s.Level() >= level.Launch {
-		m.forgiveNodes(step.Unreported)
+		m.clearLaunchFailures(step.Unreported)
 	}
 	m.touchPlacement(step.Placement)
 	return &logv1.Result{StepId: step.Id, Attempt: step.Attempt}

@@ -178,7 +178,7 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 			return refusal
 		}
 		m.changeJob(job, func(s *apiv1.JobStatus) {
-			m.queueAgain(s, sentence, hold)
+			m.requeueEndedJob(s, sentence, hold)
 			m.refreshInputs(job, s)
 		})
 		return nil

@@ -111,6 +111,8 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.api.v1.ConfigurationService/GetConfiguration":   everybody,
 		"/muster.api.v1.ConfigurationService/ApplyConfiguration": operators,
 		"/muster.node.v1.MembershipService/AnnounceControllers":  {"member"},
+		"/muster.node.v1.WitnessService/Extend":                  {"node"},
+		"/muster.node.v1.WitnessService/Inspect":                 {"member"},
 		"/muster.peer.v1.RestoreService/ReportInventory":         {"member"},
 
 		"/muster.api.v1.UsageService/GetUsageReport":  people,

@@ -15,7 +15,7 @@ type pass struct {
 	quotas    *quotaHolds
 	starter   *starter
 	backfill  *backfiller
-	restorer  *restorer
+	rebooker  *rebooker
 	preemptor *preemptor
 	suspender *suspender
 	restarter *restarter
@@ -53,7 +53,7 @@ func newPass(v *View, now Time, limits Limits) *pass {
 		order:  newQueueOrder(&v.order, &v.inventory, v.boots, limits),
 		fitter: fitter, timeline: timeline, quotas: quotas,
 		starter: starter, backfill: backfill, preemptor: preemptor, explainer: explainer, boots: boots, provisioner: provider,
-		restorer: &restorer{now: now, inventory: &v.inventory, jobs: v.jobs, state: &v.backfill, notices: v.preemption.notices,
+		rebooker: &rebooker{now: now, inventory: &v.inventory, jobs: v.jobs, state: &v.backfill, notices: v.preemption.notices,
 			timeline: timeline, finder: finder, victims: victims, backfill: backfill},
 		suspender: &suspender{inventory: &v.inventory, ledger: ledger, timeline: timeline, fitter: fitter, quotas: quotas,
 			victims: victims, starter: starter, decisions: decisions},
@@ -65,7 +65,7 @@ func newPass(v *View, now Time, limits Limits) *pass {
 
 // run makes the decisions of the pass.
 func (p *pass) run() *Decisions {
-	p.restorer.restore(p.limits.Policy)
+	p.rebooker.rebook(p.limits.Policy)
 	p.restarter.secureQuotas()
 	p.restarter.restartPreemptors()
 	if !p.limits.OnlyKeepers {

@@ -45,8 +45,8 @@ type waiting struct {
 	steps map[uint32][]uint32
 	// newest is the path of the checkpoint that the first node must have looked at again; empty if there is nothing to resume from.
 	newest string
-	// followed is when an earlier attempt was not accounted for last.
-	followed time.Time
+	// awaitedCleanupAt is the last time at which an earlier attempt's cleanup was unconfirmed.
+	awaitedCleanupAt time.Time
 	// scans is set if the first node's last scan for checkpoints is waited for: the job declares directories, and no earlier attempt is left.
 	scans    bool
 	tries    int
@@ -62,8 +62,8 @@ type waiting struct {
 	fetch        imageFetch
 }
 
-// gate is the memory of the barrier.
-type gate struct {
+// launchBarrier is the memory of the barrier.
+type launchBarrier struct {
 	r     *leaderTerm
 	clock func() time.Time
 	at    *apiv1.Revision
@@ -78,17 +78,17 @@ type gate struct {
 	taken  map[sched.NodeID]bool
 }
 
-func newGate(r *leaderTerm, clock func() time.Time) *gate {
-	return &gate{r: r, clock: clock, works: map[workKey]*waiting{}, ended: newSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{},
+func newLaunchBarrier(r *leaderTerm, clock func() time.Time) *launchBarrier {
+	return &launchBarrier{r: r, clock: clock, works: map[workKey]*waiting{}, ended: newSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{},
 		agentsAway: map[uint32]bool{}}
 }
 
 // barrier is the duty that starts what is prepared on all its nodes, and ends what does not get ready in time or fails on one of them.
 func (r *leaderTerm) barrier(ctx context.Context) error {
-	g := newGate(r, time.Now)
+	g := newLaunchBarrier(r, time.Now)
 	for ctx.Err() == nil {
 		changed := r.cfg.Replica.Changed()
-		next := g.round(ctx)
+		next := g.checkAll(ctx)
 		r.endFailed(ctx)
 		timer := time.NewTimer(next)
 		select {
@@ -103,15 +103,15 @@ func (r *leaderTerm) barrier(ctx context.Context) error {
 	return nil
 }
 
-// round looks at everything that prepares, and returns when to look again if nothing happens.
-func (g *gate) round(ctx context.Context) time.Duration {
+// checkAll looks at everything that prepares, and returns when to look again if nothing happens.
+func (g *launchBarrier) checkAll(ctx context.Context) time.Duration {
 	v := g.r.cfg.Replica.View()
 	if !v.Bootstrapped() {
 		return barrierIdle
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.follow(v)
+	g.followState(v)
 	at := g.clock()
 	next := barrierIdle
 	for key, w := range g.works {
@@ -123,7 +123,7 @@ func (g *gate) round(ctx context.Context) time.Duration {
 			continue
 		}
 		g.followImageFetch(ctx, v, key, w, at)
-		if cmd, wait := g.due(v, key, w, at); cmd != nil {
+		if cmd, wait := g.nextCommand(v, key, w, at); cmd != nil {
 			g.propose(ctx, key, w, cmd)
 		} else {
 			next = min(next, wait)
@@ -132,79 +132,79 @@ func (g *gate) round(ctx context.Context) time.Duration {
 	return next
 }
 
-// due returns the command that starts something, replaces nodes of it or gives it up, or nil and when to look again.
-func (g *gate) due(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.Command, time.Duration) {
+// nextCommand returns the command that starts something, replaces nodes of it or gives it up, or nil and when to look again.
+func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at time.Time) (*logv1.Command, time.Duration) {
 	if key.isNotice {
 		return noticed(v, v.Attempt(key.job, key.attempt), at)
 	}
 	timeout := time.Duration(v.Settings().GetPrepareTimeoutMs()) * time.Millisecond
 	if w.nodes == nil {
-		w.nodes = g.nodes(v, key)
+		w.nodes = g.nodesOf(v, key)
 	}
 	nodes := w.nodes
 	if w.steps == nil && !key.isStep {
-		w.steps = expected(v, key)
+		w.steps = stepsByNode(v, key)
 	}
-	w.newest = newest(v, key) // The last checkpoints of the attempt before may come while this one prepares.
+	w.newest = newestCheckpoint(v, key) // The last checkpoints of the attempt before may come while this one prepares.
 	w.scans = !key.isStep && len(v.Job(key.job).GetSpec().GetCheckpoint().GetDirectories()) > 0
-	if !key.isStep && follows(v, key) {
-		w.newest, w.scans, w.followed = "", false, at // The first node looks when nobody can write any more.
+	if !key.isStep && awaitsEarlierCleanup(v, key) {
+		w.newest, w.scans, w.awaitedCleanupAt = "", false, at // The first node looks when nobody can write any more.
 	}
 	if !key.isStep && slices.ContainsFunc(v.Attempt(key.job, key.attempt).GetUnprepared(), func(u *apiv1.UnpreparedNode) bool {
 		return slices.Contains(nodes, u.Node)
 	}) {
-		return g.withoutFailed(v, key, w, nodes, at, timeout)
+		return g.replaceFailedNodes(v, key, w, nodes, at, timeout)
 	}
-	missing := g.missing(key, w, nodes)
+	missing := g.countUnprepared(key, w, nodes)
 	if missing > 0 && key.isStep && w.waitsForAgent(g.agentsAway, at) {
 		return nil, barrierIdle // The agent's return is a change, and wakes the barrier.
 	}
 	if missing > 0 {
-		if cmd := g.without(v, key, w, nodes); cmd != nil {
+		if cmd := g.replaceSilentNodes(v, key, w, nodes); cmd != nil {
 			return cmd, 0
 		}
 	}
 	if missing == 0 && !w.complete && !key.isStep {
 		w.complete = true
-		g.r.log.Info("prepared on all nodes", "job", key.job, "attempt", key.attempt, "took", at.Sub(w.since), "waits_for_the_one_before", follows(v, key))
+		g.r.log.Info("prepared on all nodes", "job", key.job, "attempt", key.attempt, "took", at.Sub(w.since), "waits_for_the_one_before", awaitsEarlierCleanup(v, key))
 	}
 	switch {
-	case missing == 0 && !key.isStep && follows(v, key):
+	case missing == 0 && !key.isStep && awaitsEarlierCleanup(v, key):
 		return nil, barrierIdle // The end of the attempt before is a change, and wakes the barrier.
 	case missing == 0 || planted.Active(g.r.cfg.Faults.StartUnprepared):
-		return g.start(key, w, nodes), 0
-	case at.Sub(w.begun()) >= timeout:
-		return g.giveUp(v, key, w, nodes, timeout), 0
+		return g.startCommand(key, w, nodes), 0
+	case at.Sub(w.timeoutStart()) >= timeout:
+		return g.timeoutCommand(v, key, w, nodes, timeout), 0
 	default:
-		return nil, w.begun().Add(timeout).Sub(at)
+		return nil, w.timeoutStart().Add(timeout).Sub(at)
 	}
 }
 
-// begun is from when on its nodes may be waited for: looking at checkpoints begins when nothing is left of the attempt before.
-func (w *waiting) begun() time.Time {
+// timeoutStart is when the launch timeout starts. Nodes can check checkpoints only once the previous attempt is cleaned up.
+func (w *waiting) timeoutStart() time.Time {
 	looks := w.newest != "" || w.scans
-	if looks && w.followed.After(w.since) {
-		return w.followed
+	if looks && w.awaitedCleanupAt.After(w.since) {
+		return w.awaitedCleanupAt
 	}
 	return w.since
 }
 
-// follows tells whether an earlier attempt of the job is not accounted for everywhere: this one can't start before.
-func follows(v *fsm.View, key workKey) bool {
+// awaitsEarlierCleanup reports whether some node has yet to confirm the cleanup of an earlier attempt. This one cannot start until then.
+func awaitsEarlierCleanup(v *fsm.View, key workKey) bool {
 	for a := range v.Unconcluded(key.job) {
 		return a.Number < key.attempt
 	}
 	return false
 }
 
-// tried notes that a command about it was proposed: until the back-off is over it is not proposed again.
-func (w *waiting) tried(at time.Time) {
+// backOff delays the next proposal about this work after one was made.
+func (w *waiting) backOff(at time.Time) {
 	w.tries++
 	w.notUntil = at.Add(backoff(w.tries, startFirst, startMost))
 }
 
-// follow keeps works equal to what prepares in the state.
-func (g *gate) follow(v *fsm.View) {
+// followState keeps works equal to what prepares in the state.
+func (g *launchBarrier) followState(v *fsm.View) {
 	changes, ok := v.ChangedSince(g.at)
 	if !ok {
 		clear(g.agentsAway)
@@ -213,9 +213,9 @@ func (g *gate) follow(v *fsm.View) {
 		}
 		seen := map[workKey]bool{}
 		for a := range v.LiveAttempts() {
-			g.attempt(v, a.JobId, a.Number, seen)
+			g.trackAttempt(v, a.JobId, a.Number, seen)
 			for s := range v.AttemptSteps(a.JobId, a.Number) {
-				g.step(v, s.JobId, s.Attempt, s.Id, seen)
+				g.trackStep(v, s.JobId, s.Attempt, s.Id, seen)
 			}
 		}
 		for key := range g.works {
@@ -227,12 +227,12 @@ func (g *gate) follow(v *fsm.View) {
 		for c := range changes {
 			switch c.Kind {
 			case state.ChangeAttempt:
-				g.attempt(v, c.Job, c.Attempt, nil)
+				g.trackAttempt(v, c.Job, c.Attempt, nil)
 				for s := range v.AttemptSteps(c.Job, c.Attempt) {
-					g.step(v, s.JobId, s.Attempt, s.Id, nil)
+					g.trackStep(v, s.JobId, s.Attempt, s.Id, nil)
 				}
 			case state.ChangeStep:
-				g.step(v, c.Job, c.Attempt, c.Step, nil)
+				g.trackStep(v, c.Job, c.Attempt, c.Step, nil)
 			case state.ChangeJob:
 				if c.Removed {
 					for key := range g.works {
@@ -253,23 +253,23 @@ func (g *gate) follow(v *fsm.View) {
 	g.at = v.Revision()
 }
 
-func (g *gate) attempt(v *fsm.View, job, number uint32, seen map[workKey]bool) {
+func (g *launchBarrier) trackAttempt(v *fsm.View, job, number uint32, seen map[workKey]bool) {
 	a := v.Attempt(job, number)
 	prepares := a != nil && a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING
-	g.watch(workKey{job: job, attempt: number}, prepares, a.GetFence(), seen)
-	g.watch(workKey{job: job, attempt: number, isNotice: true}, fsm.NoticeOf(a) != nil && (prepares || a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING),
+	g.track(workKey{job: job, attempt: number}, prepares, a.GetFence(), seen)
+	g.track(workKey{job: job, attempt: number, isNotice: true}, fsm.NoticeOf(a) != nil && (prepares || a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING),
 		a.GetFence(), seen)
 }
 
-func (g *gate) step(v *fsm.View, job, attempt, id uint32, seen map[workKey]bool) {
+func (g *launchBarrier) trackStep(v *fsm.View, job, attempt, id uint32, seen map[workKey]bool) {
 	s, a := v.Step(job, attempt, id), v.Attempt(job, attempt)
 	prepares := s != nil && s.State == apiv1.StepState_STEP_STATE_PREPARING && !s.Ending &&
 		a.GetState() == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
-	g.watch(workKey{job: job, attempt: attempt, step: id, isStep: true}, prepares, a.GetFence(), seen)
+	g.track(workKey{job: job, attempt: attempt, step: id, isStep: true}, prepares, a.GetFence(), seen)
 }
 
-// watch begins or ends watching something; a new fence begins anew.
-func (g *gate) watch(key workKey, prepares bool, fence *apiv1.Fence, seen map[workKey]bool) {
+// track begins or ends watching something; a new fence begins anew.
+func (g *launchBarrier) track(key workKey, prepares bool, fence *apiv1.Fence, seen map[workKey]bool) {
 	if !prepares {
 		delete(g.works, key)
 		return
@@ -282,8 +282,8 @@ func (g *gate) watch(key workKey, prepares bool, fence *apiv1.Fence, seen map[wo
 	}
 }
 
-// nodes returns the node numbers in rank order.
-func (g *gate) nodes(v *fsm.View, key workKey) []uint32 {
+// nodesOf returns the node numbers in rank order.
+func (g *launchBarrier) nodesOf(v *fsm.View, key workKey) []uint32 {
 	placement := v.Attempt(key.job, key.attempt).GetPlacement()
 	if key.isStep {
 		placement = v.Step(key.job, key.attempt, key.step).GetPlacement()
@@ -295,9 +295,9 @@ func (g *gate) nodes(v *fsm.View, key workKey) []uint32 {
 	return nodes
 }
 
-// expected returns the steps of an attempt that each node must prepare. That a node knows the attempt is not enough: an agent that was
+// stepsByNode returns the steps of an attempt that each node must prepare. That a node knows the attempt is not enough: an agent that was
 // killed while it prepared has forgotten the step when it comes back.
-func expected(v *fsm.View, key workKey) map[uint32][]uint32 {
+func stepsByNode(v *fsm.View, key workKey) map[uint32][]uint32 {
 	steps := map[uint32][]uint32{}
 	for s := range v.AttemptSteps(key.job, key.attempt) {
 		for _, group := range s.Placement.GetGroups() {
@@ -309,15 +309,15 @@ func expected(v *fsm.View, key workKey) map[uint32][]uint32 {
 	return steps
 }
 
-// missing returns how many nodes are not known to be prepared: 0 if all are, else at least 1.
-func (g *gate) missing(key workKey, w *waiting, nodes []uint32) int {
+// countUnprepared returns how many nodes are not known to be prepared: 0 if all are, else at least 1.
+func (g *launchBarrier) countUnprepared(key workKey, w *waiting, nodes []uint32) int {
 	for round := range 2 { // From the first that was missing; then all again, because an agent may have lost what it had.
 		from := w.first
 		if round == 1 {
 			from = 0
 		}
 		for i := from; i < len(nodes); i++ {
-			if g.prepared(key, w, nodes[i]) == nil || i == 0 && !g.looked(key, w, nodes[0]) {
+			if g.readinessOf(key, w, nodes[i]) == nil || i == 0 && !g.hasCheckedResume(key, w, nodes[0]) {
 				w.first = i
 				return len(nodes) - i
 			}
@@ -326,8 +326,8 @@ func (g *gate) missing(key workKey, w *waiting, nodes []uint32) int {
 	return 0
 }
 
-// newest is the path of the checkpoint from which an attempt would resume, as far as is known without looking at files; empty if there is none.
-func newest(v *fsm.View, key workKey) string {
+// newestCheckpoint is the path of the checkpoint from which an attempt would resume, as far as is known without looking at files; empty if there is none.
+func newestCheckpoint(v *fsm.View, key workKey) string {
 	if key.isStep {
 		return ""
 	}
@@ -338,9 +338,9 @@ func newest(v *fsm.View, key workKey) string {
 	return candidates[0].Path
 }
 
-// looked tells whether the first node has looked at the newest checkpoint again. With an empty ledger it tells whether that node's
+// hasCheckedResume tells whether the first node has looked at the newest checkpoint again. With an empty ledger it tells whether that node's
 // last scan is done: a cut-off node may have saved the job's first checkpoint before it self-fenced.
-func (g *gate) looked(key workKey, w *waiting, first uint32) bool {
+func (g *launchBarrier) hasCheckedResume(key workKey, w *waiting, first uint32) bool {
 	if w.newest == "" && !w.scans {
 		return true
 	}
@@ -351,8 +351,8 @@ func (g *gate) looked(key workKey, w *waiting, first uint32) bool {
 	return r != nil && (r.Path == w.newest || slices.Contains(r.Torn, w.newest))
 }
 
-// prepared returns what a node found out, nil if it is not prepared.
-func (g *gate) prepared(key workKey, w *waiting, node uint32) *apiv1.PreparedNode {
+// readinessOf returns what a node found out, nil if it is not prepared.
+func (g *launchBarrier) readinessOf(key workKey, w *waiting, node uint32) *apiv1.PreparedNode {
 	a := g.r.nodes.Reported(node, key.job, w.fence)
 	if a == nil {
 		return nil
@@ -383,11 +383,11 @@ func (g *gate) prepared(key workKey, w *waiting, node uint32) *apiv1.PreparedNod
 	return out
 }
 
-// start is the command that starts something on all its nodes.
-func (g *gate) start(key workKey, w *waiting, nodes []uint32) *logv1.Command {
+// startCommand is the command that starts something on all its nodes.
+func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *logv1.Command {
 	var prepared []*apiv1.PreparedNode
 	for _, n := range nodes {
-		p := g.prepared(key, w, n)
+		p := g.readinessOf(key, w, n)
 		if p == nil { // Only with Faults.StartUnprepared.
 			p = &apiv1.PreparedNode{Node: n}
 		}
@@ -405,15 +405,15 @@ func (g *gate) start(key workKey, w *waiting, nodes []uint32) *logv1.Command {
 	return &logv1.Command{Op: &logv1.Command_StartAttempt{StartAttempt: start}}
 }
 
-// giveUp is the command for something that did not get ready in time: other nodes take the place of the late ones, or it ends.
-func (g *gate) giveUp(v *fsm.View, key workKey, w *waiting, nodes []uint32, timeout time.Duration) *logv1.Command {
+// timeoutCommand is the command for something that did not get ready in time: other nodes take the place of the late ones, or it ends.
+func (g *launchBarrier) timeoutCommand(v *fsm.View, key workKey, w *waiting, nodes []uint32, timeout time.Duration) *logv1.Command {
 	var late []uint32
 	for i, n := range nodes {
-		if g.prepared(key, w, n) == nil || i == 0 && !g.looked(key, w, n) {
+		if g.readinessOf(key, w, n) == nil || i == 0 && !g.hasCheckedResume(key, w, n) {
 			late = append(late, n)
 		}
 	}
-	sentence := g.tardy(v, late, timeout)
+	sentence := g.describeLateNodes(v, late, timeout)
 	if key.isStep {
 		return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
 			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: sentence}}}
@@ -423,19 +423,19 @@ func (g *gate) giveUp(v *fsm.View, key workKey, w *waiting, nodes []uint32, time
 		return cmd
 	}
 	if len(blamed) == 0 {
-		return ending(key, w, sentence+": the agent is not responding", 0)
+		return failLaunchCommand(key, w, sentence+": the agent is not responding", 0)
 	}
-	return ending(key, w, sentence, blamed[0])
+	return failLaunchCommand(key, w, sentence, blamed[0])
 }
 
 // propose proposes side by side with others; when it did not succeed, it is tried again later. The caller holds mu.
-func (g *gate) propose(ctx context.Context, key workKey, w *waiting, cmd *logv1.Command) {
+func (g *launchBarrier) propose(ctx context.Context, key workKey, w *waiting, cmd *logv1.Command) {
 	w.busy = true
 	g.r.group.Go(func() error {
 		result, err := g.r.decide(ctx, cmd)
 		g.mu.Lock()
 		w.busy = false
-		w.tried(g.clock()) // After a success the next view no longer has it; until then it is not proposed again.
+		w.backOff(g.clock()) // After a success the next view no longer has it; until then it is not proposed again.
 		g.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:

@@ -89,7 +89,7 @@ type imageFetch struct {
 
 // followImageFetch restarts the prepare timeout while a node fetches an image, for which its agent has another time limit, and shows
 // the progress to the user. The caller holds mu.
-func (g *gate) followImageFetch(ctx context.Context, v *fsm.View, key workKey, w *waiting, at time.Time) {
+func (g *launchBarrier) followImageFetch(ctx context.Context, v *fsm.View, key workKey, w *waiting, at time.Time) {
 	step := containerStep(v, key)
 	if step == nil {
 		return
@@ -139,7 +139,7 @@ func containerStep(v *fsm.View, key workKey) *apiv1.Step {
 }
 
 // describeImageFetch says how far the first of the fetching nodes is; empty if none fetches.
-func (g *gate) describeImageFetch(v *fsm.View, step *apiv1.Step, fence *apiv1.Fence) string {
+func (g *launchBarrier) describeImageFetch(v *fsm.View, step *apiv1.Step, fence *apiv1.Fence) string {
 	message, fetching := "", 0
 	for _, node := range step.Unreported {
 		for _, actual := range g.r.nodes.Reported(node, step.JobId, fence).GetSteps() {

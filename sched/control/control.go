@@ -137,9 +137,9 @@ type leaderTerm struct {
 	ctx   context.Context
 	group *errgroup.Group
 
-	nodes   *liveness.Tracker
-	commits commits
-	history history
+	nodes         *liveness.Tracker
+	commits       commits
+	rollbackCheck rollbackCheck
 	// suspects tells the planner that the set of silent nodes changed; ready tells the barrier that nodes reported.
 	suspects, ready signal
 	// found tells watchNodes that probes or witnesses have reported.
@@ -173,7 +173,7 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 	}
 	r.nodes = liveness.New(r.began, c.cfg.Replica.View().StateTime())
 	r.commits.wake = newSignal()
-	r.history.confirmed, r.history.checking = make(chan struct{}), make(chan struct{}, 1)
+	r.rollbackCheck.confirmed, r.rollbackCheck.checking = make(chan struct{}), make(chan struct{}, 1)
 	c.mu.Lock()
 	c.term, c.status = r, apiv1.SchedulerStatus{Since: stamp(time.Now())}
 	c.mu.Unlock()
@@ -182,7 +182,7 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 		do   func(context.Context) error
 	}{
 		{"plan", r.planWhenConfirmed},
-		{"history", r.watchHistory},
+		{"history", r.watchRollbacks},
 		{"restore", r.followRestore},
 		{"barrier", r.barrier},
 		{"commit", r.commit},

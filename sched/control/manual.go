@@ -21,7 +21,7 @@ import (
 type Manual struct {
 	r     *leaderTerm
 	plans *planning
-	gate  *gate
+	gate  *launchBarrier
 	at    time.Time
 	waits map[sched.JobID]int // placements that were decided and whose outcome is not known: several for an array
 	// questions are those of Watch that AskWitnesses has yet to pass on.
@@ -41,7 +41,7 @@ func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
 		ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
 	}
 	m.plans = &planning{r: m.r, refused: map[sched.JobID]int{}, explained: began.Add(-explainEvery)}
-	m.gate = newGate(m.r, func() time.Time { return m.at })
+	m.gate = newLaunchBarrier(m.r, func() time.Time { return m.at })
 	return m
 }
 
@@ -160,7 +160,7 @@ func (m *Manual) Start(v *fsm.View, at time.Time) []*logv1.Command {
 		return nil
 	}
 	m.at = at
-	m.gate.follow(v)
+	m.gate.followState(v)
 	keys := make([]workKey, 0, len(m.gate.works))
 	for key := range m.gate.works {
 		keys = append(keys, key)
@@ -174,8 +174,8 @@ func (m *Manual) Start(v *fsm.View, at time.Time) []*logv1.Command {
 		if w.notUntil.After(at) {
 			continue
 		}
-		if cmd, _ := m.gate.due(v, key, w, at); cmd != nil {
-			w.tried(at)
+		if cmd, _ := m.gate.nextCommand(v, key, w, at); cmd != nil {
+			w.backOff(at)
 			commands = append(commands, m.decided(cmd))
 		}
 	}

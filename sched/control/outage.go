@@ -10,7 +10,7 @@ import (
 
 // followAgent keeps agentsAway equal to a node's record. The barrier looks at a gang whenever one of its nodes is prepared, and must
 // not read the records of all the others each time.
-func (g *gate) followAgent(v *fsm.View, number uint32) {
+func (g *launchBarrier) followAgent(v *fsm.View, number uint32) {
 	if outage.AgentAway(v.Node(number)) {
 		g.agentsAway[number] = true
 	} else {
@@ -31,7 +31,7 @@ func (w *waiting) waitsForAgent(agentsAway map[uint32]bool, at time.Time) bool {
 
 // blameworthy returns the late nodes that are charged a launch failure: not those whose agents are away or silent, which never tried.
 // In a mass outage the controllers may not have heard them.
-func (g *gate) blameworthy(v *fsm.View, late []uint32) []uint32 {
+func (g *launchBarrier) blameworthy(v *fsm.View, late []uint32) []uint32 {
 	if g.r.nodes.IsMassOutage() {
 		return nil
 	}

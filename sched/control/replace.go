@@ -22,26 +22,26 @@ const (
 )
 
 // unprepared are the nodes of an attempt that failed to prepare it, and those that are not ready yet.
-func (g *gate) unprepared(v *fsm.View, key workKey, w *waiting, nodes []uint32) (failed []*apiv1.UnpreparedNode, unready []uint32) {
+func (g *launchBarrier) unprepared(v *fsm.View, key workKey, w *waiting, nodes []uint32) (failed []*apiv1.UnpreparedNode, unready []uint32) {
 	marks := v.Attempt(key.job, key.attempt).GetUnprepared()
 	for _, n := range nodes {
 		if i := slices.IndexFunc(marks, func(u *apiv1.UnpreparedNode) bool { return u.Node == n }); i >= 0 {
 			failed = append(failed, marks[i])
-		} else if g.prepared(key, w, n) == nil {
+		} else if g.readinessOf(key, w, n) == nil {
 			unready = append(unready, n)
 		}
 	}
 	return failed, unready
 }
 
-// withoutFailed decides about an attempt of which some nodes could not prepare: others take their place, or it ends. nil and when to look
+// replaceFailedNodes decides about an attempt of which some nodes could not prepare: others take their place, or it ends. nil and when to look
 // again while others may fail still.
-func (g *gate) withoutFailed(v *fsm.View, key workKey, w *waiting, nodes []uint32, at time.Time, timeout time.Duration) (*logv1.Command, time.Duration) {
+func (g *launchBarrier) replaceFailedNodes(v *fsm.View, key workKey, w *waiting, nodes []uint32, at time.Time, timeout time.Duration) (*logv1.Command, time.Duration) {
 	failed, unready := g.unprepared(v, key, w, nodes)
 	if w.failedAt.IsZero() {
 		w.failedAt = at
 	}
-	late := at.Sub(w.begun()) >= timeout
+	late := at.Sub(w.timeoutStart()) >= timeout
 	if wait := w.failedAt.Add(replaceSettle).Sub(at); wait > 0 && len(unready) > 0 && !late {
 		return nil, wait
 	}
@@ -52,7 +52,7 @@ func (g *gate) withoutFailed(v *fsm.View, key workKey, w *waiting, nodes []uint3
 	place := &logv1.Place{}
 	if late && len(unready) > 0 {
 		leave = append(leave, unready...)
-		place.Unprepared, place.Sentence = g.blameworthy(v, unready), g.tardy(v, unready, timeout)
+		place.Unprepared, place.Sentence = g.blameworthy(v, unready), g.describeLateNodes(v, unready, timeout)
 	}
 	if cmd := g.replace(v, key, w, len(nodes), leave, place); cmd != nil {
 		return cmd, 0
@@ -61,12 +61,12 @@ func (g *gate) withoutFailed(v *fsm.View, key workKey, w *waiting, nodes []uint3
 	if more := len(failed) - 1; more > 0 {
 		sentence += fmt.Sprintf(" (and %d more nodes could not prepare)", more)
 	}
-	return ending(key, w, sentence, failed[0].Node), 0
+	return failLaunchCommand(key, w, sentence, failed[0].Node), 0
 }
 
-// without is a placement of an attempt without the nodes that fell silent or lost their agent while it prepares, nil if there are none, or no
+// replaceSilentNodes is a placement of an attempt without the nodes that fell silent or lost their agent while it prepares, nil if there are none, or no
 // others. Nothing is charged to them. No silent node is replaced while too many are silent.
-func (g *gate) without(v *fsm.View, key workKey, w *waiting, nodes []uint32) *logv1.Command {
+func (g *launchBarrier) replaceSilentNodes(v *fsm.View, key workKey, w *waiting, nodes []uint32) *logv1.Command {
 	var gone map[uint32]bool
 	if !g.r.nodes.IsMassOutage() {
 		gone = g.r.silentNodes()
@@ -87,7 +87,7 @@ func (g *gate) without(v *fsm.View, key workKey, w *waiting, nodes []uint32) *lo
 }
 
 // replace fills in a placement of the same attempt without the nodes that leave, nil if there is none or there were too many.
-func (g *gate) replace(v *fsm.View, key workKey, w *waiting, nodes int, leave []uint32, place *logv1.Place) *logv1.Command {
+func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int, leave []uint32, place *logv1.Place) *logv1.Command {
 	j, a := v.Job(key.job), v.Attempt(key.job, key.attempt)
 	if j == nil || a == nil || len(leave) >= nodes || w.fence.Placement >= placementsMost || w.replacing >= replaceTries {
 		return nil
@@ -137,8 +137,8 @@ func (g *gate) replace(v *fsm.View, key workKey, w *waiting, nodes int, leave []
 	return &logv1.Command{Op: &logv1.Command_Place{Place: place}}
 }
 
-// tardy says which nodes did not get ready in time.
-func (g *gate) tardy(v *fsm.View, late []uint32, timeout time.Duration) string {
+// describeLateNodes says which nodes did not get ready in time.
+func (g *launchBarrier) describeLateNodes(v *fsm.View, late []uint32, timeout time.Duration) string {
 	var names []string
 	for _, n := range late[:min(namedNodes, len(late))] {
 		names = append(names, v.Node(n).GetSpec().GetName())
@@ -153,8 +153,8 @@ func (g *gate) tardy(v *fsm.View, late []uint32, timeout time.Duration) string {
 	return fmt.Sprintf("%s did not become ready within %v", who, timeout)
 }
 
-// ending is the command that ends an attempt which could not be launched.
-func ending(key workKey, w *waiting, sentence string, fault uint32) *logv1.Command {
+// failLaunchCommand is the command that ends an attempt which could not be launched.
+func failLaunchCommand(key workKey, w *waiting, sentence string, fault uint32) *logv1.Command {
 	return &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
 		JobId: key.job, Fence: w.fence, Failure: apiv1.FailureClass_FAILURE_CLASS_LAUNCH, Sentence: sentence, FaultNode: fault}}}
 }

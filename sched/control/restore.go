@@ -83,7 +83,7 @@ func (c *Control) ReportInventory(_ context.Context, request *peerv1.ReportInven
 	if restore.SettleTime != nil {
 		inventory = &logv1.Inventory{Incarnation: inventory.Incarnation, Live: inventory.Live}
 	}
-	r.history.inventories.put(request.Node, inventory)
+	r.rollbackCheck.inventories.put(request.Node, inventory)
 	return nil
 }
 
@@ -123,7 +123,7 @@ func (r *leaderTerm) followRestore(ctx context.Context) error {
 // reported or is fenced, it holds the jobs that may have run and lets placement resume.
 func (r *leaderTerm) settleRestore(ctx context.Context) {
 	s := &settlement{leaderTerm: r, refused: map[uint32]refusedAdoption{}}
-	defer r.history.inventories.clear()
+	defer r.rollbackCheck.inventories.clear()
 	defer r.alarm("restore", "")
 	for {
 		v := r.cfg.Replica.View()
@@ -131,7 +131,7 @@ func (r *leaderTerm) settleRestore(ctx context.Context) {
 		if restore == nil {
 			return
 		}
-		s.advance(ctx, &findings{view: v, restore: restore, reports: r.history.inventories.all()})
+		s.advance(ctx, &findings{view: v, restore: restore, reports: r.rollbackCheck.inventories.all()})
 		if fsm.OpenRestore(r.cfg.Replica.View()) != nil && !pause(ctx, settlePoll) {
 			return
 		}

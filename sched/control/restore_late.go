@@ -59,7 +59,7 @@ func (r *leaderTerm) followLateNodes(ctx context.Context) {
 // adoptLateWork adopts the attempts of which all nodes have reported, and holds the waiting jobs of the others.
 func (s *settlement) adoptLateWork(ctx context.Context, v *fsm.View) {
 	nodes := fsm.NodesAwaitingAdoption(v)
-	f := &findings{view: v, restore: fsm.LastRestore(v), reports: s.history.inventories.ofNodes(nodes)}
+	f := &findings{view: v, restore: fsm.LastRestore(v), reports: s.rollbackCheck.inventories.ofNodes(nodes)}
 	holds := slices.DeleteFunc(f.startsToHold(), func(start *logv1.PastAttempt) bool {
 		isHeld := fsm.JobToHold(v, start).Status.RestoreHold == apiv1.RestoreHold_RESTORE_HOLD_STARTED
 		return isHeld || fsm.LateAdoptionObstacle(v, start) != ""

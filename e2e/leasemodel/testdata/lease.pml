@@ -471,7 +471,7 @@ active proctype Node() {
 #ifdef FLAW_OLD_AGENT_ALWAYS_GETS_THRESHOLD
 		savedThreshold = true;
 #else
-		savedThreshold = POLLS(seen); /* mayHavePeerBook */
+		savedThreshold = POLLS(seen); /* peerBookFor */
 #endif
 		printf("the old agent stores a book; with a threshold: %d\n", savedThreshold)
 	}

@@ -13,6 +13,13 @@
 // chooses commands and questions; PlanWitnesses keeps the witness sets complete. The package has no clock, goroutine or I/O, so the
 // leader's loop and the tests in virtual time run the same code.
 //
+// A node failure passes between this package and fsm in this order:
+//  1. Survey proposes that the node is suspect, and Apply stops placing work on it.
+//  2. Survey proposes that the node is lost, and Apply ends the attempts there that self-fence.
+//  3. The other nodes of those attempts confirm their cleanup, and the planner places the next attempts.
+//  4. Survey proposes FenceNode once the node is SelfFenced, and Apply confirms its cleanup.
+//  5. The launch barrier starts the next attempts.
+//
 // Invariants:
 //   - A new leader assumes that every lease was granted when its term began.
 //   - Only in SelfFenced does the passing of time confirm the cleanup of tasks that have started.

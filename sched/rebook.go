@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// restorer begins a pass: it puts the backfill reservations of earlier passes back on the timeline, as far as they
+// rebooker begins a pass: it puts the backfill reservations of earlier passes back on the timeline, as far as they
 // are still valid. A job whose reservation is dropped gets a new one in its turn.
-type restorer struct {
+type rebooker struct {
 	now       Time
 	inventory *inventory
 	jobs      map[JobID]*job
@@ -23,8 +23,8 @@ type restorer struct {
 	checksAll bool
 }
 
-// restore books the valid reservations. Only the policy Promises keeps reservations between passes.
-func (rs *restorer) restore(policy Policy) {
+// rebook books the valid reservations. Only the policy Promises keeps reservations between passes.
+func (rs *rebooker) rebook(policy Policy) {
 	state := rs.state
 	old := state.reservations
 	state.reservations = nil
@@ -51,7 +51,7 @@ func (rs *restorer) restore(policy Policy) {
 
 // sortPending returns, in the present queue order, the reservations whose jobs are still pending with the same
 // request. It reuses the memory of old.
-func (rs *restorer) sortPending(old []*backfillReservation) []*backfillReservation {
+func (rs *rebooker) sortPending(old []*backfillReservation) []*backfillReservation {
 	pending := old[:0]
 	for i, r := range old {
 		j := rs.jobs[r.job]
@@ -88,7 +88,7 @@ func dropOvertakers(ordered []*backfillReservation) []*backfillReservation {
 }
 
 // revalidate reports whether a reservation can be kept. One that is due moves with the clock until its nodes are free.
-func (rs *restorer) revalidate(r *backfillReservation) bool {
+func (rs *rebooker) revalidate(r *backfillReservation) bool {
 	x := rs.inventory.idx
 	q := queryFor(rs.jobs[r.job])
 	q.place, q.firm, q.victims = r.place, r.firm, r.victims
@@ -122,7 +122,7 @@ func (rs *restorer) revalidate(r *backfillReservation) bool {
 
 // stillFits reports whether the job fits on the reserved nodes at the reserved time. Without checkAll it checks only
 // the nodes that changed since the last pass.
-func (rs *restorer) stillFits(q *query, r *backfillReservation, checkAll bool) bool {
+func (rs *rebooker) stillFits(q *query, r *backfillReservation, checkAll bool) bool {
 	shapes := rs.inventory.shapesOf(q.class, q.job)
 	i := slices.IndexFunc(shapes, func(s classShape) bool {
 		return s.never.Code == None && (len(r.nodes) == 0 || s.part.Name == r.partition)
@@ -157,7 +157,7 @@ func (rs *restorer) stillFits(q *query, r *backfillReservation, checkAll bool) b
 
 // preemptingJobs returns the eligible jobs whose victims have been notified, in queue order. Restarting jobs with
 // such victims are marked instead: restarter reserves for them.
-func (rs *restorer) preemptingJobs() (jobs []*job) {
+func (rs *rebooker) preemptingJobs() (jobs []*job) {
 	for _, notice := range rs.notices {
 		j := rs.jobs[notice.forJob]
 		switch {
@@ -174,7 +174,7 @@ func (rs *restorer) preemptingJobs() (jobs []*job) {
 
 // reserveFreedNodes makes sure that a job whose victims have been notified has a firm reservation. It has none if an
 // earlier leader decided the preemption.
-func (rs *restorer) reserveFreedNodes(j *job) {
+func (rs *rebooker) reserveFreedNodes(j *job) {
 	q := queryFor(j)
 	q.firm = true
 	old := rs.timeline.reservationAt(q.place)

@@ -33,16 +33,16 @@ const (
 	lostWorkWait = 2 * time.Minute
 	// conditionDelay is the time for a node's conditions to reach the state after its Sync.
 	conditionDelay = 500 * time.Millisecond
-	// historyPoll is how often a cold leader looks at what it waits for; alarmPoll how often alarms are brought up to date.
-	historyPoll = 20 * time.Millisecond
-	alarmPoll   = time.Second
+	// coldStartPoll is how often a cold leader looks at what it waits for; alarmPoll how often alarms are brought up to date.
+	coldStartPoll = 20 * time.Millisecond
+	alarmPoll     = time.Second
 )
 
 // codeUnknownWork is the condition of a node that is ending work which the state does not know.
 const codeUnknownWork = "UNKNOWN_WORK"
 
-// history is what a leader knows about its state being the newest one.
-type history struct {
+// rollbackCheck is what a leader knows about its state being the newest one.
+type rollbackCheck struct {
 	// confirmed is closed when job ids may be given out.
 	confirmed chan struct{}
 	// checking has room for one CheckHistory at a time: the second must see the incarnation that the first began.
@@ -63,7 +63,7 @@ func (c *Control) AwaitHistory(ctx context.Context) error {
 		return err
 	}
 	select {
-	case <-r.history.confirmed:
+	case <-r.rollbackCheck.confirmed:
 		return nil
 	case <-r.ctx.Done():
 		return ErrNotLeading
@@ -84,8 +84,8 @@ func (c *Control) CheckHistory(ctx context.Context, request *peerv1.CheckHistory
 		return nil
 	}
 	select {
-	case r.history.checking <- struct{}{}:
-		defer func() { <-r.history.checking }()
+	case r.rollbackCheck.checking <- struct{}{}:
+		defer func() { <-r.rollbackCheck.checking }()
 	case <-ctx.Done():
 		return fmt.Errorf("wait for the check of another node's position: %w", ctx.Err())
 	}
@@ -116,7 +116,7 @@ func (r *leaderTerm) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequ
 		return refuse("node %s has seen incarnation %d and the cluster is in %d; its records are wrong: stop its agent and run `muster-agent leave`",
 			name, seen.GetRevision().GetIncarnation(), v.Incarnation())
 	}
-	if last := r.history.rollback.Load(); last != nil && time.Since(last.Time.AsTime()) < rollbackSpacing {
+	if last := r.rollbackCheck.rollback.Load(); last != nil && time.Since(last.Time.AsTime()) < rollbackSpacing {
 		return refuse("node %s reports another lost state within %v of the last rollback; it retries automatically", name, rollbackSpacing)
 	}
 	return nil
@@ -143,7 +143,7 @@ func (r *leaderTerm) beginIncarnation(ctx context.Context, v *fsm.View, request 
 	if result.GetRefusal() != nil {
 		return &RefusedError{result.Refusal}
 	}
-	r.history.rollback.Store(rollback)
+	r.rollbackCheck.rollback.Store(rollback)
 	r.updateRollbackAlarm()
 	_, err = r.cfg.Replica.WaitIndex(ctx, result.GetRevision().GetIndex())
 	return err
@@ -151,15 +151,15 @@ func (r *leaderTerm) beginIncarnation(ctx context.Context, v *fsm.View, request 
 
 // lastRollback returns the newest rollback that the state or this term knows; nil if there is none.
 func (r *leaderTerm) lastRollback() *logv1.Rollback {
-	if rollback := r.history.rollback.Load(); rollback != nil {
+	if rollback := r.rollbackCheck.rollback.Load(); rollback != nil {
 		return rollback
 	}
 	return r.cfg.Replica.View().Rollback()
 }
 
 func (r *leaderTerm) updateRollbackAlarm() {
-	r.history.alarmMu.Lock()
-	defer r.history.alarmMu.Unlock()
+	r.rollbackCheck.alarmMu.Lock()
+	defer r.rollbackCheck.alarmMu.Unlock()
 	rollback := r.lastRollback()
 	if rollback.GetNode() == "" || time.Since(rollback.Time.AsTime()) > rollbackAlarmFor {
 		r.alarm("rollback", "")
@@ -172,8 +172,8 @@ func (r *leaderTerm) updateRollbackAlarm() {
 		rollback.Found.GetRevision().GetIndex(), rollback.Found.GetLastJobId(), rollback.NextJobId))
 }
 
-// watchHistory keeps the alarms about rollbacks and about followers that do not catch up.
-func (r *leaderTerm) watchHistory(ctx context.Context) error {
+// watchRollbacks keeps the alarms about rollbacks and about followers that do not catch up.
+func (r *leaderTerm) watchRollbacks(ctx context.Context) error {
 	for {
 		r.updateRollbackAlarm()
 		r.alarm("snapshots", r.snapshotLoopMessage())
@@ -192,7 +192,7 @@ func (r *leaderTerm) planWhenConfirmed(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	close(r.history.confirmed)
+	close(r.rollbackCheck.confirmed)
 	if !r.awaitSettled(ctx) {
 		return nil
 	}
@@ -212,13 +212,13 @@ func (r *leaderTerm) awaitLostWork(ctx context.Context, found time.Time) {
 	b := liveness.TimingOf(r.cfg.Replica.View())
 	r.awaitNodes(ctx, found.Add(b.Deadline()), func(up, _, echoed int) bool { return echoed == up })
 	pause(ctx, conditionDelay)
-	for hasUnknownWork(r.cfg.Replica.View()) && time.Now().Before(deadline) && pause(ctx, historyPoll) {
+	for hasUnknownWork(r.cfg.Replica.View()) && time.Now().Before(deadline) && pause(ctx, coldStartPoll) {
 	}
 }
 
 // awaitNodes waits until the counts of nodes that are up, that have synced in this term, and that have echoed a grant are enough.
 func (r *leaderTerm) awaitNodes(ctx context.Context, deadline time.Time, enough func(up, heard, echoed int) bool) {
-	for !enough(r.nodes.CountSynced(r.cfg.Replica.View())) && time.Now().Before(deadline) && pause(ctx, historyPoll) {
+	for !enough(r.nodes.CountSynced(r.cfg.Replica.View())) && time.Now().Before(deadline) && pause(ctx, coldStartPoll) {
 	}
 }
 
