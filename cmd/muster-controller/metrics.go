@@ -19,6 +19,8 @@ type observer interface {
 	rpc.CallObserver
 }
 
+var _ control.LeaseObserver = (*controllermetrics.Metrics)(nil)
+
 // monitoring is the controller's metrics. With OTEL_SDK_DISABLED, recorder and observer are nil.
 type monitoring struct {
 	*metrics.Daemon

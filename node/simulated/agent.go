@@ -53,6 +53,8 @@ type Status struct {
 	LeastDeadline time.Duration
 	// HasWitnesses is set while the node has witnesses.
 	HasWitnesses bool
+	// ReachedWitnesses is set once each of them has answered.
+	ReachedWitnesses bool
 	// RenewedAt is when the Sync was sent that last extended the lease.
 	RenewedAt time.Time
 	// HasStandby is set once a second controller has answered.
@@ -166,14 +168,15 @@ func (a *Agent) Status() Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return Status{
-		Counters:        a.counters,
-		LeastLease:      min(a.leastLease, a.leaseEnd-a.uptime()),
-		LeastDeadline:   a.leastDeadline,
-		HasWitnesses:    a.extender.HasWitnesses(),
-		RenewedAt:       a.booted.Add(a.lease.RenewedAt()),
-		HasStandby:      len(a.answered) > 1,
-		RunningAttempts: a.work.countRunning(),
-		Newest:          a.work.newestRunning(),
+		Counters:         a.counters,
+		LeastLease:       min(a.leastLease, a.leaseEnd-a.uptime()),
+		LeastDeadline:    a.leastDeadline,
+		HasWitnesses:     a.extender.HasWitnesses(),
+		ReachedWitnesses: a.extender.IsConnected(),
+		RenewedAt:        a.booted.Add(a.lease.RenewedAt()),
+		HasStandby:       len(a.answered) > 1,
+		RunningAttempts:  a.work.countRunning(),
+		Newest:           a.work.newestRunning(),
 	}
 }
 

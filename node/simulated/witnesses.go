@@ -1,6 +1,8 @@
 package simulated
 
 import (
+	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -15,9 +17,32 @@ import (
 func (a *Agent) openWitnesses(caller extension.Caller, log *slog.Logger) {
 	a.register = witness.NewRegister(a.uptime, oneProcess{})
 	a.extender = extension.New(extension.Config{
-		Node: a.spec.GetName(), Caller: caller, Now: a.uptime, Register: a.register, Log: log,
+		Node: a.spec.GetName(), Caller: takingTurns{caller}, Now: a.uptime, Register: a.register, Log: log,
 		Save: func(*nodev1.WitnessList) error { return nil }, Lease: a.leaseForWitnesses, Extend: a.applyExtension,
 	})
+}
+
+// greetings bounds the calls of a process that only open a connection or keep it open. Real nodes have a CPU each; here thousands of
+// handshakes at once would hold up every agent's Syncs.
+var greetings = make(chan struct{}, 2)
+
+// takingTurns is a Caller that makes those calls in turn. Their timeout counts from the turn.
+type takingTurns struct{ extension.Caller }
+
+func (c takingTurns) Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error) {
+	deadline, hasDeadline := ctx.Deadline()
+	if request.GetDurationMs() > 0 || !hasDeadline {
+		return c.Caller.Extend(ctx, address, request)
+	}
+	timeout := time.Until(deadline)
+	greetings <- struct{}{}
+	defer func() { <-greetings }()
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil, ctx.Err()
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	return c.Caller.Extend(ctx, address, request)
 }
 
 func (a *Agent) leaseForWitnesses() (witness.Lease, bool) {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"sync"
 	"time"
@@ -19,6 +20,9 @@ import (
 // streamAgain is for how long Syncs are calls after a controller had no stream for them; see docs/dev/constants.md.
 const streamAgain = 10 * time.Minute
 
+// breakSpreadPerNode lets the agents whose streams broke come back at 500 a second or less.
+const breakSpreadPerNode = 2 * time.Millisecond
+
 // syncLine is the stream on which an agent's Syncs follow one another. It carries one at a time, whose sender holds mu.
 type syncLine struct {
 	mu      sync.Mutex
@@ -30,6 +34,8 @@ type syncLine struct {
 	answers   chan *nodev1.SyncResponse
 	failure   error
 	notBefore time.Time
+	// clusterNodes is from the last peer book, and belongs to the reader.
+	clusterNodes uint32
 	// wakeups has room for one signal, and never changes.
 	wakeups chan struct{}
 }
@@ -101,18 +107,21 @@ func (l *syncLine) read(life context.Context) {
 	isResting := false
 	for {
 		message, err := l.stream.Receive()
-		if isResting && life.Err() == nil && (err != nil || message.GetWake()) {
-			select {
-			case l.wakeups <- struct{}{}:
-			default:
-			}
-		}
 		if err != nil {
+			if isResting {
+				l.wakeAfterBreak(life)
+			}
 			l.failure = err
 			return
 		}
 		if message.GetWake() {
+			if isResting {
+				l.wake(life)
+			}
 			continue
+		}
+		if book := message.GetSync().GetPeerBook(); book != nil {
+			l.clusterNodes = book.GetNodes()
 		}
 		isResting = message.GetSync().GetRestMs() > 0
 		select {
@@ -120,6 +129,21 @@ func (l *syncLine) read(life context.Context) {
 		case <-life.Done():
 		}
 	}
+}
+
+func (l *syncLine) wake(life context.Context) {
+	if life.Err() != nil {
+		return
+	}
+	select {
+	case l.wakeups <- struct{}{}:
+	default:
+	}
+}
+
+// wakeAfterBreak spreads the agents of a controller that has stopped. If all came at once, they would delay the election.
+func (l *syncLine) wakeAfterBreak(life context.Context) {
+	time.AfterFunc(rand.N(time.Duration(l.clusterNodes)*breakSpreadPerNode+1), func() { l.wake(life) })
 }
 
 func (l *syncLine) close() {

@@ -28,6 +28,8 @@ type Witnesses struct{ transport *http.Transport }
 func OpenWitnesses(config *tls.Config) *Witnesses {
 	dialer := newSecureDialer((&net.Dialer{Timeout: dialTimeout, KeepAlive: -1}).DialContext, config, mostHandshakes)
 	dialer.config.NextProtos = []string{"http/1.1"}
+	// The messages hold no secret, so the key exchange need not be the post-quantum one, which doubles the cost of a handshake.
+	dialer.config.CurvePreferences = []tls.CurveID{tls.CurveP256}
 	return &Witnesses{&http.Transport{
 		DialTLSContext: dialer.dial, IdleConnTimeout: witnessIdleTimeout, MaxIdleConns: maxIdleWitnesses, DisableCompression: true,
 	}}

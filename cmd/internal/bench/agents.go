@@ -94,7 +94,7 @@ func (r *run) fillNodes(ctx context.Context, f *fleet, api *client.Client) error
 		if refusal := answer.Results[0].Refusal; refusal != nil {
 			return fmt.Errorf("submit: %s", refusal.Sentence)
 		}
-		if err := f.awaitAll(ctx, censusRequest{}, "run a job or have none yet", func(c census) int { return c.Running + free }); err != nil {
+		if err := f.awaitAll(ctx, censusRequest{}, "run a job and reach their witnesses, or have no job yet", func(c census) int { return c.Connected + free }); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/dev"
@@ -17,11 +18,13 @@ const (
 	agentsPerProcess = 500
 	// lightAgentsPerProcess keeps garbage collections short, which hold up all agents of a process.
 	lightAgentsPerProcess = 1000
+	// hostNiceness gives a session a third of the usual weight.
+	hostNiceness = "5"
 	// joinsAtOnce bounds the agents that have begun to join and have no lease yet.
 	joinsAtOnce = 128
 	// censusInterval is the pause between two looks at the agents, and agentsPatience how long the last agent is waited for.
-	censusInterval   = 200 * time.Millisecond
-	agentsPatience   = 5 * time.Minute
+	censusInterval   = 500 * time.Millisecond
+	agentsPatience   = 10 * time.Minute
 	progressInterval = 10 * time.Second
 )
 
@@ -82,9 +85,11 @@ func (f *fleet) startHost(config hostConfig) error {
 	if err != nil {
 		return err
 	}
-	// Real agents have CPUs of their own. These yield to the controllers, have no idle threads that look for work, and collect garbage seldom.
-	cmd := exec.Command("nice", "-n", "5", self, "bench", HostAgentsCommand)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400")
+	// Real agents have CPUs of their own, so busy controllers must not starve these. Linux shares the CPUs among sessions
+	// first, and each controller has its own. One thread spares the idle ones' search for work.
+	cmd := exec.Command(self, "bench", HostAgentsCommand)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=200")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -97,6 +102,8 @@ func (f *fleet) startHost(config hostConfig) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+	// Together they get about as much CPU as the controllers. A kernel without this file shares the CPUs among threads instead.
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", cmd.Process.Pid), []byte(hostNiceness), 0)
 	host := hostProcess{cmd: cmd, requests: json.NewEncoder(in), answers: json.NewDecoder(out)}
 	f.hosts = append(f.hosts, host)
 	return host.requests.Encode(config)

@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/renewal"
 	"github.com/muster-hpc/muster/node/simulated"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/sysmon"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -65,7 +66,9 @@ type censusRequest struct {
 type census struct {
 	simulated.Counters
 	Leased, WithStandby, WithWitnesses, Running, Renewed int
-	LeastLease, LeastDeadline                            time.Duration
+	// Connected counts the agents that run a job and have reached all their witnesses.
+	Connected                 int
+	LeastLease, LeastDeadline time.Duration
 	// InAttempt counts the agents that run the attempt, and WithTasks those that run a step of srun in it.
 	InAttempt, WithTasks int
 	LastStart            time.Time
@@ -87,6 +90,7 @@ func (c *census) add(other census) {
 	c.LeastLease = min(c.LeastLease, other.LeastLease)
 	c.LeastDeadline = min(c.LeastDeadline, other.LeastDeadline)
 	c.WithWitnesses += other.WithWitnesses
+	c.Connected += other.Connected
 	c.InAttempt += other.InAttempt
 	c.WithTasks += other.WithTasks
 	if other.LastStart.After(c.LastStart) {
@@ -108,6 +112,7 @@ type agentHost struct {
 
 // HostAgents runs a share of the simulated agents of the benchmark "agents", and answers requests for a census until in ends.
 func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
+	sysmon.Relax()
 	requests := json.NewDecoder(in)
 	h := &agentHost{}
 	err := requests.Decode(&h.hostConfig)
@@ -273,6 +278,9 @@ func (h *agentHost) takeCensus(request censusRequest) census {
 		one := census{Counters: status.Counters, Leased: 1, Running: status.RunningAttempts, LeastLease: status.LeastLease, LeastDeadline: status.LeastDeadline}
 		if status.HasWitnesses {
 			one.WithWitnesses = 1
+		}
+		if status.ReachedWitnesses && status.RunningAttempts > 0 {
+			one.Connected = 1
 		}
 		if status.HasStandby {
 			one.WithStandby = 1

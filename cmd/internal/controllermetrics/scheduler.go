@@ -9,7 +9,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
-	"github.com/muster-hpc/muster/sched/control"
 )
 
 var (
@@ -75,8 +74,6 @@ func (m *Metrics) LeasesSurveyed(overdue, expired int) {
 		term.expired.Store(int64(expired))
 	}
 }
-
-var _ control.LeaseObserver = (*Metrics)(nil)
 
 // LeastLeaseLeft is control.LeaseObserver.
 func (m *Metrics) LeastLeaseLeft(left, length time.Duration) {

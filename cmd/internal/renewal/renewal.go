@@ -25,7 +25,7 @@ const (
 	answerTimeout = 30 * time.Second
 	// firstRetry is the pause after a failure. It doubles up to maxRetry.
 	firstRetry = 100 * time.Millisecond
-	maxRetry   = 5 * time.Second
+	maxRetry   = 30 * time.Second
 	// brokenPollSpread bounds the random pause after a poll that was held for longer than heldAfter and then failed. Its controller
 	// has probably stopped, so thousands of daemons are in the same position, and their Syncs must get through first.
 	brokenPollSpread = 10 * time.Second
@@ -115,7 +115,7 @@ func pauseAfter(err error, took, retry time.Duration) time.Duration {
 	case isLasting(err):
 		return refusedRetry/2 + rand.N(refusedRetry/2)
 	case took > heldAfter:
-		return rand.N(brokenPollSpread)
+		return rand.N(max(brokenPollSpread, 2*retry))
 	}
 	return retry/2 + rand.N(retry/2)
 }

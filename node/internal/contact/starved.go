@@ -31,7 +31,7 @@ func (l *syncLoop) seekGrantIfStarved(ctx context.Context, answered *call) {
 	isStarved := now-l.lastGrant >= answered.hold && answered.leaseEnd-now < answered.hold+failoverReserve
 	isSeeking := slices.ContainsFunc(l.inFlight, func(c *call) bool { return c.seeksGrant })
 	hasStandby := l.cfg.Members.Standby() != answered.address
-	isBackingOff := l.pace.isSet() && now >= answered.leaseEnd && now-l.lastSeek < l.pace.lease
+	isBackingOff := l.pace.isSet() && now >= answered.leaseEnd && now-l.lastSeek < l.pace.lease+2*l.pace.retry
 	if isStarved && hasStandby && !isSeeking && !isBackingOff && !answered.probe && !answered.relayed {
 		l.lastSeek = now
 		l.send(ctx, &call{probe: true, seeksGrant: true})

@@ -281,6 +281,8 @@ func (l *syncLoop) continueAfter(ctx context.Context, c *call, idle bool) {
 	switch {
 	case l.isIdle && c.rests():
 		l.want(c.sentAt + c.rest - l.cfg.Now())
+	case l.isIdle && l.isWaitingInCrowd(c):
+		l.want(wake.Jitter(l.pace.retry))
 	case l.isIdle && wasNotHeld:
 		l.want(idleDelay)
 	default:
@@ -316,9 +318,8 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 	if l.failures%controllers == 0 {
 		l.slack = min(2*l.slack, maxSlack)
 	}
-	if rounds := l.failures / controllers; rounds > 0 && l.hurriedTries == 0 {
-		doublings := min(rounds-1, 10) // more could overflow
-		backOff := time.NewTimer(wake.Jitter(min(syncRetryMin<<doublings, l.maxRetry(r.call))))
+	if rounds := l.failures / controllers; (rounds > 0 || l.isWaitingInCrowd(r.call)) && l.hurriedTries == 0 {
+		backOff := time.NewTimer(l.backOff(r.call, rounds))
 		defer backOff.Stop()
 		select {
 		case <-ctx.Done():

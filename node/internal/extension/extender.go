@@ -22,6 +22,9 @@ const FeatureLevel = 9
 // keepOpenInterval is the longest pause between calls to a witness. Agents close a connection that is idle for two minutes.
 const keepOpenInterval = 100 * time.Second
 
+// keepOpenTries is how often a witness is called in one such interval while it does not answer.
+const keepOpenTries = 3
+
 // Caller calls witnesses, on connections that it keeps open.
 type Caller interface {
 	Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error)
@@ -89,6 +92,13 @@ func (e *Extender) currentList() *nodev1.WitnessList {
 
 // HasWitnesses reports whether the node asks witnesses instead of polling its peers.
 func (e *Extender) HasWitnesses() bool { return len(e.currentList().GetWitnesses()) > 0 }
+
+// IsConnected reports whether the node has witnesses, and each has answered.
+func (e *Extender) IsConnected() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.answeredAt) > 0 && len(e.answeredAt) >= len(e.list.GetWitnesses())
+}
 
 // Report is for a Sync.
 func (e *Extender) Report() *nodev1.WitnessReport {

@@ -2,6 +2,7 @@ package extension
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -83,22 +84,32 @@ func (e *Extender) awaitQuorum(ctx context.Context, round *witness.Round, respon
 	}
 }
 
-// keepOpen calls each witness once, at the first of its addresses that answers.
+// keepOpen calls each witness, and tries again for a while if it does not answer. The calls are spread out, because all nodes of a job
+// make them when it starts.
 func (e *Extender) keepOpen(ctx context.Context, list *nodev1.WitnessList, lease witness.Lease) {
-	round := witness.NewRound(list, lease, e.cfg.Now())
-	round.Request.DurationMs = 0
-	for _, w := range list.GetWitnesses() {
+	for i, w := range list.GetWitnesses() {
 		e.calls.Go(func() {
-			for _, address := range e.addressesOf(w) {
-				if _, ok := e.call(ctx, min(round.Timeout, keepOpenInterval), w, address, round.Request); ok {
+			pause := time.Duration(i) * lease.Length / hedgeShare
+			for range keepOpenTries {
+				if !wake.Sleep(ctx, wake.Jitter(pause)) || e.currentList() != list || e.greet(ctx, list, w) {
 					return
 				}
+				pause = lease.Length
 			}
-			if ctx.Err() == nil {
-				e.cfg.Log.Info("a witness does not answer", "witness", w.GetName(), "addresses", w.GetAddresses())
-			}
+			e.cfg.Log.Info("a witness does not answer", "witness", w.GetName(), "addresses", w.GetAddresses())
 		})
 	}
+}
+
+// greet asks a witness for an extension of no length, at the first of its addresses that answers.
+func (e *Extender) greet(ctx context.Context, list *nodev1.WitnessList, w *nodev1.WitnessAddress) (answered bool) {
+	lease, _ := e.cfg.Lease()
+	round := witness.NewRound(list, lease, e.cfg.Now())
+	round.Request.DurationMs = 0
+	return slices.ContainsFunc(e.addressesOf(w), func(address string) bool {
+		_, ok := e.call(ctx, min(round.Timeout, keepOpenInterval), w, address, round.Request)
+		return ok
+	})
 }
 
 // call returns false unless the witness itself answered.

@@ -16,8 +16,10 @@ const (
 	sampleEvery = 100 * time.Millisecond
 	// maxDelay is the longest wait for a CPU that is no overload. A renewal waits about twenty times on its way, and has seconds to spare.
 	maxDelay = 50 * time.Millisecond
-	// floor is the least rate of a class per second.
-	floor = 20
+	// maxJoinDelay is the same for joins. Each adds load for good, and a growing heap needs spare CPU for its next collection.
+	maxJoinDelay = 10 * time.Millisecond
+	// floor is the least rate of a class per second. A join costs as much as twenty renewals, so joins have a lower one.
+	floor, joinFloor = 20, 3
 	// A sample with overload multiplies the rates by decrease, and any other by increase: they double in under a second.
 	decrease, increase = 0.7, 1.1
 	// unusedFactor ends the limit of a class that uses less than that part of it.
@@ -37,6 +39,14 @@ const (
 	Submissions
 	classes
 )
+
+// limits returns the delay above which the class is slowed down, and its least rate.
+func (c Class) limits() (delay time.Duration, least float64) {
+	if c == Joins {
+		return maxJoinDelay, joinFloor
+	}
+	return maxDelay, floor
+}
 
 // Control admits work. It is safe for concurrent use.
 type Control struct {
@@ -94,18 +104,23 @@ func (c *Control) Run(ctx context.Context, hasManyAgents func() bool) {
 		}
 		runtime.Gosched() // A timer's goroutine runs next; this one is to wait like any other.
 		took := time.Since(began)
-		c.adjust(took, took-sampleEvery > maxDelay && hasManyAgents())
+		delay := took - sampleEvery
+		if !hasManyAgents() {
+			delay = 0
+		}
+		c.adjust(took, delay)
 	}
 }
 
-// adjust follows a sample that took some time.
-func (c *Control) adjust(took time.Duration, isOverloaded bool) {
+// adjust follows a sample that took some time, of which delay was a wait for a CPU.
+func (c *Control) adjust(took, delay time.Duration) {
 	for class := range classes {
 		g := &c.gates[class]
 		g.recent = (g.recent + float64(g.admitted.Swap(0))/took.Seconds()) / 2
+		bearable, least := class.limits()
 		switch limit := float64(g.limiter.Limit()); {
-		case isOverloaded:
-			g.limiter.SetLimit(rate.Limit(max(floor, min(limit, g.recent)*decrease)))
+		case delay > bearable:
+			g.limiter.SetLimit(rate.Limit(max(least, min(limit, g.recent)*decrease)))
 		case g.limiter.Limit() == rate.Inf:
 		case limit > unusedFactor*max(floor, g.recent):
 			g.limiter.SetLimit(rate.Inf)

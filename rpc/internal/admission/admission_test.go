@@ -31,7 +31,11 @@ func offer(c *Control, class Class, capacity float64, seconds int) float64 {
 	for range seconds * int(time.Second/sampleEvery) {
 		before := admitted.Load()
 		time.Sleep(sampleEvery)
-		c.adjust(sampleEvery, float64(admitted.Load()-before)/sampleEvery.Seconds() > capacity)
+		var delay time.Duration
+		if float64(admitted.Load()-before)/sampleEvery.Seconds() > capacity {
+			delay = 2 * maxDelay
+		}
+		c.adjust(sampleEvery, delay)
 	}
 	return float64(admitted.Load()) / float64(seconds)
 }
@@ -63,4 +67,12 @@ func TestNoClassStarvesAndEveryLimitEndsWithTheOverload(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestJoinsAreSlowedDownBeforeUsersAre(t *testing.T) {
+	c := New()
+	c.adjust(sampleEvery, 2*maxJoinDelay)
+	if joins, submissions := c.gates[Joins].limiter.Limit(), c.gates[Submissions].limiter.Limit(); joins != joinFloor || submissions != rate.Inf {
+		t.Errorf("the limits are %v joins and %v submissions a second", joins, submissions)
+	}
 }
