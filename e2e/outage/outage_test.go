@@ -54,11 +54,12 @@ type start struct {
 func startSite(t *testing.T, ranks int, flags ...string) *site {
 	c, networks := cluster.UpInNetworks(t, ranks+1, flags...)
 	s := &site{Cluster: c, t: t, networks: networks, ranks: ranks}
-	c.Must(c.Dir, "sbatch", "--requeue", fmt.Sprint("-N", ranks), "--wrap", "srun "+c.Script("rank.sh", rankScript))
-	s.awaitStarts(1, cluster.Slack(2*time.Minute))
 	c.Eventually(cluster.Slack(time.Minute), "every node has confirmed its witnesses", func() bool {
+		time.Sleep(time.Second / 2) // Listings would take the controllers' time.
 		return !slices.ContainsFunc(s.nodes(), func(n *apiv1.Node) bool { return len(n.WitnessSets) != 1 || n.WitnessSets[0].PollsPeers })
 	})
+	c.Must(c.Dir, "sbatch", "--requeue", fmt.Sprint("-N", ranks), "--wrap", "srun "+c.Script("rank.sh", rankScript))
+	s.awaitStarts(1, cluster.Slack(2*time.Minute))
 	return s
 }
 
@@ -191,6 +192,8 @@ func TestALargeJobKeepsItsProcessesThroughOutagesOfTheControllers(t *testing.T) 
 		ranks, longest = 250, 10*time.Minute
 	}
 	s := startSite(t, ranks, "--timing", "production")
+
+	s.awaitRecovery() // On few cores the launch itself can keep the controllers from renewing leases.
 
 	t.Log("no quorum")
 	s.each("kill", controllers[:2])

@@ -184,12 +184,14 @@ func (c *Cluster) Down() error {
 	if err := s.save(c.dir); err != nil {
 		return err
 	}
-	var failures []error
 	var places []place
+	for _, p := range s.agents() {
+		places = append(places, c.places(s, p)...)
+	}
+	failures := []error{stopStandIns(places)} // Otherwise every node would start a lease keeper.
 	for _, p := range s.agents() {
 		_, err := send(p.Pid, p.Start, syscall.SIGKILL)
 		failures = append(failures, err)
-		places = append(places, c.places(s, p)...)
 	}
 	_, err = killTree(places)
 	failures = append(failures, err)
