@@ -91,3 +91,13 @@ func TestAgentsOfALargeClusterBackOffFurtherInAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestAgentsOfALargeClusterDoNotHurryWhenAnOutageBegins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		route, _, _ := runPaced(t, 10_000)
+		route.isDown.Store(true)
+		if calls := route.callsIn(15 * time.Second); calls == 0 || calls > 4 {
+			t.Errorf("%d calls in the first 15 s", calls)
+		}
+	})
+}
