@@ -32,13 +32,19 @@ func Run(ctx context.Context) {
 	}
 	current := defaultPercent
 	defer debug.SetGCPercent(defaultPercent)
+	var allocation allocationRate
 	for {
 		collected := nextCollection()
-		wanted := max(lowest, percentFor(liveBytes()))
+		live, reserve := liveBytes(), reserveFor(runtime.NumGoroutine())
+		usual := max(lowest, percentFor(live))
+		wanted := usual + int(100*reserve/max(live, 1))
 		// Setting the percent stops the world, so small differences are left alone.
 		if difference := max(wanted-current, current-wanted); difference*20 > current {
 			debug.SetGCPercent(wanted)
 			current = wanted
+		}
+		if reserve > 0 && allocation.awaitCalmAfter(ctx, live*uint64(usual)/100, collected) {
+			runtime.GC()
 		}
 		select {
 		case <-collected:

@@ -72,3 +72,39 @@ func TestAnOperatorsGOGCIsLeftAlone(t *testing.T) {
 		t.Errorf("the GC percent is %d, want 37", got)
 	}
 }
+
+func TestASurgeIsNotCalmUntilItEndsOrBecomesTheRule(t *testing.T) {
+	var rate allocationRate
+	secondsUntilCalm := func(bytes uint64) (seconds int) {
+		for !rate.observe(bytes) {
+			seconds++
+		}
+		return seconds
+	}
+	for range 10 * averageSeconds {
+		rate.observe(3 << 20)
+	}
+	for second := range 15 {
+		if rate.observe(20 << 20) {
+			t.Fatalf("second %d of a surge is calm", second)
+		}
+	}
+	if seconds := secondsUntilCalm(3 << 20); seconds != calmSeconds-1 {
+		t.Errorf("calm %d s after the surge", seconds)
+	}
+	if seconds := secondsUntilCalm(100 << 20); seconds < 15 || seconds > averageSeconds {
+		t.Errorf("lasting load is calm after %d s", seconds)
+	}
+}
+
+func TestManyGoroutinesGetAReserve(t *testing.T) {
+	var idle sync.WaitGroup
+	t.Cleanup(idle.Wait)
+	for range 2 * manyGoroutines {
+		idle.Go(func() { <-t.Context().Done() })
+	}
+	untouched := make([]byte, 128<<20)
+	startTuner(t, "")
+	awaitPercent(t, 180, 200)
+	runtime.KeepAlive(untouched)
+}

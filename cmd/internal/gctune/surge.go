@@ -1,0 +1,73 @@
+package gctune
+
+import (
+	"context"
+	"runtime/metrics"
+	"time"
+)
+
+// During a collection, each goroutine that allocates must first help to mark. When thousands run at once, as in a large cluster's
+// failover, Raft's goroutines wait behind them for longer than an election timeout. A process with that many goroutines therefore
+// gets a reserve on top of the usual headroom, and uses it to put a collection off until a surge of work is over.
+
+const (
+	// manyGoroutines is reached with about 700 agents. The help of fewer takes under half an election timeout.
+	manyGoroutines = 2000
+	// reservePerGoroutine covers about twice what a failover allocates.
+	reservePerGoroutine = 32 << 10
+	// A second is calm if it allocates at most surgeFactor times the average of about averageSeconds. Lasting load is no surge.
+	surgeFactor, averageSeconds = 2, 60
+	// calmSeconds in a row end a surge.
+	calmSeconds = 3
+)
+
+func reserveFor(goroutines int) uint64 {
+	if goroutines < manyGoroutines {
+		return 0
+	}
+	return uint64(goroutines) * reservePerGoroutine
+}
+
+// allocationRate tells calm seconds from surges.
+type allocationRate struct {
+	// average is in bytes per second.
+	average uint64
+	calmFor int
+}
+
+// observe takes in the bytes of one second, and reports whether no surge is going on.
+func (r *allocationRate) observe(bytes uint64) (isCalm bool) {
+	if r.calmFor++; bytes > surgeFactor*r.average {
+		r.calmFor = 0
+	}
+	r.average = (r.average*(averageSeconds-1) + bytes) / averageSeconds
+	return r.calmFor >= calmSeconds
+}
+
+// awaitCalmAfter returns true at the first calm moment after a number of bytes were allocated, and false if the runtime has
+// collected or ctx has ended before.
+func (r *allocationRate) awaitCalmAfter(ctx context.Context, bytes uint64, collected <-chan struct{}) bool {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	first := allocatedBytes()
+	for last := first; ; {
+		select {
+		case <-ticker.C:
+		case <-collected:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+		now := allocatedBytes()
+		if r.observe(now-last) && now-first >= bytes {
+			return true
+		}
+		last = now
+	}
+}
+
+func allocatedBytes() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
+}
