@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 
@@ -33,6 +34,10 @@ const (
 	beatSpacing     = 20 * time.Microsecond
 	beatSpacingMost = 10 * time.Millisecond
 )
+
+// grantsPerTurn bounds the Syncs that are woken before other work gets a turn. Raft's heartbeats would otherwise wait behind the
+// thousands that the first entry of a term grants.
+const grantsPerTurn = 16
 
 type queuedBeat struct {
 	beat     *peerv1.Beat
@@ -161,9 +166,12 @@ func (s *Server) reportLiveness(batch []*queuedBeat) {
 		}
 	}
 	refused := set(response.Refused)
-	for _, queued := range batch {
+	for i, queued := range batch {
 		if !refused[queued.beat.Node] {
 			queued.session.grant(grantedSync{queued.beat.Sequence, queued.received})
+		}
+		if (i+1)%grantsPerTurn == 0 {
+			runtime.Gosched()
 		}
 	}
 }

@@ -5,23 +5,32 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // A held Sync carries its grant only at the end of the hold, so a lease must cover two holds. An idle agent gets its grant at once
 // instead, and rests until the next renewal is due. Meanwhile the controller wakes it over the open stream if there is news.
 
-// restPercent is the part of a lease between an idle agent's Syncs. The remainder covers an election and a change of controller.
-const restPercent = 40
+const (
+	// restPercent is the part of a lease between an idle agent's Syncs. The remainder covers an election and a change of controller.
+	restPercent = 40
+	// restSlots is the number of moments in that time at which a large cluster's Syncs arrive. A controller that wakes for each Sync
+	// finds its caches cold.
+	restSlots = 16
+)
 
-// restFor returns SyncResponse.rest_ms. Agents that waited for a lease got it at the same moment, and are scattered once.
-func restFor(view *fsm.View, wasHurried bool) uint32 {
-	rest := uint32(uint64(view.Settings().GetLeaseMs()) * restPercent / 100)
-	if wasHurried && view.PoweredNodeCount() > scatterAbove {
-		return rest - rand.N(rest*3/4+1)
+// restFor returns SyncResponse.rest_ms for a Sync that arrived at a time. Agents that waited for a lease got it at the same moment,
+// and are scattered once.
+func restFor(lease time.Duration, nodes int, arrived time.Time, wasHurried bool) uint32 {
+	rest := lease * restPercent / 100
+	if nodes > scatterAbove {
+		slot := rest / restSlots
+		if wasHurried {
+			rest -= rand.N(rest*3/4 + 1)
+		}
+		rest = arrived.Add(rest).Round(slot).Sub(arrived)
 	}
-	return rest
+	return uint32(rest.Milliseconds())
 }
 
 // restingAgent is an agent between a response with rest_ms and its next Sync.

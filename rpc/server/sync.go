@@ -293,7 +293,8 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	end := time.Now().Add(limit)
+	arrived := time.Now()
+	end := arrived.Add(limit)
 	lease := time.Duration(view.Settings().GetLeaseMs()) * time.Millisecond
 	for {
 		if h.hasNewsOrQuestions(view) {
@@ -302,7 +303,7 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 		if h.mayRest && h.session.isGranted(h.request.Sequence) {
 			response := h.answer(view)
 			if response.Unchanged {
-				response.RestMs = restFor(view, wasHurried)
+				response.RestMs = restFor(lease, view.PoweredNodeCount(), arrived, wasHurried)
 			}
 			return response, nil
 		}
@@ -370,7 +371,9 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	response.Resumes = node.GetResumes()
 	response.FeatureLevel = view.Level()
 	response.HostAccess = h.server.hostAccessFor(view, h.request.HostAccess)
-	response.Witnesses = WitnessesFor(view, h.request.Node, h.request.Witnesses)
+	if mayLackWitnesses(view, node, h.request) {
+		response.Witnesses = WitnessesFor(view, h.request.Node, h.request.Witnesses)
+	}
 	response.TestWanted = node.GetUntested()
 	response.Questions = h.server.neighbours.questionsFor(view, h.request.Node)
 	h.session.unasked(named(response.Questions), true)

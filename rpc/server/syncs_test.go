@@ -105,6 +105,22 @@ func TestARestingAgentHasItsGrantAtOnceAndIsWokenByItsOwnNewsOnly(t *testing.T) 
 	}
 }
 
+func TestTheSyncsOfALargeClusterArriveInSlots(t *testing.T) {
+	const lease, period = 10 * time.Second, 4 * time.Second
+	slots := map[int64]bool{}
+	for offset := time.Duration(0); offset < period; offset += 7 * time.Millisecond {
+		arrived := time.Unix(1_800_000_000, 0).Add(offset)
+		rest := time.Duration(restFor(lease, 5000, arrived, false)) * time.Millisecond
+		if (rest - period).Abs() > period/restSlots/2 {
+			t.Fatalf("a Sync at %v rests for %v", offset, rest)
+		}
+		slots[arrived.Add(rest).UnixMilli()%period.Milliseconds()] = true
+	}
+	if len(slots) != restSlots {
+		t.Errorf("they arrive at %d moments", len(slots))
+	}
+}
+
 func TestARestingAgentIsWokenWhenItsControllerLeaves(t *testing.T) {
 	c := newCluster(t, 1)
 	at, calls := c.members[0], c.agentOf("n1")

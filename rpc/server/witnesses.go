@@ -28,6 +28,16 @@ func WitnessesFor(view *fsm.View, number uint32, has *nodev1.WitnessReport) *nod
 	return list
 }
 
+// addressCheckSyncs is the number of Syncs in which a large cluster's node hears of a witness's new address. Looking up seven nodes
+// is a twentieth of what a Sync costs.
+const addressCheckSyncs = 8
+
+// mayLackWitnesses reports whether WitnessesFor is due for a Sync.
+func mayLackWitnesses(view *fsm.View, node *apiv1.Node, request *nodev1.SyncRequest) bool {
+	return view.PoweredNodeCount() <= scatterAbove || request.Sequence%addressCheckSyncs == 0 || request.Witnesses.GetConfirmed() == nil ||
+		fsm.CompareRevisions(request.Witnesses.GetConfirmed(), newestWitnesses(node).GetVersion()) != 0
+}
+
 func newestWitnesses(n *apiv1.Node) *apiv1.WitnessSet {
 	if sets := n.GetWitnessSets(); len(sets) > 0 {
 		return sets[len(sets)-1]

@@ -25,29 +25,31 @@ const (
 
 // ring has the nodes that can be witnesses, in the order of their names.
 type ring struct {
-	// members has their numbers in ascending order, by which a change is noticed.
-	members []uint32
-	byName  []uint32
+	// members is in ascending order of numbers, by which a change is noticed.
+	members []member
+	byName  []member
 	places  map[uint32]int
 	// isStable is set while the number of members changes by under 1 % between plans. Spreading is pointless before that.
 	isStable bool
 	nextPlan time.Time
 }
 
-func (g *ring) update(v *fsm.View, members []uint32) {
+type member struct{ number, epoch uint32 }
+
+func (g *ring) update(v *fsm.View, members []member) {
 	change := len(members) - len(g.members)
 	g.isStable = max(change, -change)*100 <= len(members)
 	if slices.Equal(members, g.members) {
 		return
 	}
 	nodes := make([]*apiv1.Node, len(members))
-	for i, number := range members {
-		nodes[i] = v.Node(number)
+	for i, m := range members {
+		nodes[i] = v.Node(m.number)
 	}
 	slices.SortStableFunc(nodes, func(a, b *apiv1.Node) int { return notation.Compare(a.Spec.Name, b.Spec.Name) })
-	g.members, g.byName, g.places = members, make([]uint32, len(nodes)), make(map[uint32]int, len(nodes))
+	g.members, g.byName, g.places = members, make([]member, len(nodes)), make(map[uint32]int, len(nodes))
 	for place, n := range nodes {
-		g.byName[place], g.places[n.Number] = n.Number, place
+		g.byName[place], g.places[n.Number] = member{n.Number, n.Epoch}, place
 	}
 }
 
@@ -58,7 +60,7 @@ func (g *ring) witnessesOf(number uint32, present []uint32) []uint32 {
 	witnesses := make([]uint32, count)
 	for i := range witnesses {
 		ideal := (g.places[number] + (i+1)*size/(count+1)) % size
-		witnesses[i] = g.byName[ideal]
+		witnesses[i] = g.byName[ideal].number
 		if len(present) != count {
 			continue
 		}
@@ -119,7 +121,7 @@ func (t *Tracker) PlanWitnesses(v *fsm.View, at time.Time) *logv1.Command {
 }
 
 // findReporters also returns the nodes that can be witnesses. One that this term has not heard can be if it has witnesses itself.
-func (t *Tracker) findReporters(v *fsm.View, at time.Time) (reporters []reporter, members []uint32) {
+func (t *Tracker) findReporters(v *fsm.View, at time.Time) (reporters []reporter, members []member) {
 	timing := TimingOf(v)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -130,7 +132,7 @@ func (t *Tracker) findReporters(v *fsm.View, at time.Time) (reporters []reporter
 		r := t.recordOf(n)
 		hasSynced := r.sequence != 0 && r.epoch == n.Epoch
 		if hasSynced && r.witnesses != nil || !hasSynced && hasWitnesses(newestSet(n)) {
-			members = append(members, n.Number)
+			members = append(members, member{n.Number, n.Epoch})
 		}
 		if hasSynced && r.stateByTime(timing, at) == Healthy {
 			reporters = append(reporters, reporter{n, r.witnesses == nil, r.witnesses.GetConfirmed(), r.olderAgentSince})
@@ -161,16 +163,16 @@ func (t *Tracker) changeFor(v *fsm.View, r reporter, hasEnough bool) *logv1.Witn
 		wanted = &apiv1.WitnessSet{Nodes: witnesses, Quorum: quorumOf(v, len(witnesses)), ExtensionMs: TimingOf(v).extensionMS()}
 	}
 	isBadlySpread := t.ring.isStable && !slices.Equal(wanted.Nodes, newest.Nodes)
-	if isStale || isBadlySpread || !t.isAsGoodAs(v, newest, wanted) {
+	if isStale || isBadlySpread || !t.ring.isAsGoodAs(newest, wanted) {
 		change.Add = wanted
 	}
 	return change
 }
 
 // isAsGoodAs reports whether a set has the wanted size and rules, and every witness is in the epoch of its assignment.
-func (t *Tracker) isAsGoodAs(v *fsm.View, set, wanted *apiv1.WitnessSet) bool {
+func (g *ring) isAsGoodAs(set, wanted *apiv1.WitnessSet) bool {
 	for i, number := range set.Nodes {
-		if _, isMember := t.ring.places[number]; !isMember || v.Node(number).Epoch != set.Epochs[i] {
+		if place, isMember := g.places[number]; !isMember || g.byName[place].epoch != set.Epochs[i] {
 			return false
 		}
 	}
