@@ -20,8 +20,9 @@ type Remote struct {
 	Client *client.Client
 	// Controllers returns the controllers' addresses in the order in which the agent's Syncs would use them.
 	Controllers func() []string
-	// failed are the controllers at which calls have failed since the last answer.
-	failed []string
+	// failed are the controllers at which calls have failed since the last answer, or since the Syncs turned to preferred.
+	failed    []string
+	preferred string
 }
 
 // SyncCertificate polls one controller. No handshake accepts an expired certificate, so an agent with one proves that
@@ -50,6 +51,9 @@ func (r *Remote) chooseController() (string, error) {
 	addresses := r.Controllers()
 	if len(addresses) == 0 {
 		return "", errors.New("no controller address is known")
+	}
+	if addresses[0] != r.preferred {
+		r.preferred, r.failed = addresses[0], nil
 	}
 	untried := slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return slices.Contains(r.failed, address) })
 	if len(untried) == 0 {

@@ -25,7 +25,7 @@ const (
 	answerTimeout = 30 * time.Second
 	// firstRetry is the pause after a failure. It doubles up to maxRetry.
 	firstRetry = 100 * time.Millisecond
-	maxRetry   = 30 * time.Second
+	maxRetry   = time.Minute
 	// brokenPollSpread bounds the random pause after a poll that was held for longer than heldAfter and then failed. Its controller
 	// has probably stopped, so thousands of daemons are in the same position, and their Syncs must get through first.
 	brokenPollSpread = 10 * time.Second
@@ -104,7 +104,11 @@ func (r *Renewer) Poll(ctx context.Context) {
 			r.warnOverdue(cause)
 		}
 		r.Log.Debug("the certificate could not be checked with a controller", "error", err)
-		wake.SleepOrWake(ctx, pauseAfter(err, time.Since(began), retry), changed)
+		took := time.Since(began)
+		wake.SleepOrWake(ctx, pauseAfter(err, took, retry), changed)
+		if took > heldAfter {
+			retry = max(retry, brokenPollSpread)
+		}
 		retry = min(2*retry, maxRetry)
 	}
 }

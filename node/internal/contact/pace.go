@@ -12,8 +12,10 @@ import (
 const (
 	// restingHoldShare divides the lease. An idle Sync is answered with its grant; one that takes longer than this part tells of trouble.
 	restingHoldShare = 6
-	// retryPerNode spreads the retries of a whole cluster: controllers that return get under 500 calls a second.
+	// retryPerNode spreads the retries of a whole cluster: the controllers get under 500 calls a second, and a third of that after an outage.
 	retryPerNode = 3 * time.Millisecond
+	// longestRetryLeases bounds the back-off to under half of the least time that an extension leaves.
+	longestRetryLeases = 4
 	// leasedRetryShare divides the lease. It bounds the back-off while the lease can still be renewed in time.
 	leasedRetryShare = 5
 )
@@ -21,13 +23,19 @@ const (
 // Pace says how a node with witnesses spaces its Syncs.
 type Pace struct {
 	lease time.Duration
-	// retry is the back-off while the node has no lease.
-	retry time.Duration
+	// retry is the time over which the nodes spread their calls, and longestRetry the back-off in a long outage.
+	retry, longestRetry time.Duration
+	// probeSpread is the time over which the nodes connect to their standby controllers anew.
+	probeSpread time.Duration
 }
 
 // PaceFor returns the pace in a cluster with a number of nodes.
 func PaceFor(lease time.Duration, nodes uint32) Pace {
-	return Pace{lease: lease, retry: min(time.Duration(nodes)*retryPerNode, lease)}
+	spread := time.Duration(nodes) * retryPerNode
+	return Pace{
+		lease: lease, retry: min(spread, lease), longestRetry: min(3*spread, longestRetryLeases*lease),
+		probeSpread: min(time.Duration(nodes)*probeSpreadPerNode, standbyKeepOpenInterval),
+	}
 }
 
 // isCrowded reports whether the cluster is so large that the usual retries would keep the controllers from electing a leader.
@@ -37,13 +45,15 @@ func (p Pace) isSet() bool { return p.lease > 0 }
 
 // applyPace adjusts a Sync that is no probe.
 func (l *syncLoop) applyPace(c *call, next Sync) {
-	switch {
-	case !next.Pace.isSet():
-	case next.LeaseLeft == 0: // A grant is answered at once, however long the hold is.
-		next.Request.HoldMs = uint32((next.Pace.lease / 3).Milliseconds())
-	case l.isIdle && !c.relayed && l.cfg.Wakeups != nil:
+	if !next.Pace.isSet() {
+		return
+	}
+	if l.isIdle && !c.relayed && l.cfg.Wakeups != nil {
 		next.Request.MayRest = true
 		next.Request.HoldMs = uint32((next.Pace.lease / restingHoldShare).Milliseconds())
+	}
+	if next.LeaseLeft == 0 { // A grant is answered at once, however long the hold is.
+		next.Request.HoldMs = uint32((next.Pace.lease / 3).Milliseconds())
 	}
 }
 
@@ -56,7 +66,13 @@ func (l *syncLoop) backOff(failed *call, rounds int) time.Duration {
 	case l.cfg.Now() < failed.leaseEnd:
 		return wake.Jitter(min(l.pace.retry, l.pace.lease/leasedRetryShare))
 	}
-	return wake.Jitter(l.pace.retry)
+	return l.pace.pauseWithoutLease(l.cfg.Now() - l.lastGrant)
+}
+
+// pauseWithoutLease returns the pause between the Syncs of a large cluster's node that got its last grant some time ago. It grows
+// with that time: controllers that return from an outage need a TLS handshake with every node.
+func (p Pace) pauseWithoutLease(sinceGrant time.Duration) time.Duration {
+	return wake.Jitter(min(max(sinceGrant/2, p.retry), p.longestRetry))
 }
 
 // isWaitingInCrowd reports whether a call of a large cluster's node has ended without a lease.

@@ -18,14 +18,17 @@ type restingRoute struct {
 	fakeRoute
 	isDown atomic.Bool
 	calls  atomic.Int64
+	// dead is the address of one controller that is down, and inUse that of the last Sync that might rest.
+	dead, inUse atomic.Value
 }
 
 func (r *restingRoute) Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
 	r.calls.Add(1)
 	switch {
-	case r.isDown.Load():
+	case r.isDown.Load() || r.dead.Load() == address:
 		return nil, syscall.ECONNREFUSED
 	case req.GetMayRest():
+		r.inUse.Store(address)
 		return &nodev1.SyncResponse{Grant: &nodev1.Grant{}, RestMs: 4000}, nil
 	}
 	return r.fakeRoute.Sync(ctx, address, req)
@@ -81,11 +84,11 @@ func TestARestingAgentSyncsAtOnceWhenEitherSideHasNews(t *testing.T) {
 
 func TestAgentsOfALargeClusterBackOffFurtherInAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for nodes, most := range map[uint32]int64{100: 90, 10_000: 13} {
+		for nodes, most := range map[uint32]int64{100: 90, 10_000: 3} {
 			route, _, _ := runPaced(t, nodes)
 			route.isDown.Store(true)
 			time.Sleep(time.Minute)
-			if calls := route.callsIn(time.Minute); calls < most/2-1 || calls > most {
+			if calls := route.callsIn(time.Minute); calls < max(1, most/2-1) || calls > most {
 				t.Errorf("with %d nodes there were %d calls in a minute", nodes, calls)
 			}
 		}
@@ -98,6 +101,23 @@ func TestAgentsOfALargeClusterDoNotHurryWhenAnOutageBegins(t *testing.T) {
 		route.isDown.Store(true)
 		if calls := route.callsIn(15 * time.Second); calls == 0 || calls > 4 {
 			t.Errorf("%d calls in the first 15 s", calls)
+		}
+	})
+}
+
+func TestOnlyAgentsOfALargeClusterReturnToTheirHomeController(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for nodes, returns := range map[uint32]bool{100: false, 5000: true} {
+			route, _, _ := runPaced(t, nodes)
+			home := route.inUse.Load()
+			route.dead.Store(home)
+			if calls := route.callsIn(10 * time.Minute); route.inUse.Load() == home || calls > 180 {
+				t.Errorf("%d nodes: %v is in use after %d calls without %v", nodes, route.inUse.Load(), calls, home)
+			}
+			route.dead.Store("")
+			if route.callsIn(3 * time.Minute); (route.inUse.Load() == home) != returns {
+				t.Errorf("%d nodes: %v is in use, and the home is %v", nodes, route.inUse.Load(), home)
+			}
 		}
 	})
 }

@@ -26,10 +26,6 @@ const (
 	syncRetryMax = time.Second
 	// idleDelay is the least time between Syncs that a controller answers at once with nothing new.
 	idleDelay = 100 * time.Millisecond
-	// standbyProbeInterval is how soon the next controller is probed, which opens a connection to it. Probes every
-	// standbyKeepOpenInterval then keep that open: a controller closes it after three minutes.
-	standbyProbeInterval    = 25 * time.Second
-	standbyKeepOpenInterval = 150 * time.Second
 	// maxInFlight bounds the Syncs without a response. One more may exist while the oldest is being cancelled.
 	maxInFlight = 4
 )
@@ -70,6 +66,8 @@ type call struct {
 	hasReports     bool
 	// seeksGrant marks a probe that is held, because the controller in use grants no leases.
 	seeksGrant bool
+	// isHomeward marks a probe that is held, because the agent returns to its home controller if that grants a lease.
+	isHomeward bool
 
 	address      string
 	sentAt, hold time.Duration
@@ -111,9 +109,7 @@ type syncLoop struct {
 
 	slack     time.Duration
 	lateness  lateness
-	lastProbe time.Duration
-	// standby is the controller that answered the last probe.
-	standby   string
+	standby   standby
 	lastGrant time.Duration
 	lastSeek  time.Duration
 	// pace is that of the newest Sync; isIdle says that its predecessor's response had nothing new.
@@ -163,7 +159,7 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 
 func (c *Client) newSyncLoop(hooks Hooks) *syncLoop {
 	now := c.cfg.Now()
-	return &syncLoop{Client: c, hooks: hooks, results: make(chan result, maxInFlight+1), slack: minSlack, lastProbe: now, lastGrant: now}
+	return &syncLoop{Client: c, hooks: hooks, results: make(chan result, maxInFlight+1), slack: minSlack, standby: standby{lastProbe: now}, lastGrant: now}
 }
 
 // sendNext sends a Sync to the selected controller, by the route that is known to work.
@@ -185,16 +181,19 @@ func (l *syncLoop) send(ctx context.Context, c *call) {
 		l.postponed = true
 		return
 	}
-	if c.probe && !c.relayed {
+	switch {
+	case c.isHomeward:
+		c.address = l.cfg.Members.Home()
+	case c.probe && !c.relayed:
 		c.address = l.cfg.Members.Standby()
-	} else {
+	default:
 		c.address = l.cfg.Members.Select()
 	}
 	next := l.hooks.NewSync(c.address)
 	if !c.probe {
 		l.newest, l.pace = c, next.Pace
 		l.applyPace(c, next)
-	} else if !c.seeksGrant {
+	} else if !c.seeksGrant && !c.isHomeward {
 		next.Request.HoldMs = 0
 	}
 	c.sentAt, c.hold, c.apply = l.cfg.Now(), time.Duration(next.Request.GetHoldMs())*time.Millisecond, next.Apply
@@ -238,11 +237,9 @@ func (l *syncLoop) handleResult(ctx context.Context, r result) error {
 	if !r.call.probe {
 		l.lateness.observe(l.cfg.Now()-r.call.sentAt, r.call.hold)
 	}
-	if r.call.probe && !r.call.relayed && r.err == nil {
-		l.standby = r.call.address
-	}
+	l.noteStandby(r)
 	routeChanged := r.call.probe && l.finishProbe(r)
-	moved := l.noteGrant(r)
+	moved := l.noteGrant(r) || r.call.isHomeward && l.returnHome(ctx, r)
 	needsSuccessor := r.call == l.newest || l.postponed || routeChanged || moved
 	l.postponed = false
 	if r.err != nil && l.cfg.Refusal(r.err).GetReason() == reasonHostRemoved { // Join finds out whether that is final.
@@ -282,23 +279,14 @@ func (l *syncLoop) continueAfter(ctx context.Context, c *call, idle bool) {
 	case l.isIdle && c.rests():
 		l.want(c.sentAt + c.rest - l.cfg.Now())
 	case l.isIdle && l.isWaitingInCrowd(c):
-		l.want(wake.Jitter(l.pace.retry))
+		l.want(l.pace.pauseWithoutLease(l.cfg.Now() - l.lastGrant))
 	case l.isIdle && wasNotHeld:
 		l.want(idleDelay)
 	default:
 		l.want(0)
 	}
 	l.seekGrantIfStarved(ctx, c)
-	probeInterval := standbyProbeInterval
-	if c.relayed {
-		probeInterval = directProbeInterval
-	} else if l.standby == l.cfg.Members.Standby() && l.pace.isSet() {
-		probeInterval = standbyKeepOpenInterval
-	}
-	if l.cfg.Now()-l.lastProbe > probeInterval {
-		l.lastProbe = l.cfg.Now()
-		l.send(ctx, &call{probe: true})
-	}
+	l.probeIfDue(ctx, c)
 }
 
 // failOver turns to the next controller: at once, unless all of them have failed in turn.
@@ -308,7 +296,6 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 	l.hooks.Failed(r.call.address)
 	l.searchRelay(ctx, r)
 	l.failures++
-	l.isIdle = false
 	level := slog.LevelDebug
 	if l.failures <= controllers {
 		level = slog.LevelWarn

@@ -51,6 +51,25 @@ func (m *Membership) Rotate() (address string, count int) {
 	return m.inUse, len(m.addresses)
 }
 
+// Home returns the controller that the node uses when all nodes are spread evenly; empty if none is known.
+func (m *Membership) Home() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.addresses) == 0 {
+		return ""
+	}
+	return m.addresses[m.nameHash()%uint32(len(m.addresses))]
+}
+
+// MoveTo selects a controller, unless it has left the cluster or an announcement has just selected one.
+func (m *Membership) MoveTo(address string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.Contains(m.addresses, address) && !slices.Contains(m.untried, m.inUse) {
+		m.inUse = address
+	}
+}
+
 // Controllers returns the addresses for calls other than Join and Sync: none of another cluster, the selected one first, and
 // the others in the order of Rotate.
 func (m *Membership) Controllers() []string {
