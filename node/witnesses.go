@@ -20,6 +20,8 @@ import (
 // Witnesses calls the node's witnesses, on connections that it keeps open. Implementations are safe for concurrent use.
 type Witnesses interface {
 	Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error)
+	// ClosedConnections grows whenever one of them ends.
+	ClosedConnections() uint64
 }
 
 // openWitnesses follows loadIdentity: a witness's memory belongs to one instance.

@@ -31,7 +31,8 @@ import (
 // Bounds of the agent's listeners; see docs/dev/constants.md.
 const (
 	headerTimeout = 10 * time.Second
-	idleTimeout   = 2 * time.Minute
+	// idleTimeout is above the pause between a node's calls to its witnesses.
+	idleTimeout = 10 * time.Minute
 )
 
 // serveNode runs one node until ctx ends (nil) or it fails.

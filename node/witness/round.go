@@ -12,7 +12,9 @@ const (
 	// marginShare is the end of an extension that the node does not use. It covers the kill and clock drift.
 	marginShare = 24
 	// refreshShare is the time after which an extension is renewed. The rest is for late answers and a slow return of the controllers.
-	refreshShare = 8
+	refreshShare = 4
+	// timeoutShare is the time after which a round is given up for a new one.
+	timeoutShare = 8
 	// headStartShare is the end of the lease in which the witnesses are asked already. An ordinary change of leader is over sooner.
 	headStartShare = 10
 )
@@ -49,7 +51,7 @@ type Round struct {
 func NewRound(list *nodev1.WitnessList, lease Lease, now time.Duration) *Round {
 	return &Round{
 		Request: &nodev1.ExtendRequest{DurationMs: list.GetExtensionMs(), ExpiredMs: uint64(max(0, now-lease.End).Milliseconds())},
-		Timeout: extensionOf(list) / refreshShare,
+		Timeout: extensionOf(list) / timeoutShare,
 		list:    list,
 		began:   now,
 	}

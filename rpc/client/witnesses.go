@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -15,25 +16,52 @@ import (
 
 const (
 	// witnessIdleTimeout closes the connection to a former witness. It is above the pause between an agent's calls to a current one.
-	witnessIdleTimeout = 110 * time.Second
+	witnessIdleTimeout = 9 * time.Minute
 	// maxIdleWitnesses bounds the open files of a leader that asks about many nodes.
 	maxIdleWitnesses = 512
 )
 
 // Witnesses calls the WitnessService of agents. It is safe for concurrent use.
-type Witnesses struct{ transport *http.Transport }
+type Witnesses struct {
+	transport *http.Transport
+	closed    atomic.Uint64
+}
 
 // OpenWitnesses returns Witnesses that show the certificate in config. It makes no connection. It uses HTTP/1.1, whose idle
 // connections cost less than those of HTTP/2, and one call at a time is all that a witness gets.
 func OpenWitnesses(config *tls.Config) *Witnesses {
-	dialer := newSecureDialer((&net.Dialer{Timeout: dialTimeout, KeepAlive: -1}).DialContext, config, mostHandshakes)
+	w := new(Witnesses)
+	dialer := newSecureDialer(w.dial, config, mostHandshakes)
 	dialer.config.NextProtos = []string{"http/1.1"}
 	// The messages hold no secret, so the key exchange need not be the post-quantum one, which doubles the cost of a handshake.
 	dialer.config.CurvePreferences = []tls.CurveID{tls.CurveP256}
-	return &Witnesses{&http.Transport{
+	w.transport = &http.Transport{
 		DialTLSContext: dialer.dial, IdleConnTimeout: witnessIdleTimeout, MaxIdleConns: maxIdleWitnesses, DisableCompression: true,
-	}}
+	}
+	return w
 }
+
+// dial sends no TCP keep-alives, because the witness does.
+func (w *Witnesses) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: dialTimeout, KeepAlive: -1}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return countedConn{conn, &w.closed}, nil
+}
+
+type countedConn struct {
+	net.Conn
+	closed *atomic.Uint64
+}
+
+func (c countedConn) Close() error {
+	c.closed.Add(1)
+	return c.Conn.Close()
+}
+
+// ClosedConnections returns a number that grows whenever a connection ends, as it does when a witness's agent restarts.
+func (w *Witnesses) ClosedConnections() uint64 { return w.closed.Load() }
 
 func (w *Witnesses) at(address string) nodev1connect.WitnessServiceClient {
 	return nodev1connect.NewWitnessServiceClient(connect.NewClient(newWire(w.transport, "https://"+address)))

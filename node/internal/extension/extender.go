@@ -19,8 +19,11 @@ import (
 // that names the levels; a test compares the two.
 const FeatureLevel = 9
 
-// keepOpenInterval is the longest pause between calls to a witness. Agents close a connection that is idle for two minutes.
-const keepOpenInterval = 100 * time.Second
+// keepOpenInterval is the longest pause between calls to a witness. Agents close a connection that is idle for ten minutes.
+const keepOpenInterval = 8 * time.Minute
+
+// reopenLeases is the longest time, in leases, from noticing that a connection has ended to calling the witnesses again.
+const reopenLeases = 2
 
 // keepOpenTries is how often a witness is called in one such interval while it does not answer.
 const keepOpenTries = 3
@@ -28,6 +31,8 @@ const keepOpenTries = 3
 // Caller calls witnesses, on connections that it keeps open.
 type Caller interface {
 	Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error)
+	// ClosedConnections grows whenever one of them ends.
+	ClosedConnections() uint64
 }
 
 // Config is the input of an Extender.
@@ -126,6 +131,7 @@ func (e *Extender) Run(ctx context.Context) {
 	defer e.calls.Wait()
 	var connected *nodev1.WitnessList
 	var nextKeepOpen time.Duration
+	var closed uint64
 	for ctx.Err() == nil {
 		list := e.currentList()
 		lease, selfFences := e.cfg.Lease()
@@ -140,6 +146,9 @@ func (e *Extender) Run(ctx context.Context) {
 		case list != connected || now >= nextKeepOpen:
 			e.keepOpen(ctx, list, lease)
 			connected, nextKeepOpen = list, now+wake.Jitter(keepOpenInterval)
+		case closed != e.cfg.Caller.ClosedConnections():
+			closed = e.cfg.Caller.ClosedConnections()
+			nextKeepOpen = min(nextKeepOpen, now+wake.Jitter(reopenLeases*lease.Length))
 		default:
 			wake.SleepOrWake(ctx, min(nextRound, nextKeepOpen)-now, e.changed)
 		}

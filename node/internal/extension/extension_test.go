@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +32,7 @@ type rig struct {
 	delays    map[string]time.Duration
 	registers map[string]*witness.Register
 	calls     int
+	closed    atomic.Uint64
 }
 
 func newRig(t *testing.T, delays ...time.Duration) *rig {
@@ -75,6 +77,8 @@ func (r *rig) currentLease() witness.Lease {
 	return r.lease
 }
 
+func (r *rig) ClosedConnections() uint64 { return r.closed.Load() }
+
 func (r *rig) isAlive() bool { return r.now() < r.currentLease().Deadline }
 
 func (r *rig) Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error) {
@@ -103,9 +107,33 @@ func TestAnOutageCostsAQuorumOfCallsForEachRound(t *testing.T) {
 		r := newRig(t, make([]time.Duration, 7)...)
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
-		const rounds, keepOpen = 40, 7 * 13
+		const rounds, keepOpen = 20, 7 * 3
 		if !r.isAlive() || r.calls > 3*rounds+keepOpen {
 			t.Errorf("alive: %t, after %d calls", r.isAlive(), r.calls)
+		}
+	})
+}
+
+func TestIdleConnectionsAreSeldomUsedButSoonReopened(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, make([]time.Duration, 7)...)
+		callsUnderLease := func(d time.Duration) int {
+			for range d / (4 * time.Second) {
+				r.mu.Lock()
+				r.lease.End, r.lease.Deadline = r.now()+10*time.Second, r.now()+15*time.Second
+				r.mu.Unlock()
+				time.Sleep(4 * time.Second)
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return r.calls
+		}
+		if calls := callsUnderLease(3 * time.Minute); calls != 7 {
+			t.Errorf("%d calls in three minutes", calls)
+		}
+		r.closed.Add(1)
+		if calls := callsUnderLease(36 * time.Second); calls != 14 {
+			t.Errorf("%d calls, 36 s after a connection has ended", calls)
 		}
 	})
 }

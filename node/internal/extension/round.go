@@ -11,16 +11,21 @@ import (
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
-// hedgeShare divides the lease. A round first asks only a quorum. After that part of a lease it asks the other witnesses too, and
-// after as much again their other addresses.
-const hedgeShare = 20
+// greetingShare divides the lease. That part of it lies between the calls that open the connections to two witnesses.
+const greetingShare = 20
+
+// hedgeDelay returns how long a round asks only a quorum. It then asks the other witnesses too, and after as long again their other
+// addresses. The further off the deadline is, the more patience it has with witnesses that are merely busy.
+func hedgeDelay(lease witness.Lease, now time.Duration) time.Duration {
+	return max(min((lease.Deadline-now)/12, lease.Length/3), lease.Length/20, time.Millisecond)
+}
 
 // runRound asks until the witnesses have extended the deadline, the lease is renewed, or the round's time is over.
 func (e *Extender) runRound(ctx context.Context, list *nodev1.WitnessList) {
 	lease, _ := e.cfg.Lease()
 	round := witness.NewRound(list, lease, e.cfg.Now())
 	round.Request.OnlyInOutage = e.onlyInOutage
-	hedge := max(lease.Length/hedgeShare, time.Millisecond)
+	hedge := hedgeDelay(lease, e.cfg.Now())
 	// From here on Report confirms no other list. One that it has confirmed already must not be undercut by this round.
 	if _, err := e.cfg.Register.Extend(e.cfg.Node, round.Request); err != nil {
 		e.cfg.Log.Error("cannot ask the witnesses; self-fencing steps are killed at the deadline unless a controller answers", "err", err)
@@ -89,7 +94,7 @@ func (e *Extender) awaitQuorum(ctx context.Context, round *witness.Round, respon
 func (e *Extender) keepOpen(ctx context.Context, list *nodev1.WitnessList, lease witness.Lease) {
 	for i, w := range list.GetWitnesses() {
 		e.calls.Go(func() {
-			pause := time.Duration(i) * lease.Length / hedgeShare
+			pause := time.Duration(i) * lease.Length / greetingShare
 			for range keepOpenTries {
 				if !wake.Sleep(ctx, wake.Jitter(pause)) || e.currentList() != list || e.greet(ctx, list, w) {
 					return
@@ -107,7 +112,7 @@ func (e *Extender) greet(ctx context.Context, list *nodev1.WitnessList, w *nodev
 	round := witness.NewRound(list, lease, e.cfg.Now())
 	round.Request.DurationMs = 0
 	return slices.ContainsFunc(e.addressesOf(w), func(address string) bool {
-		_, ok := e.call(ctx, min(round.Timeout, keepOpenInterval), w, address, round.Request)
+		_, ok := e.call(ctx, round.Timeout, w, address, round.Request)
 		return ok
 	})
 }
