@@ -17,23 +17,37 @@ import (
 func (a *Agent) openWitnesses(caller extension.Caller, log *slog.Logger) {
 	a.register = witness.NewRegister(a.uptime, oneProcess{})
 	a.extender = extension.New(extension.Config{
-		Node: a.spec.GetName(), Caller: takingTurns{caller}, Now: a.uptime, Register: a.register, Log: log,
+		Node: a.spec.GetName(), Caller: takingTurns{caller, a}, Now: a.uptime, Register: a.register, Log: log,
 		Save: func(*nodev1.WitnessList) error { return nil }, Lease: a.leaseForWitnesses, Extend: a.applyExtension,
 	})
 }
 
-// greetings bounds the calls of a process that only open a connection or keep it open. Real nodes have a CPU each; here thousands of
-// handshakes at once would hold up every agent's Syncs.
-var greetings = make(chan struct{}, 2)
+// Real nodes have a CPU each. Here thousands of calls to witnesses at once would hold up every agent of the process, so they take
+// turns: greetings, which only open a connection or keep it open, and requests for an extension.
+var greetings, requests = make(chan struct{}, 2), make(chan struct{}, 64)
 
-// takingTurns is a Caller that makes those calls in turn. Their timeout counts from the turn.
-type takingTurns struct{ extension.Caller }
+// takingTurns is a Caller whose calls wait for their turn.
+type takingTurns struct {
+	extension.Caller
+	agent *Agent
+}
 
 func (c takingTurns) Extend(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error) {
-	deadline, hasDeadline := ctx.Deadline()
-	if request.GetDurationMs() > 0 || !hasDeadline {
-		return c.Caller.Extend(ctx, address, request)
+	if request.GetDurationMs() == 0 {
+		return c.greet(ctx, address, request)
 	}
+	before, _ := c.agent.leaseForWitnesses()
+	requests <- struct{}{}
+	defer func() { <-requests }()
+	if now, _ := c.agent.leaseForWitnesses(); now != before {
+		return nil, errors.New("the round has ended") // Its node turned to this witness only because its other calls waited here.
+	}
+	return c.Caller.Extend(ctx, address, request)
+}
+
+// greet counts the timeout from the turn.
+func (c takingTurns) greet(ctx context.Context, address string, request *nodev1.ExtendRequest) (*nodev1.ExtendResponse, error) {
+	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
 	greetings <- struct{}{}
 	defer func() { <-greetings }()

@@ -17,6 +17,8 @@ const (
 	agentsWatched = 25 * time.Second
 	// failoverWatched is how long leases and jobs are watched after the leader is killed: more than the default lease and fence window.
 	failoverWatched = 20 * time.Second
+	// standbyPerAgent is added to it, for the agents to connect to a standby controller again.
+	standbyPerAgent = 12 * time.Millisecond
 	// failovers is how often the leader is killed.
 	failovers = 3
 	// outageLength is how long all controllers are down: past the deadline of every lease, and over several rounds of the witnesses.

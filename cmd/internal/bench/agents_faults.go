@@ -12,6 +12,9 @@ import (
 func (r *run) measureLeaderLosses(ctx context.Context, f *fleet, api *client.Client) error {
 	var toSubmission, toLeases []float64
 	for range failovers {
+		if err := f.collectGarbage(); err != nil {
+			return err
+		}
 		leader, err := r.cluster.Leader(ctx)
 		if err != nil {
 			return err
@@ -33,7 +36,7 @@ func (r *run) measureLeaderLosses(ctx context.Context, f *fleet, api *client.Cli
 		if _, err := r.cluster.Start(ctx, leader, ""); err != nil {
 			return err
 		}
-		if err := rest(ctx, time.Duration(r.Stretch)*failoverWatched-time.Since(begin)); err != nil {
+		if err := rest(ctx, time.Duration(r.Stretch)*failoverWatched+time.Duration(r.Agents)*standbyPerAgent-time.Since(begin)); err != nil {
 			return err
 		}
 	}
@@ -55,6 +58,9 @@ func (r *run) measureLeaderLosses(ctx context.Context, f *fleet, api *client.Cli
 
 // measureOutage kills all controllers, starts them again, and watches until every agent has had a lease for a while.
 func (r *run) measureOutage(ctx context.Context, f *fleet) error {
+	if err := f.collectGarbage(); err != nil {
+		return err
+	}
 	status, err := r.cluster.Status(ctx)
 	if err != nil {
 		return err
@@ -100,6 +106,7 @@ func (r *run) measureOutage(ctx context.Context, f *fleet) error {
 	r.tell("attempts_running_after_outage", "", float64(after.Running))
 	r.addMustBeZero("nodes_self_fenced_in_outage", during.SelfFenced+after.SelfFenced)
 	r.addMustBeZero("attempts_ended_by_outage", during.EndedAttempts+after.EndedAttempts)
+	r.addMustBeZero("leases_expired_again_in_return", during.ExpiredLeases-r.Agents)
 	r.addMustBeZero("leases_expired_after_outage", after.ExpiredLeases)
 	return nil
 }

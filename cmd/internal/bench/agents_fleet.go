@@ -18,8 +18,8 @@ const (
 	agentsPerProcess = 500
 	// lightAgentsPerProcess keeps garbage collections short, which hold up all agents of a process.
 	lightAgentsPerProcess = 1000
-	// hostNiceness gives a session a third of the usual weight.
-	hostNiceness = "5"
+	// hostNiceness gives a session a fifth of the usual weight.
+	hostNiceness = "7"
 	// joinsAtOnce bounds the agents that have begun to join and have no lease yet.
 	joinsAtOnce = 128
 	// censusInterval is the pause between two looks at the agents, and agentsPatience how long the last agent is waited for.
@@ -58,7 +58,7 @@ func (f *fleet) start(ctx context.Context, r *run) error {
 	if f.dir, err = os.MkdirTemp("/dev/shm", "muster-bench-"); err != nil {
 		f.dir = filepath.Join(r.cluster.Dir(), "simulated")
 	}
-	config := hostConfig{Dir: f.dir, CADir: filepath.Join(r.cluster.Dir(), "ca"), GPUs: f.gpus, IsLight: f.isLight}
+	config := hostConfig{Dir: f.dir, CADir: filepath.Join(r.cluster.Dir(), "ca"), GPUs: f.gpus, IsLight: f.isLight, HeapBytes: heapBytes(f.agents)}
 	for _, p := range status.Processes {
 		isWanted := !f.isLight || p.Name == status.Leader
 		if p.Role == dev.RoleController && isWanted {
@@ -89,7 +89,7 @@ func (f *fleet) startHost(config hostConfig) error {
 	// first, and each controller has its own. One thread spares the idle ones' search for work.
 	cmd := exec.Command(self, "bench", HostAgentsCommand)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=200")
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -102,7 +102,7 @@ func (f *fleet) startHost(config hostConfig) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	// Together they get about as much CPU as the controllers. A kernel without this file shares the CPUs among threads instead.
+	// Ten of them get about as much CPU as two controllers. A kernel without this file shares the CPUs among threads instead.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", cmd.Process.Pid), []byte(hostNiceness), 0)
 	host := hostProcess{cmd: cmd, requests: json.NewEncoder(in), answers: json.NewDecoder(out)}
 	f.hosts = append(f.hosts, host)
@@ -118,13 +118,17 @@ func (f *fleet) stop() {
 }
 
 func (f *fleet) takeCensus(request censusRequest) (census, error) {
+	return takeCensus(f.hosts, request)
+}
+
+func takeCensus(hosts []hostProcess, request censusRequest) (census, error) {
 	total := newCensus()
-	for _, host := range f.hosts {
+	for _, host := range hosts {
 		if err := host.requests.Encode(request); err != nil {
 			return total, fmt.Errorf("ask a process of simulated agents: %w", err)
 		}
 	}
-	for _, host := range f.hosts {
+	for _, host := range hosts {
 		var share census
 		if err := host.answers.Decode(&share); err != nil {
 			return total, fmt.Errorf("read from a process of simulated agents: %w", err)
@@ -132,6 +136,16 @@ func (f *fleet) takeCensus(request censusRequest) (census, error) {
 		total.add(share)
 	}
 	return total, nil
+}
+
+// collectGarbage has one process after the other do so. Left alone, their heaps would all fill up in the same second of a fault.
+func (f *fleet) collectGarbage() error {
+	for _, host := range f.hosts {
+		if _, err := takeCensus([]hostProcess{host}, censusRequest{Collect: true}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitAll waits until count includes every agent. what completes the error's "N of M agents".

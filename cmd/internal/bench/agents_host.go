@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"time"
 
@@ -36,7 +37,7 @@ const (
 	// nodesPerBlock and nodesPerSwitch shape the network of nodes with GPUs.
 	nodesPerBlock, nodesPerSwitch = 32, 256
 	// agentHeaderTimeout and agentIdleTimeout are those of muster-agent's port.
-	agentHeaderTimeout, agentIdleTimeout = 10 * time.Second, 2 * time.Minute
+	agentHeaderTimeout, agentIdleTimeout = 10 * time.Second, 10 * time.Minute
 )
 
 // hostConfig is the first message to a process that hosts agents.
@@ -47,6 +48,8 @@ type hostConfig struct {
 	// The agents are named vFirst to vLast.
 	First, Last int
 	JoinsAtOnce int
+	// HeapBytes is for each agent.
+	HeapBytes int
 	// IsLight gives each agent one connection, to the only address in Controllers, no port of its own and no poll for certificates.
 	IsLight bool
 	// GPUs of each node. Nodes with GPUs are also in blocks and at switches.
@@ -60,6 +63,8 @@ type censusRequest struct {
 	Attempt uint32
 	// Reset begins a new period of measurement after this census.
 	Reset bool
+	// Collect has the process collect its garbage first.
+	Collect bool
 }
 
 // census sums up agents.
@@ -119,6 +124,7 @@ func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("read which agents to simulate: %w", err)
 	}
+	prepareHeap((h.Last - h.First + 1) * h.HeapBytes)
 	if h.ca, err = pki.LoadCA(h.CADir); err != nil {
 		return err
 	}
@@ -166,6 +172,9 @@ func (h *agentHost) answerRequests(ctx context.Context, requests *json.Decoder, 
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
+		}
+		if request.Collect {
+			runtime.GC()
 		}
 		if err := answers.Encode(h.takeCensus(request)); err != nil {
 			return err
