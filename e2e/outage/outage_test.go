@@ -54,10 +54,7 @@ type start struct {
 func startSite(t *testing.T, ranks int, flags ...string) *site {
 	c, networks := cluster.UpInNetworks(t, ranks+1, flags...)
 	s := &site{Cluster: c, t: t, networks: networks, ranks: ranks}
-	c.Eventually(cluster.Slack(time.Minute), "every node has confirmed its witnesses", func() bool {
-		time.Sleep(time.Second / 2) // Listings would take the controllers' time.
-		return !slices.ContainsFunc(s.nodes(), func(n *apiv1.Node) bool { return len(n.WitnessSets) != 1 || n.WitnessSets[0].PollsPeers })
-	})
+	c.AwaitWitnesses()
 	c.Must(c.Dir, "sbatch", "--requeue", fmt.Sprint("-N", ranks), "--wrap", "srun "+c.Script("rank.sh", rankScript))
 	s.awaitStarts(1, cluster.Slack(2*time.Minute))
 	return s

@@ -186,8 +186,9 @@ func logsAcrossNodeLoss(t *testing.T, s site) {
 	}
 	lines := bufio.NewReader(stdout)
 	first, _ := lines.ReadString('\n') // an error shows as a wrong line
-	s.Dev("kill", "n2")
 	s.Dev("start", "n3")
+	s.AwaitWitnesses()
+	s.Dev("kill", "n2")
 	second, _ := lines.ReadString('\n')
 	if err := follow.Wait(); err != nil || first != "on n2\n" || second != "on n3\n" {
 		t.Errorf("got %q and %q, %v", first, second, err)
