@@ -111,7 +111,7 @@ func TestOnlyAgentsOfALargeClusterReturnToTheirHomeController(t *testing.T) {
 			route, _, _ := runPaced(t, nodes)
 			home := route.inUse.Load()
 			route.dead.Store(home)
-			if calls := route.callsIn(10 * time.Minute); route.inUse.Load() == home || calls > 180 {
+			if calls := route.callsIn(10 * time.Minute); route.inUse.Load() == home || calls > 150+2*600/25 { // two probes in 25 s
 				t.Errorf("%d nodes: %v is in use after %d calls without %v", nodes, route.inUse.Load(), calls, home)
 			}
 			route.dead.Store("")
