@@ -1,6 +1,8 @@
 package contact
 
 import (
+	"errors"
+	"net"
 	"time"
 
 	"github.com/muster-hpc/muster/ops/wake"
@@ -23,7 +25,8 @@ const (
 // Pace says how a node with witnesses spaces its Syncs.
 type Pace struct {
 	lease time.Duration
-	// retry is the time over which the nodes spread their calls, and longestRetry the back-off in a long outage.
+	// retry is the time over which the nodes spread their calls, and longestRetry the back-off in a long outage:
+	// controllers that return need a TLS handshake with every node.
 	retry, longestRetry time.Duration
 	// probeSpread is the time over which the nodes connect to their standby controllers anew.
 	probeSpread time.Duration
@@ -57,22 +60,31 @@ func (l *syncLoop) applyPace(c *call, next Sync) {
 	}
 }
 
-// backOff returns the pause after a call, once all controllers have failed for a number of rounds.
-func (l *syncLoop) backOff(failed *call, rounds int) time.Duration {
+// backOff returns the pause after a failure, once all controllers have failed for a number of rounds. endsRound says that it is the last of one.
+func (l *syncLoop) backOff(failed result, rounds int, endsRound bool) time.Duration {
+	sinceGrant := l.cfg.Now() - l.lastGrant
 	switch {
 	case !l.pace.isCrowded():
 		doublings := min(rounds-1, 10) // more could overflow
 		return wake.Jitter(min(syncRetryMin<<doublings, syncRetryMax))
-	case l.cfg.Now() < failed.leaseEnd:
+	case l.cfg.Now() < failed.call.leaseEnd:
 		return wake.Jitter(min(l.pace.retry, l.pace.lease/leasedRetryShare))
+	case !couldNotConnect(failed.err) || sinceGrant/2 <= l.pace.retry:
+		return l.pace.pauseForBusyController(sinceGrant)
+	case endsRound:
+		return wake.Jitter(min(sinceGrant/2, l.pace.longestRetry))
 	}
-	return l.pace.pauseWithoutLease(l.cfg.Now() - l.lastGrant)
+	return 0 // After each long pause all controllers are tried, because some may stay down.
 }
 
-// pauseWithoutLease returns the pause between the Syncs of a large cluster's node that got its last grant some time ago. It grows
-// with that time: controllers that return from an outage need a TLS handshake with every node.
-func (p Pace) pauseWithoutLease(sinceGrant time.Duration) time.Duration {
-	return wake.Jitter(min(max(sinceGrant/2, p.retry), p.longestRetry))
+func couldNotConnect(err error) bool {
+	failure, ok := errors.AsType[*net.OpError](err)
+	return ok && failure.Op == "dial"
+}
+
+// pauseForBusyController is at most half of the longest pause, so that a node has two tries before it is lost after a minute of silence.
+func (p Pace) pauseForBusyController(sinceGrant time.Duration) time.Duration {
+	return wake.Jitter(min(max(sinceGrant/2, p.retry), p.longestRetry/2))
 }
 
 // isWaitingInCrowd reports whether a call of a large cluster's node has ended without a lease.

@@ -2,6 +2,7 @@ package contact
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -26,7 +27,7 @@ func (r *restingRoute) Sync(ctx context.Context, address string, req *nodev1.Syn
 	r.calls.Add(1)
 	switch {
 	case r.isDown.Load() || r.dead.Load() == address:
-		return nil, syscall.ECONNREFUSED
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	case req.GetMayRest():
 		r.inUse.Store(address)
 		return &nodev1.SyncResponse{Grant: &nodev1.Grant{}, RestMs: 4000}, nil
@@ -84,11 +85,11 @@ func TestARestingAgentSyncsAtOnceWhenEitherSideHasNews(t *testing.T) {
 
 func TestAgentsOfALargeClusterBackOffFurtherInAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for nodes, most := range map[uint32]int64{100: 90, 10_000: 3} {
+		for nodes, want := range map[uint32]struct{ least, most int64 }{100: {44, 90}, 10_000: {2, 8}} {
 			route, _, _ := runPaced(t, nodes)
 			route.isDown.Store(true)
 			time.Sleep(time.Minute)
-			if calls := route.callsIn(time.Minute); calls < max(1, most/2-1) || calls > most {
+			if calls := route.callsIn(time.Minute); calls < want.least || calls > want.most {
 				t.Errorf("with %d nodes there were %d calls in a minute", nodes, calls)
 			}
 		}
@@ -101,6 +102,22 @@ func TestAgentsOfALargeClusterDoNotHurryWhenAnOutageBegins(t *testing.T) {
 		route.isDown.Store(true)
 		if calls := route.callsIn(15 * time.Second); calls == 0 || calls > 4 {
 			t.Errorf("%d calls in the first 15 s", calls)
+		}
+	})
+}
+
+func TestAfterALongOutageAnAgentFindsTheOneControllerThatIsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, dead := range []string{"c1", "c2"} {
+			route, _, _ := runPaced(t, 10_000)
+			route.isDown.Store(true)
+			time.Sleep(10 * time.Minute)
+			route.inUse.Store("")
+			route.dead.Store(dead)
+			route.isDown.Store(false)
+			if route.callsIn(longestRetryLeases * 10 * time.Second); route.inUse.Load() == "" {
+				t.Errorf("no Sync within the longest pause, while %s stays down", dead)
+			}
 		}
 	})
 }

@@ -279,7 +279,7 @@ func (l *syncLoop) continueAfter(ctx context.Context, c *call, idle bool) {
 	case l.isIdle && c.rests():
 		l.want(c.sentAt + c.rest - l.cfg.Now())
 	case l.isIdle && l.isWaitingInCrowd(c):
-		l.want(l.pace.pauseWithoutLease(l.cfg.Now() - l.lastGrant))
+		l.want(l.pace.pauseForBusyController(l.cfg.Now() - l.lastGrant))
 	case l.isIdle && wasNotHeld:
 		l.want(idleDelay)
 	default:
@@ -306,7 +306,7 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 		l.slack = min(2*l.slack, maxSlack)
 	}
 	if rounds := l.failures / controllers; (rounds > 0 || l.isWaitingInCrowd(r.call)) && l.hurriedTries == 0 {
-		backOff := time.NewTimer(l.backOff(r.call, rounds))
+		backOff := time.NewTimer(l.backOff(r, rounds, l.failures%controllers == 0))
 		defer backOff.Stop()
 		select {
 		case <-ctx.Done():
