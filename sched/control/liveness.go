@@ -136,6 +136,7 @@ func (r *leaderTerm) surveyNodes(v *fsm.View, at time.Time) liveness.Survey {
 	r.alarm("health", withheld(v))
 	r.alarm("overdue", describeMassOutage(v, survey))
 	r.alarm("witnesses", describeUnconfirmed(survey.Unconfirmed))
+	r.alarm("extensions", describeExtended(survey.Extended))
 	if command := r.nodes.PlanWitnesses(v, at); command != nil {
 		survey.Decisions = append(survey.Decisions, liveness.Decision{Command: command})
 	}
@@ -156,6 +157,14 @@ func describeUnconfirmed(names []string) string {
 	}
 	return fmt.Sprintf("the jobs of %s cannot restart: too few witnesses confirm that their tasks have self-fenced. Repair the network, or power "+
 		"those nodes off and confirm it (muster nodes fenced %s --reason …)", foldNames(names), names[0])
+}
+
+func describeExtended(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("no contact with %s, where tasks may still run under an extension by the witnesses: those jobs restart when it ends "+
+		"(within 2 minutes by default), or when you power the nodes off and confirm it (muster nodes fenced %s --reason …)", foldNames(names), names[0])
 }
 
 // proposeDecisions proposes side by side, and postpones the decisions that fail.

@@ -117,10 +117,9 @@ func highestExit(step *apiv1.Step) (code, signal uint32) {
 	return code, signal
 }
 
-// pastStates are the states that jobs have after attempts that failed; after others somebody had them queued again.
+// pastStates are the states that jobs have after attempts that failed. After others, an outage of the controllers included, they were requeued.
 var pastStates = map[apiv1.FailureClass]apiv1.JobState{
 	apiv1.FailureClass_FAILURE_CLASS_HARDWARE:      apiv1.JobState_JOB_STATE_NODE_FAIL,
-	apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE: apiv1.JobState_JOB_STATE_NODE_FAIL,
 	apiv1.FailureClass_FAILURE_CLASS_LAUNCH:        apiv1.JobState_JOB_STATE_BOOT_FAIL,
 	apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:    apiv1.JobState_JOB_STATE_PREEMPTED,
 	apiv1.FailureClass_FAILURE_CLASS_USER_CODE:     apiv1.JobState_JOB_STATE_FAILED,

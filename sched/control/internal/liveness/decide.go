@@ -79,6 +79,9 @@ func (p *pass) chooseCommands(n *absentNode) {
 
 func (p *pass) loseAfterLongSilence(n *absentNode) {
 	message := fmt.Sprintf("not responding for %v", p.timing.LostAfter)
+	if n.wasExtended {
+		message = fmt.Sprintf("not responding for %v, in which its witnesses' extension had to end first", n.silence.Round(time.Second))
+	}
 	if len(n.Owners) == 0 { // An idle node has no lease keeper that could tell which it is.
 		message = "agent or node is down: " + message
 	}

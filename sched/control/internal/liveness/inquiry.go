@@ -32,6 +32,8 @@ type inquiry struct {
 	forgetfulSince map[uint32]epochTime
 	// wasIncomplete is set while too few witnesses answered the last final round that has ended.
 	wasIncomplete bool
+	// wasExtended is set once a quorum has reported an extension.
+	wasExtended bool
 }
 
 // epochTime is when a node was first seen in some condition in one epoch.
@@ -119,6 +121,11 @@ func (p *pass) inquire(n *absentNode, isPastDeadline bool) verdict {
 	}
 	i := r.inquiry
 	found := p.weigh(n.Node, i)
+	if found.extendedUntil.After(p.at) {
+		i.wasExtended = true
+		p.Extended = append(p.Extended, n.Spec.Name)
+	}
+	n.wasExtended = i.wasExtended
 	noneInForce := found.isComplete && found.endsBy.Before(i.round.askedAt)
 	if noneInForce && i.round.isFinal {
 		return verdict{hasSelfFenced: true}

@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -57,6 +58,13 @@ func TestALateNodeWithAnExtensionIsNeitherSuspectedNorLost(t *testing.T) {
 	r.pass(100 * time.Second)
 	if n := r.view().Node(1); !isUp(n) || n.Suspect || !RunsOn(r.view().Attempt(job, 1), 1) {
 		t.Errorf("after 100 s the node is %v", n)
+	}
+	if !slices.Equal(r.last.Extended, []string{"n1"}) {
+		t.Errorf("the alarm names %v", r.last.Extended)
+	}
+	r.pass(30 * time.Second)
+	if why := r.view().Attempt(job, 1).EndSentence; len(r.last.Extended) > 0 || !strings.Contains(why, "not responding for 2m") {
+		t.Errorf("after the extension the alarm names %v, and the attempt ended with %q", r.last.Extended, why)
 	}
 }
 

@@ -23,6 +23,8 @@ type Survey struct {
 	Questions []Question
 	// Unconfirmed are the nodes whose self-fencing cannot be confirmed, because too few of their witnesses answer.
 	Unconfirmed []string
+	// Extended are the silent nodes whose jobs wait for the end of an extension.
+	Extended []string
 }
 
 // absentNode is a node that is not Healthy, or is not up.
@@ -35,6 +37,8 @@ type absentNode struct {
 	// hasSelfFencingWork is set if the node has yet to confirm the cleanup of a self-fencing attempt.
 	hasSelfFencingWork bool
 	awaitsPowerFence   bool
+	// wasExtended is as in inquiry.
+	wasExtended bool
 }
 
 // pass is one survey in progress.
