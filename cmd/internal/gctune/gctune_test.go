@@ -92,7 +92,7 @@ func TestASurgeIsNotCalmUntilItEndsOrBecomesTheRule(t *testing.T) {
 	if seconds := secondsUntilCalm(3 << 20); seconds != calmSeconds-1 {
 		t.Errorf("calm %d s after the surge", seconds)
 	}
-	if seconds := secondsUntilCalm(100 << 20); seconds < 15 || seconds > averageSeconds {
+	if seconds := secondsUntilCalm(100 << 20); seconds < 15 || seconds > averageSeconds+calmSeconds {
 		t.Errorf("lasting load is calm after %d s", seconds)
 	}
 }

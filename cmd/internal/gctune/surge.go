@@ -17,8 +17,8 @@ const (
 	reservePerGoroutine = 32 << 10
 	// A second is calm if it allocates at most surgeFactor times the average of about averageSeconds. Lasting load is no surge.
 	surgeFactor, averageSeconds = 2, 60
-	// calmSeconds in a row end a surge.
-	calmSeconds = 3
+	// calmSeconds in a row end a surge. They cover the restart of a failed controller, and the first renewals after it.
+	calmSeconds = 20
 )
 
 func reserveFor(goroutines int) uint64 {

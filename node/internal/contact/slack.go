@@ -22,5 +22,10 @@ func (l *lateness) observe(took, hold time.Duration) {
 
 // slack returns how long beyond its hold a Sync may take. It is not positive if the lease leaves no time to spare.
 func (l lateness) slack(hold, leaseLeft time.Duration) time.Duration {
-	return min(latenessFactor*time.Duration(l), maxSlack, leaseLeft-hold-failoverReserve)
+	return min(latenessFactor*time.Duration(l), spareTime(hold, leaseLeft))
+}
+
+// spareTime is the longest slack that the lease allows.
+func spareTime(hold, leaseLeft time.Duration) time.Duration {
+	return min(maxSlack, leaseLeft-hold-failoverReserve)
 }

@@ -206,6 +206,9 @@ func (l *syncLoop) send(ctx context.Context, c *call) {
 // startCall makes the call in a goroutine. Its result is the response, or a timeout as soon as it is overdue.
 func (l *syncLoop) startCall(ctx context.Context, c *call, next Sync) {
 	slack := max(l.slack, l.lateness.slack(c.hold, next.LeaseLeft))
+	if l.pace.isCrowded() { // One pause of a controller would send hundreds of agents to the others.
+		slack = max(slack, spareTime(c.hold, next.LeaseLeft))
+	}
 	if c.relayed {
 		slack = max(slack, relaySlack)
 	}
