@@ -278,6 +278,9 @@ func TestAJobThatSelfFencesInAnOutageCostsNeitherANodeNorItsBudget(t *testing.T)
 	if report := s.Must(s.Dir, "muster", "postmortem", "1"); !strings.Contains(report, "control-plane") || strings.Contains(report, "Faulty node") {
 		t.Errorf("the postmortem is:\n%s", report)
 	}
+	if states := s.Must(s.Dir, "sacct", "-DXnP", "-j1", "-oState"); states != "REQUEUED\nRUNNING" {
+		t.Errorf("sacct shows the states %q", states)
+	}
 	for _, n := range s.nodes() {
 		if len(n.Faults) > 0 || n.Untested {
 			t.Errorf("node %s was charged: %v", n.Spec.Name, n.Faults)
