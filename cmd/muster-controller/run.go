@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/consoleport"
+	"github.com/muster-hpc/muster/cmd/internal/gctune"
 	"github.com/muster-hpc/muster/cmd/internal/renewal"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/apiscript"
 	"github.com/muster-hpc/muster/fsm"
@@ -149,6 +150,7 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 			}
 		})
 	}
+	gctune.ExpectGoroutines(func() int { return goroutinesPerNode * int(c.member.View().PoweredNodeCount()) })
 	part("serve the API", func() error { return c.http.ServeTLS(listener, "", "") })
 	part("serve requests", func() error { return c.server.Run(background) })
 	group.Go(func() { c.history.Run(background, c.server) })
@@ -183,6 +185,9 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 	c.peers.Close()
 	return errors.Join(err, c.member.Close())
 }
+
+// goroutinesPerNode is what each of three controllers runs for a node, on average.
+const goroutinesPerNode = 3
 
 // leave ends long polls, hands over leadership, and waits for the calls that are being answered.
 func (c *controller) leave() {

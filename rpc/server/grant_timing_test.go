@@ -149,3 +149,14 @@ func TestManySilentAgentsAreCalledInTurns(t *testing.T) {
 		t.Errorf("%d of %d agents were called", n, len(silent))
 	}
 }
+
+func TestAnAgentThatBackedOffGetsNoNearlyExpiredGrant(t *testing.T) {
+	withHeldAgent(t, func(t *testing.T, a *heldAgent) {
+		a.request.Witnesses = &nodev1.WitnessReport{}
+		a.session.grant(grantedSync{2, time.Now()})
+		time.Sleep(2 * a.third)
+		if granted, held := a.sync(t, 3, 1, commitDelay); granted != 3 || held != commitDelay {
+			t.Errorf("the grant for Sync %d came after %v", granted, held)
+		}
+	})
+}

@@ -93,6 +93,15 @@ func (s *session) grant(granted grantedSync) {
 	}
 }
 
+// dropGrantBefore discards an undelivered grant for a Sync that was received before a time.
+func (s *session) dropGrantBefore(t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.granted.received.Before(t) {
+		s.granted = s.delivered
+	}
+}
+
 // isGranted reports whether the beat of a Sync counts.
 func (s *session) isGranted(sequence uint64) bool {
 	s.mu.Lock()

@@ -296,6 +296,10 @@ func (h *hold) wait(ctx context.Context) (*nodev1.SyncResponse, error) {
 	arrived := time.Now()
 	end := arrived.Add(limit)
 	lease := time.Duration(view.Settings().GetLeaseMs()) * time.Millisecond
+	if h.request.Witnesses != nil {
+		// An agent that has backed off waits for this Sync's grant. An older one could expire before the next Sync is answered.
+		h.session.dropGrantBefore(arrived.Add(-lease / 2))
+	}
 	for {
 		if h.hasNewsOrQuestions(view) {
 			return h.answer(view), nil

@@ -35,7 +35,7 @@ func Run(ctx context.Context) {
 	var allocation allocationRate
 	for {
 		collected := nextCollection()
-		live, reserve := liveBytes(), reserveFor(runtime.NumGoroutine())
+		live, reserve := liveBytes(), reserveFor(countGoroutines())
 		usual := max(lowest, percentFor(live))
 		wanted := usual + int(100*reserve/max(live, 1))
 		// Setting the percent stops the world, so small differences are left alone.

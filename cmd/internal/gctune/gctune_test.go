@@ -108,3 +108,12 @@ func TestManyGoroutinesGetAReserve(t *testing.T) {
 	awaitPercent(t, 180, 200)
 	runtime.KeepAlive(untouched)
 }
+
+func TestExpectedGoroutinesGetTheirReserveBeforeTheyStart(t *testing.T) {
+	ExpectGoroutines(func() int { return 2 * manyGoroutines })
+	defer expected.Store(nil)
+	untouched := make([]byte, 128<<20)
+	startTuner(t, "")
+	awaitPercent(t, 180, 200)
+	runtime.KeepAlive(untouched)
+}

@@ -2,7 +2,9 @@ package gctune
 
 import (
 	"context"
+	"runtime"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 )
 
@@ -20,6 +22,20 @@ const (
 	// calmSeconds in a row end a surge. They cover the restart of a failed controller, and the first renewals after it.
 	calmSeconds = 20
 )
+
+// expected is process-wide, as the collector's settings are.
+var expected atomic.Pointer[func() int]
+
+// ExpectGoroutines gives the process a reserve for goroutines that have yet to start. After an outage, a controller's heap would
+// otherwise be collected several times as it grows, while all agents connect.
+func ExpectGoroutines(count func() int) { expected.Store(&count) }
+
+func countGoroutines() int {
+	if count := expected.Load(); count != nil {
+		return max(runtime.NumGoroutine(), (*count)())
+	}
+	return runtime.NumGoroutine()
+}
 
 func reserveFor(goroutines int) uint64 {
 	if goroutines < manyGoroutines {
