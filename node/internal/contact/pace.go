@@ -91,3 +91,11 @@ func (p Pace) pauseForBusyController(sinceGrant time.Duration) time.Duration {
 func (l *syncLoop) isWaitingInCrowd(c *call) bool {
 	return l.pace.isCrowded() && l.lastGrant < c.sentAt && l.cfg.Now() >= c.leaseEnd
 }
+
+// noteLateGrant ends a back-off. It may be called from any goroutine.
+func (l *syncLoop) noteLateGrant(address string) {
+	select {
+	case l.lateGrants <- address:
+	default:
+	}
+}

@@ -19,6 +19,9 @@ type restingRoute struct {
 	fakeRoute
 	isDown atomic.Bool
 	calls  atomic.Int64
+	// isLateOnce has the next Sync granted a second after it is overdue, which ends isDown; late then receives its address.
+	isLateOnce atomic.Bool
+	late       chan string
 	// dead is the address of one controller that is down, and inUse that of the last Sync that might rest.
 	dead, inUse atomic.Value
 }
@@ -26,6 +29,13 @@ type restingRoute struct {
 func (r *restingRoute) Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
 	r.calls.Add(1)
 	switch {
+	case r.isLateOnce.Swap(false):
+		deadline, _ := ctx.Deadline()
+		time.Sleep(time.Until(deadline) - LateResponseWindow + time.Second)
+		r.isDown.Store(false)
+		r.inUse.Store("")
+		r.late <- address
+		return &nodev1.SyncResponse{Grant: &nodev1.Grant{}}, nil
 	case r.isDown.Load() || r.dead.Load() == address:
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	case req.GetMayRest():
@@ -44,7 +54,7 @@ func (r *restingRoute) callsIn(d time.Duration) int64 {
 }
 
 func runPaced(t *testing.T, nodes uint32) (route *restingRoute, wakeups, news wake.Signal) {
-	route, wakeups = new(restingRoute), wake.NewSignal()
+	route, wakeups = &restingRoute{late: make(chan string)}, wake.NewSignal()
 	client, hooks := newClient(t, route, nil), countingHooks(new(atomic.Int64))
 	client.cfg.Wakeups = wakeups
 	plain := hooks.NewSync
@@ -135,6 +145,19 @@ func TestOnlyAgentsOfALargeClusterReturnToTheirHomeController(t *testing.T) {
 			if route.callsIn(3 * time.Minute); (route.inUse.Load() == home) != returns {
 				t.Errorf("%d nodes: %v is in use, and the home is %v", nodes, route.inUse.Load(), home)
 			}
+		}
+	})
+}
+
+func TestALateGrantEndsTheBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		route, _, _ := runPaced(t, 10_000)
+		route.isDown.Store(true)
+		time.Sleep(time.Minute)
+		route.isLateOnce.Store(true)
+		granting := <-route.late
+		if route.callsIn(5 * time.Second); route.inUse.Load() != granting {
+			t.Errorf("%q is in use 5 s after the grant of %s", route.inUse.Load(), granting)
 		}
 	})
 }

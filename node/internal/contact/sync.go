@@ -97,6 +97,8 @@ type syncLoop struct {
 	// results has capacity for all calls in flight, so that sending never blocks.
 	results  chan result
 	inFlight []*call
+	// lateGrants has room for the address of one controller that has granted a lease since the last Sync, for an overdue one.
+	lateGrants chan string
 	// newest is the call whose result causes the next Sync.
 	newest *call
 	batch  batch
@@ -159,7 +161,10 @@ func (c *Client) RunSync(ctx context.Context, hooks Hooks) error {
 
 func (c *Client) newSyncLoop(hooks Hooks) *syncLoop {
 	now := c.cfg.Now()
-	return &syncLoop{Client: c, hooks: hooks, results: make(chan result, maxInFlight+1), slack: minSlack, standby: standby{lastProbe: now}, lastGrant: now}
+	return &syncLoop{
+		Client: c, hooks: hooks, results: make(chan result, maxInFlight+1), lateGrants: make(chan string, 1),
+		slack: minSlack, standby: standby{lastProbe: now}, lastGrant: now,
+	}
 }
 
 // sendNext sends a Sync to the selected controller, by the route that is known to work.
@@ -168,6 +173,10 @@ func (l *syncLoop) sendNext(ctx context.Context) {
 	select {
 	case <-l.hooks.News: // this Sync carries it
 		l.isIdle = false
+	default:
+	}
+	select {
+	case <-l.lateGrants:
 	default:
 	}
 	l.send(ctx, &call{relayed: l.IsRelayed()})
@@ -218,6 +227,7 @@ func (l *syncLoop) startCall(ctx context.Context, c *call, next Sync) {
 		l.hurriedTries--
 		patience = hurriedTimeout
 	}
+	backsOffForLong := l.pace.isCrowded()
 	overdue := time.AfterFunc(patience, func() { l.results <- result{call: c, err: context.DeadlineExceeded} })
 	l.calls.Go(func() {
 		res, err := l.route(c.relayed).Sync(ctx, c.address, next.Request)
@@ -226,7 +236,9 @@ func (l *syncLoop) startCall(ctx context.Context, c *call, next Sync) {
 		case overdue.Stop():
 			l.results <- result{c, res, err}
 		case err == nil: // late, but the controller that is being asked instead may be just as slow
-			c.apply(res)
+			if c.apply(res); backsOffForLong && res.GetGrant() != nil {
+				l.noteLateGrant(c.address)
+			}
 		}
 	})
 }
@@ -320,6 +332,9 @@ func (l *syncLoop) failOver(ctx context.Context, r result) error {
 		case <-l.cfg.Members.Redirected():
 			l.retryAtOnce(ctx)
 			return nil
+		case address := <-l.lateGrants: // That lease would end before the back-off does.
+			l.lastGrant = l.cfg.Now()
+			l.cfg.Members.MoveTo(address)
 		case <-backOff.C:
 		}
 	}
