@@ -139,7 +139,7 @@ func (s *step) selfFences() bool { return s.record.GetOrder().GetStopsItself() &
 
 // hasSelfFencingSteps reports whether anything on the node ends at the fencing deadline. a.mu is held.
 func (a *Agent) hasSelfFencingSteps() bool {
-	for _, at := range a.attempts {
+	for _, at := range a.openAttempts() {
 		for _, s := range at.steps {
 			if s.selfFences() {
 				return true
