@@ -145,9 +145,11 @@ bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); 
 profile: build ## record the CPU profile for profile-guided builds anew (about 3 minutes); commit the result
 	GO='$(GO)' ops/deploy/pgo/record.sh $(PROFILE)
 
+GENERATE = $(TOOL) buf generate && proto/internal/lazyproto/rewrite.sh proto/muster/api/v1
+
 .PHONY: generate
 generate: ## regenerate the protobuf and Connect code
-	$(TOOL) buf generate
+	$(GENERATE)
 
 .PHONY: lint
 lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibility
@@ -156,7 +158,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	$(GO) vet -tags integration ./...
 	$(TOOL) staticcheck -tags integration ./...
 	$(TOOL) buf lint
-	$(TOOL) buf generate
+	$(GENERATE)
 	@git diff --exit-code -- proto || { echo "generated code differs: run make generate and commit"; exit 1; }
 	$(GO) mod tidy -diff
 	@$(MAKE) --no-print-directory compatibility

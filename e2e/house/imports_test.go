@@ -66,6 +66,7 @@ type rule struct {
 
 // rules are the layering that CONTRIBUTING.md describes.
 var rules = []rule{
+	{"proto/internal/lazyproto", nil},
 	{"proto/notation", nil},
 	{"proto/wiring", nil},
 	{"proto/constraint", nil},
@@ -86,7 +87,7 @@ var rules = []rule{
 	{"proto/suspension", []string{"proto/muster/api"}},
 	{"proto/publication", []string{"proto/muster/api"}},
 	{"proto/resumecheck", []string{"proto/muster/log"}},
-	{"proto/muster/api", []string{"proto/muster/api"}},
+	{"proto/muster/api", []string{"proto/muster/api", "proto/internal/lazyproto"}},
 	{"proto/muster", []string{"proto/muster"}},
 	{"fsm/replica", []string{"proto", "fsm", "ops/atomicfile"}},
 	{"fsm/history", []string{"proto/muster/api"}},

@@ -7,6 +7,7 @@
 package apiv1
 
 import (
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -99,10 +100,12 @@ func (x CheckpointFormat) String() string {
 }
 
 func (CheckpointFormat) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_checkpoint_proto_enumTypes[0].Descriptor()
 }
 
 func (CheckpointFormat) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_checkpoint_proto_enumTypes[0]
 }
 
@@ -156,10 +159,12 @@ func (x CheckpointVerdict) String() string {
 }
 
 func (CheckpointVerdict) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_checkpoint_proto_enumTypes[1].Descriptor()
 }
 
 func (CheckpointVerdict) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_checkpoint_proto_enumTypes[1]
 }
 
@@ -218,10 +223,12 @@ func (x CheckpointOrigin) String() string {
 }
 
 func (CheckpointOrigin) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_checkpoint_proto_enumTypes[2].Descriptor()
 }
 
 func (CheckpointOrigin) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_checkpoint_proto_enumTypes[2]
 }
 
@@ -300,6 +307,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -497,6 +505,7 @@ func (x *RetentionDecision) String() string {
 func (*RetentionDecision) ProtoMessage() {}
 
 func (x *RetentionDecision) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -559,6 +568,7 @@ func (x *RetentionReport) String() string {
 func (*RetentionReport) ProtoMessage() {}
 
 func (x *RetentionReport) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -624,6 +634,7 @@ func (x *CheckpointOptions) String() string {
 func (*CheckpointOptions) ProtoMessage() {}
 
 func (x *CheckpointOptions) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -720,6 +731,7 @@ func (x *ResumePoint) String() string {
 func (*ResumePoint) ProtoMessage() {}
 
 func (x *ResumePoint) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -796,6 +808,7 @@ func (x *ListCheckpointsRequest) String() string {
 func (*ListCheckpointsRequest) ProtoMessage() {}
 
 func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -853,6 +866,7 @@ func (x *ListCheckpointsResponse) String() string {
 func (*ListCheckpointsResponse) ProtoMessage() {}
 
 func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -918,6 +932,7 @@ func (x *CommitCheckpointRequest) String() string {
 func (*CommitCheckpointRequest) ProtoMessage() {}
 
 func (x *CommitCheckpointRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -980,6 +995,7 @@ func (x *CommitCheckpointResponse) String() string {
 func (*CommitCheckpointResponse) ProtoMessage() {}
 
 func (x *CommitCheckpointResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1047,6 +1063,7 @@ func (x *UpdateCheckpointRequest) String() string {
 func (*UpdateCheckpointRequest) ProtoMessage() {}
 
 func (x *UpdateCheckpointRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1175,6 +1192,7 @@ func (x *UpdateCheckpointResponse) String() string {
 func (*UpdateCheckpointResponse) ProtoMessage() {}
 
 func (x *UpdateCheckpointResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_checkpoint_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1397,7 +1415,7 @@ var file_muster_api_v1_checkpoint_proto_depIdxs = []int32{
 	0,  // [0:21] is the sub-list for field type_name
 }
 
-func init() { file_muster_api_v1_checkpoint_proto_init() }
+func init() { lazyproto.Register(file_muster_api_v1_checkpoint_proto_init) }
 func file_muster_api_v1_checkpoint_proto_init() {
 	if File_muster_api_v1_checkpoint_proto != nil {
 		return

@@ -30,6 +30,7 @@
 package apiv1
 
 import (
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -86,10 +87,12 @@ func (x PrincipalKind) String() string {
 }
 
 func (PrincipalKind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_common_proto_enumTypes[0].Descriptor()
 }
 
 func (PrincipalKind) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_common_proto_enumTypes[0]
 }
 
@@ -151,10 +154,12 @@ func (x Role) String() string {
 }
 
 func (Role) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_common_proto_enumTypes[1].Descriptor()
 }
 
 func (Role) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_common_proto_enumTypes[1]
 }
 
@@ -204,10 +209,12 @@ func (x ReadConsistency) String() string {
 }
 
 func (ReadConsistency) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_common_proto_enumTypes[2].Descriptor()
 }
 
 func (ReadConsistency) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_common_proto_enumTypes[2]
 }
 
@@ -247,6 +254,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -323,6 +331,7 @@ func (x *Principal) String() string {
 func (*Principal) ProtoMessage() {}
 
 func (x *Principal) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -429,6 +438,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -498,6 +508,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -574,6 +585,7 @@ func (x *ReadOptions) String() string {
 func (*ReadOptions) ProtoMessage() {}
 
 func (x *ReadOptions) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -631,6 +643,7 @@ func (x *ReadInfo) String() string {
 func (*ReadInfo) ProtoMessage() {}
 
 func (x *ReadInfo) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -693,6 +706,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_common_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -823,7 +837,7 @@ var file_muster_api_v1_common_proto_depIdxs = []int32{
 	0,  // [0:6] is the sub-list for field type_name
 }
 
-func init() { file_muster_api_v1_common_proto_init() }
+func init() { lazyproto.Register(file_muster_api_v1_common_proto_init) }
 func file_muster_api_v1_common_proto_init() {
 	if File_muster_api_v1_common_proto != nil {
 		return

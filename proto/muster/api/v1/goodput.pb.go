@@ -7,6 +7,7 @@
 package apiv1
 
 import (
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -60,6 +61,7 @@ func (x *TimeSplit) String() string {
 func (*TimeSplit) ProtoMessage() {}
 
 func (x *TimeSplit) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_goodput_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -176,6 +178,7 @@ func (x *JobGoodput) String() string {
 func (*JobGoodput) ProtoMessage() {}
 
 func (x *JobGoodput) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_goodput_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -296,6 +299,7 @@ func (x *GetGoodputRequest) String() string {
 func (*GetGoodputRequest) ProtoMessage() {}
 
 func (x *GetGoodputRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_goodput_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -360,6 +364,7 @@ func (x *GetGoodputResponse) String() string {
 func (*GetGoodputResponse) ProtoMessage() {}
 
 func (x *GetGoodputResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_goodput_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -478,7 +483,7 @@ var file_muster_api_v1_goodput_proto_depIdxs = []int32{
 	0, // [0:7] is the sub-list for field type_name
 }
 
-func init() { file_muster_api_v1_goodput_proto_init() }
+func init() { lazyproto.Register(file_muster_api_v1_goodput_proto_init) }
 func file_muster_api_v1_goodput_proto_init() {
 	if File_muster_api_v1_goodput_proto != nil {
 		return

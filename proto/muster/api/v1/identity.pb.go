@@ -9,6 +9,7 @@
 package apiv1
 
 import (
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -73,10 +74,12 @@ func (x TokenState) String() string {
 }
 
 func (TokenState) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_identity_proto_enumTypes[0].Descriptor()
 }
 
 func (TokenState) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_identity_proto_enumTypes[0]
 }
 
@@ -126,10 +129,12 @@ func (x CredentialOrigin) String() string {
 }
 
 func (CredentialOrigin) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_identity_proto_enumTypes[1].Descriptor()
 }
 
 func (CredentialOrigin) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_identity_proto_enumTypes[1]
 }
 
@@ -175,6 +180,7 @@ func (x *OidcSettings) String() string {
 func (*OidcSettings) ProtoMessage() {}
 
 func (x *OidcSettings) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -260,6 +266,7 @@ func (x *ConsoleGrant) String() string {
 func (*ConsoleGrant) ProtoMessage() {}
 
 func (x *ConsoleGrant) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -358,6 +365,7 @@ func (x *ServiceToken) String() string {
 func (*ServiceToken) ProtoMessage() {}
 
 func (x *ServiceToken) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -550,6 +558,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -644,6 +653,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -715,6 +725,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -779,6 +790,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -841,6 +853,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -894,6 +907,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -942,6 +956,7 @@ func (x *ReinstateTokensRequest) String() string {
 func (*ReinstateTokensRequest) ProtoMessage() {}
 
 func (x *ReinstateTokensRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -995,6 +1010,7 @@ func (x *ReinstateTokensResponse) String() string {
 func (*ReinstateTokensResponse) ProtoMessage() {}
 
 func (x *ReinstateTokensResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1039,6 +1055,7 @@ func (x *GetCallerRequest) String() string {
 func (*GetCallerRequest) ProtoMessage() {}
 
 func (x *GetCallerRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1086,6 +1103,7 @@ func (x *GetCallerResponse) String() string {
 func (*GetCallerResponse) ProtoMessage() {}
 
 func (x *GetCallerResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1160,6 +1178,7 @@ func (x *ResolveUsersRequest) String() string {
 func (*ResolveUsersRequest) ProtoMessage() {}
 
 func (x *ResolveUsersRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1206,6 +1225,7 @@ func (x *ResolveUsersResponse) String() string {
 func (*ResolveUsersResponse) ProtoMessage() {}
 
 func (x *ResolveUsersResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1257,6 +1277,7 @@ func (x *CreateConsoleLinkRequest) String() string {
 func (*CreateConsoleLinkRequest) ProtoMessage() {}
 
 func (x *CreateConsoleLinkRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1317,6 +1338,7 @@ func (x *CreateConsoleLinkResponse) String() string {
 func (*CreateConsoleLinkResponse) ProtoMessage() {}
 
 func (x *CreateConsoleLinkResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1367,6 +1389,7 @@ func (x *RedeemConsoleLinkRequest) String() string {
 func (*RedeemConsoleLinkRequest) ProtoMessage() {}
 
 func (x *RedeemConsoleLinkRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1427,6 +1450,7 @@ func (x *RedeemConsoleLinkResponse) String() string {
 func (*RedeemConsoleLinkResponse) ProtoMessage() {}
 
 func (x *RedeemConsoleLinkResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1473,6 +1497,7 @@ func (x *EndConsoleLoginRequest) String() string {
 func (*EndConsoleLoginRequest) ProtoMessage() {}
 
 func (x *EndConsoleLoginRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1517,6 +1542,7 @@ func (x *EndConsoleLoginResponse) String() string {
 func (*EndConsoleLoginResponse) ProtoMessage() {}
 
 func (x *EndConsoleLoginResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1759,7 +1785,7 @@ var file_muster_api_v1_identity_proto_depIdxs = []int32{
 	0,  // [0:22] is the sub-list for field type_name
 }
 
-func init() { file_muster_api_v1_identity_proto_init() }
+func init() { lazyproto.Register(file_muster_api_v1_identity_proto_init) }
 func file_muster_api_v1_identity_proto_init() {
 	if File_muster_api_v1_identity_proto != nil {
 		return

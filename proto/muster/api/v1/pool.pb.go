@@ -9,6 +9,7 @@
 package apiv1
 
 import (
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -69,10 +70,12 @@ func (x PowerState) String() string {
 }
 
 func (PowerState) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_pool_proto_enumTypes[0].Descriptor()
 }
 
 func (PowerState) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_pool_proto_enumTypes[0]
 }
 
@@ -146,10 +149,12 @@ func (x PowerCause) String() string {
 }
 
 func (PowerCause) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_pool_proto_enumTypes[1].Descriptor()
 }
 
 func (PowerCause) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_pool_proto_enumTypes[1]
 }
 
@@ -211,6 +216,7 @@ func (x *NodePool) String() string {
 func (*NodePool) ProtoMessage() {}
 
 func (x *NodePool) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -397,6 +403,7 @@ func (x *NodeShape) String() string {
 func (*NodeShape) ProtoMessage() {}
 
 func (x *NodeShape) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -510,6 +517,7 @@ func (x *ShapeGres) String() string {
 func (*ShapeGres) ProtoMessage() {}
 
 func (x *ShapeGres) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -576,6 +584,7 @@ func (x *ProgramsProvider) String() string {
 func (*ProgramsProvider) ProtoMessage() {}
 
 func (x *ProgramsProvider) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -643,6 +652,7 @@ func (x *KubernetesProvider) String() string {
 func (*KubernetesProvider) ProtoMessage() {}
 
 func (x *KubernetesProvider) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -687,6 +697,7 @@ func (x *LocalProvider) String() string {
 func (*LocalProvider) ProtoMessage() {}
 
 func (x *LocalProvider) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -748,6 +759,7 @@ func (x *NodePower) String() string {
 func (*NodePower) ProtoMessage() {}
 
 func (x *NodePower) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -881,6 +893,7 @@ func (x *PoolStatus) String() string {
 func (*PoolStatus) ProtoMessage() {}
 
 func (x *PoolStatus) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_pool_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1086,7 +1099,7 @@ var file_muster_api_v1_pool_proto_depIdxs = []int32{
 	0,  // [0:12] is the sub-list for field type_name
 }
 
-func init() { file_muster_api_v1_pool_proto_init() }
+func init() { lazyproto.Register(file_muster_api_v1_pool_proto_init) }
 func file_muster_api_v1_pool_proto_init() {
 	if File_muster_api_v1_pool_proto != nil {
 		return

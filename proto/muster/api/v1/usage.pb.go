@@ -7,6 +7,7 @@
 package apiv1
 
 import (
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
@@ -63,10 +64,12 @@ func (x UsagePeriod) String() string {
 }
 
 func (UsagePeriod) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
 	return file_muster_api_v1_usage_proto_enumTypes[0].Descriptor()
 }
 
 func (UsagePeriod) Type() protoreflect.EnumType {
+	lazyproto.Load()
 	return &file_muster_api_v1_usage_proto_enumTypes[0]
 }
 
@@ -118,6 +121,7 @@ func (x *GetUsageReportRequest) String() string {
 func (*GetUsageReportRequest) ProtoMessage() {}
 
 func (x *GetUsageReportRequest) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_usage_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -238,6 +242,7 @@ func (x *UsageRow) String() string {
 func (*UsageRow) ProtoMessage() {}
 
 func (x *UsageRow) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_usage_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -355,6 +360,7 @@ func (x *GetUsageReportResponse) String() string {
 func (*GetUsageReportResponse) ProtoMessage() {}
 
 func (x *GetUsageReportResponse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
 	mi := &file_muster_api_v1_usage_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -494,7 +500,7 @@ var file_muster_api_v1_usage_proto_depIdxs = []int32{
 	0,  // [0:9] is the sub-list for field type_name
 }
 
-func init() { file_muster_api_v1_usage_proto_init() }
+func init() { lazyproto.Register(file_muster_api_v1_usage_proto_init) }
 func file_muster_api_v1_usage_proto_init() {
 	if File_muster_api_v1_usage_proto != nil {
 		return

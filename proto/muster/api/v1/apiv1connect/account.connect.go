@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -39,6 +40,7 @@ const (
 
 var (
 	accountServiceListAccountsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_account_proto.Services().ByName("AccountService").Methods().ByName("ListAccounts"),
@@ -47,6 +49,7 @@ var (
 		}
 	})
 	accountServiceChangeAccountsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_account_proto.Services().ByName("AccountService").Methods().ByName("ChangeAccounts"),
@@ -54,6 +57,7 @@ var (
 		}
 	})
 	accountServiceListSharesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_account_proto.Services().ByName("AccountService").Methods().ByName("ListShares"),
@@ -62,6 +66,7 @@ var (
 		}
 	})
 	accountServiceListPrioritiesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_account_proto.Services().ByName("AccountService").Methods().ByName("ListPriorities"),

@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -36,6 +37,7 @@ const (
 
 var (
 	backupServiceCreateBackupSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeServer,
 			Schema:     v1.File_muster_api_v1_backup_proto.Services().ByName("BackupService").Methods().ByName("CreateBackup"),
@@ -43,6 +45,7 @@ var (
 		}
 	})
 	backupServiceGetBackupStatusSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_backup_proto.Services().ByName("BackupService").Methods().ByName("GetBackupStatus"),
@@ -51,6 +54,7 @@ var (
 		}
 	})
 	backupServiceChangeBackupsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_backup_proto.Services().ByName("BackupService").Methods().ByName("ChangeBackups"),

@@ -9,6 +9,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -56,6 +57,7 @@ const (
 
 var (
 	certificateServiceGetCertificatesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_certificate_proto.Services().ByName("CertificateService").Methods().ByName("GetCertificates"),
@@ -64,6 +66,7 @@ var (
 		}
 	})
 	certificateServiceRenewCertificatesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_certificate_proto.Services().ByName("CertificateService").Methods().ByName("RenewCertificates"),
@@ -71,6 +74,7 @@ var (
 		}
 	})
 	certificateServiceStartRotationSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_certificate_proto.Services().ByName("CertificateService").Methods().ByName("StartRotation"),
@@ -78,6 +82,7 @@ var (
 		}
 	})
 	certificateServiceSkipHostsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_certificate_proto.Services().ByName("CertificateService").Methods().ByName("SkipHosts"),
@@ -85,6 +90,7 @@ var (
 		}
 	})
 	certificateServiceAbortRotationSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_certificate_proto.Services().ByName("CertificateService").Methods().ByName("AbortRotation"),
@@ -92,6 +98,7 @@ var (
 		}
 	})
 	certificateServiceImportCaKeySpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_certificate_proto.Services().ByName("CertificateService").Methods().ByName("ImportCaKey"),
@@ -308,6 +315,7 @@ func (h certificateServiceHandler) importCaKey(ctx context.Context, _ connect.Sp
 
 var (
 	renewalServiceSyncCertificateSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_certificate_proto.Services().ByName("RenewalService").Methods().ByName("SyncCertificate"),
@@ -316,6 +324,7 @@ var (
 		}
 	})
 	renewalServiceRenewExpiredSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_certificate_proto.Services().ByName("RenewalService").Methods().ByName("RenewExpired"),

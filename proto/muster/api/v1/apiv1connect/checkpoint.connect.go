@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -37,6 +38,7 @@ const (
 
 var (
 	checkpointServiceListCheckpointsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_checkpoint_proto.Services().ByName("CheckpointService").Methods().ByName("ListCheckpoints"),
@@ -45,6 +47,7 @@ var (
 		}
 	})
 	checkpointServiceCommitCheckpointSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_checkpoint_proto.Services().ByName("CheckpointService").Methods().ByName("CommitCheckpoint"),
@@ -52,6 +55,7 @@ var (
 		}
 	})
 	checkpointServiceUpdateCheckpointSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_checkpoint_proto.Services().ByName("CheckpointService").Methods().ByName("UpdateCheckpoint"),

@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -43,6 +44,7 @@ const (
 
 var (
 	clusterServiceListNodesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("ListNodes"),
@@ -51,6 +53,7 @@ var (
 		}
 	})
 	clusterServiceUpdateNodesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("UpdateNodes"),
@@ -58,6 +61,7 @@ var (
 		}
 	})
 	clusterServiceGetClusterSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("GetCluster"),
@@ -66,6 +70,7 @@ var (
 		}
 	})
 	clusterServiceConfigureSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("Configure"),
@@ -73,6 +78,7 @@ var (
 		}
 	})
 	clusterServiceChangeMemberSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("ChangeMember"),
@@ -80,6 +86,7 @@ var (
 		}
 	})
 	clusterServicePutBlobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("PutBlob"),
@@ -87,6 +94,7 @@ var (
 		}
 	})
 	clusterServiceGetBlobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_cluster_proto.Services().ByName("ClusterService").Methods().ByName("GetBlob"),

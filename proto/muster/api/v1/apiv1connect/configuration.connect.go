@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -34,6 +35,7 @@ const (
 
 var (
 	configurationServiceGetConfigurationSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_configuration_proto.Services().ByName("ConfigurationService").Methods().ByName("GetConfiguration"),
@@ -42,6 +44,7 @@ var (
 		}
 	})
 	configurationServiceApplyConfigurationSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_configuration_proto.Services().ByName("ConfigurationService").Methods().ByName("ApplyConfiguration"),

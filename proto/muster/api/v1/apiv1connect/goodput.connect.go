@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -30,6 +31,7 @@ const (
 
 var (
 	goodputServiceGetGoodputSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_goodput_proto.Services().ByName("GoodputService").Methods().ByName("GetGoodput"),

@@ -8,6 +8,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -51,6 +52,7 @@ const (
 
 var (
 	hostServiceCreateJoinTokenSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("HostService").Methods().ByName("CreateJoinToken"),
@@ -58,6 +60,7 @@ var (
 		}
 	})
 	hostServiceListJoinTokensSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("HostService").Methods().ByName("ListJoinTokens"),
@@ -65,6 +68,7 @@ var (
 		}
 	})
 	hostServiceRevokeJoinTokenSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("HostService").Methods().ByName("RevokeJoinToken"),
@@ -72,6 +76,7 @@ var (
 		}
 	})
 	hostServiceListHostsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("HostService").Methods().ByName("ListHosts"),
@@ -79,6 +84,7 @@ var (
 		}
 	})
 	hostServiceChangeHostsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("HostService").Methods().ByName("ChangeHosts"),
@@ -86,6 +92,7 @@ var (
 		}
 	})
 	hostServiceRegisterControllerSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("HostService").Methods().ByName("RegisterController"),
@@ -301,6 +308,7 @@ func (h hostServiceHandler) registerController(ctx context.Context, _ connect.Sp
 
 var (
 	enrollmentServiceGetAuthoritySpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("EnrollmentService").Methods().ByName("GetAuthority"),
@@ -308,6 +316,7 @@ var (
 		}
 	})
 	enrollmentServiceEnrollSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_host_proto.Services().ByName("EnrollmentService").Methods().ByName("Enroll"),

@@ -8,6 +8,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -53,6 +54,7 @@ const (
 
 var (
 	tokenServiceCreateTokenSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_identity_proto.Services().ByName("TokenService").Methods().ByName("CreateToken"),
@@ -60,6 +62,7 @@ var (
 		}
 	})
 	tokenServiceListTokensSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_identity_proto.Services().ByName("TokenService").Methods().ByName("ListTokens"),
@@ -68,6 +71,7 @@ var (
 		}
 	})
 	tokenServiceRevokeTokenSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_identity_proto.Services().ByName("TokenService").Methods().ByName("RevokeToken"),
@@ -75,6 +79,7 @@ var (
 		}
 	})
 	tokenServiceReinstateTokensSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_identity_proto.Services().ByName("TokenService").Methods().ByName("ReinstateTokens"),
@@ -82,6 +87,7 @@ var (
 		}
 	})
 	tokenServiceGetCallerSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_identity_proto.Services().ByName("TokenService").Methods().ByName("GetCaller"),
@@ -90,6 +96,7 @@ var (
 		}
 	})
 	tokenServiceResolveUsersSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_identity_proto.Services().ByName("TokenService").Methods().ByName("ResolveUsers"),
@@ -310,6 +317,7 @@ func (h tokenServiceHandler) resolveUsers(ctx context.Context, _ connect.Spec, s
 
 var (
 	consoleServiceCreateConsoleLinkSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_identity_proto.Services().ByName("ConsoleService").Methods().ByName("CreateConsoleLink"),
@@ -317,6 +325,7 @@ var (
 		}
 	})
 	consoleServiceRedeemConsoleLinkSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_identity_proto.Services().ByName("ConsoleService").Methods().ByName("RedeemConsoleLink"),
@@ -324,6 +333,7 @@ var (
 		}
 	})
 	consoleServiceEndConsoleLoginSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_identity_proto.Services().ByName("ConsoleService").Methods().ByName("EndConsoleLogin"),

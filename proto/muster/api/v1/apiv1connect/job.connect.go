@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -48,6 +49,7 @@ const (
 
 var (
 	jobServiceSubmitJobsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("SubmitJobs"),
@@ -55,6 +57,7 @@ var (
 		}
 	})
 	jobServiceCancelJobsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("CancelJobs"),
@@ -62,6 +65,7 @@ var (
 		}
 	})
 	jobServiceUpdateJobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("UpdateJob"),
@@ -69,6 +73,7 @@ var (
 		}
 	})
 	jobServiceGetJobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("GetJob"),
@@ -77,6 +82,7 @@ var (
 		}
 	})
 	jobServiceListJobsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("ListJobs"),
@@ -85,6 +91,7 @@ var (
 		}
 	})
 	jobServiceWatchJobsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeServer,
 			Schema:     v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("WatchJobs"),
@@ -92,6 +99,7 @@ var (
 		}
 	})
 	jobServiceCreateStepSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("CreateStep"),
@@ -99,6 +107,7 @@ var (
 		}
 	})
 	jobServiceGetStepSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("GetStep"),
@@ -107,6 +116,7 @@ var (
 		}
 	})
 	jobServicePublishOutputsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("PublishOutputs"),
@@ -114,6 +124,7 @@ var (
 		}
 	})
 	jobServiceGetOutputsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("GetOutputs"),

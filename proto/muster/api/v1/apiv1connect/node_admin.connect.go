@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -40,6 +41,7 @@ const (
 
 var (
 	nodeAdminServiceRemoveNodesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_node_admin_proto.Services().ByName("NodeAdminService").Methods().ByName("RemoveNodes"),
@@ -47,6 +49,7 @@ var (
 		}
 	})
 	nodeAdminServiceRebootNodesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_node_admin_proto.Services().ByName("NodeAdminService").Methods().ByName("RebootNodes"),
@@ -54,6 +57,7 @@ var (
 		}
 	})
 	nodeAdminServiceCancelRebootSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_node_admin_proto.Services().ByName("NodeAdminService").Methods().ByName("CancelReboot"),
@@ -61,6 +65,7 @@ var (
 		}
 	})
 	nodeAdminServiceAcceptHardwareSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_node_admin_proto.Services().ByName("NodeAdminService").Methods().ByName("AcceptHardware"),

@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -34,6 +35,7 @@ const (
 
 var (
 	waitServiceWaitJobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_pipeline_proto.Services().ByName("WaitService").Methods().ByName("WaitJob"),
@@ -109,6 +111,7 @@ func (h waitServiceHandler) waitJob(ctx context.Context, _ connect.Spec, stream 
 
 var (
 	logServiceReadLogSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_pipeline_proto.Services().ByName("LogService").Methods().ByName("ReadLog"),

@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -36,6 +37,7 @@ const (
 
 var (
 	planServiceListStartsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_plan_proto.Services().ByName("PlanService").Methods().ByName("ListStarts"),
@@ -44,6 +46,7 @@ var (
 		}
 	})
 	planServiceExplainJobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_plan_proto.Services().ByName("PlanService").Methods().ByName("ExplainJob"),
@@ -52,6 +55,7 @@ var (
 		}
 	})
 	planServiceTryJobSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_plan_proto.Services().ByName("PlanService").Methods().ByName("TryJob"),
@@ -60,6 +64,7 @@ var (
 		}
 	})
 	planServicePlanDrainSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_plan_proto.Services().ByName("PlanService").Methods().ByName("PlanDrain"),

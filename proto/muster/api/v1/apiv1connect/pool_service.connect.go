@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -32,6 +33,7 @@ const (
 
 var (
 	poolServiceListPoolsSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_pool_service_proto.Services().ByName("PoolService").Methods().ByName("ListPools"),
@@ -40,6 +42,7 @@ var (
 		}
 	})
 	poolServicePowerNodesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_pool_service_proto.Services().ByName("PoolService").Methods().ByName("PowerNodes"),

@@ -7,6 +7,7 @@ package apiv1connect
 import (
 	connect "connectrpc.com/connect/v2"
 	context "context"
+	lazyproto "github.com/muster-hpc/muster/proto/internal/lazyproto"
 	v1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	sync "sync"
 )
@@ -38,6 +39,7 @@ const (
 
 var (
 	webhookServiceAddWebhookSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_webhook_proto.Services().ByName("WebhookService").Methods().ByName("AddWebhook"),
@@ -45,6 +47,7 @@ var (
 		}
 	})
 	webhookServiceRemoveWebhookSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_webhook_proto.Services().ByName("WebhookService").Methods().ByName("RemoveWebhook"),
@@ -52,6 +55,7 @@ var (
 		}
 	})
 	webhookServiceListWebhooksSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_webhook_proto.Services().ByName("WebhookService").Methods().ByName("ListWebhooks"),
@@ -60,6 +64,7 @@ var (
 		}
 	})
 	webhookServiceTestWebhookSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType: connect.StreamTypeUnary,
 			Schema:     v1.File_muster_api_v1_webhook_proto.Services().ByName("WebhookService").Methods().ByName("TestWebhook"),
