@@ -25,8 +25,8 @@ const keepOpenInterval = 8 * time.Minute
 // reopenLeases is the longest time, in leases, from noticing that a connection has ended to calling the witnesses again.
 const reopenLeases = 2
 
-// keepOpenTries is how often a witness is called in one such interval while it does not answer.
-const keepOpenTries = 3
+// longestGreetingPause bounds the back-off while a witness does not answer.
+const longestGreetingPause = time.Minute
 
 // Caller calls witnesses, on connections that it keeps open.
 type Caller interface {
@@ -132,6 +132,8 @@ func (e *Extender) Run(ctx context.Context) {
 	var connected *nodev1.WitnessList
 	var nextKeepOpen time.Duration
 	var closed uint64
+	stopGreeting := func() {}
+	defer func() { stopGreeting() }()
 	for ctx.Err() == nil {
 		list := e.currentList()
 		lease, selfFences := e.cfg.Lease()
@@ -140,11 +142,13 @@ func (e *Extender) Run(ctx context.Context) {
 		hasSelfFenced := lease.Deadline != 0 && now >= lease.Deadline
 		switch {
 		case !selfFences || hasSelfFenced || len(list.GetWitnesses()) == 0:
+			stopGreeting()
 			e.changed.Wait(ctx)
 		case now >= nextRound:
 			e.runRound(ctx, list)
 		case list != connected || now >= nextKeepOpen:
-			e.keepOpen(ctx, list, lease)
+			stopGreeting()
+			stopGreeting = e.keepOpen(ctx, list, lease)
 			connected, nextKeepOpen = list, now+wake.Jitter(keepOpenInterval)
 		case closed != e.cfg.Caller.ClosedConnections():
 			closed = e.cfg.Caller.ClosedConnections()

@@ -114,25 +114,42 @@ func TestAnOutageCostsAQuorumOfCallsForEachRound(t *testing.T) {
 	})
 }
 
+// callsUnderLease renews the lease for some time, and returns the number of calls so far.
+func (r *rig) callsUnderLease(d time.Duration) int {
+	for range d / (4 * time.Second) {
+		r.mu.Lock()
+		r.lease.End, r.lease.Deadline = r.now()+10*time.Second, r.now()+15*time.Second
+		r.mu.Unlock()
+		time.Sleep(4 * time.Second)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.calls
+}
+
+func TestAWitnessThatWasAwayIsCalledWithinAMinuteOfItsReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, make([]time.Duration, 6)...)
+		if calls := r.callsUnderLease(2 * time.Minute); r.IsConnected() || calls > 6+7 {
+			t.Errorf("connected: %t, after %d calls", r.IsConnected(), calls)
+		}
+		r.mu.Lock()
+		r.delays["w0"] = 0
+		r.mu.Unlock()
+		if r.callsUnderLease(64 * time.Second); !r.IsConnected() {
+			t.Error("the witness was not called")
+		}
+	})
+}
+
 func TestIdleConnectionsAreSeldomUsedButSoonReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, make([]time.Duration, 7)...)
-		callsUnderLease := func(d time.Duration) int {
-			for range d / (4 * time.Second) {
-				r.mu.Lock()
-				r.lease.End, r.lease.Deadline = r.now()+10*time.Second, r.now()+15*time.Second
-				r.mu.Unlock()
-				time.Sleep(4 * time.Second)
-			}
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return r.calls
-		}
-		if calls := callsUnderLease(3 * time.Minute); calls != 7 {
+		if calls := r.callsUnderLease(3 * time.Minute); calls != 7 {
 			t.Errorf("%d calls in three minutes", calls)
 		}
 		r.closed.Add(1)
-		if calls := callsUnderLease(36 * time.Second); calls != 14 {
+		if calls := r.callsUnderLease(36 * time.Second); calls != 14 {
 			t.Errorf("%d calls, 36 s after a connection has ended", calls)
 		}
 	})

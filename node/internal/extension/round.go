@@ -89,21 +89,26 @@ func (e *Extender) awaitQuorum(ctx context.Context, round *witness.Round, respon
 	}
 }
 
-// keepOpen calls each witness, and tries again for a while if it does not answer. The calls are spread out, because all nodes of a job
-// make them when it starts.
-func (e *Extender) keepOpen(ctx context.Context, list *nodev1.WitnessList, lease witness.Lease) {
+// keepOpen calls each witness until it answers. The calls are spread out, because all nodes of a job make them when it starts. After
+// stop, a witness that has failed is not called again.
+func (e *Extender) keepOpen(ctx context.Context, list *nodev1.WitnessList, lease witness.Lease) (stop func()) {
+	retrying, stop := context.WithCancel(ctx)
 	for i, w := range list.GetWitnesses() {
 		e.calls.Go(func() {
-			pause := time.Duration(i) * lease.Length / greetingShare
-			for range keepOpenTries {
-				if !wake.Sleep(ctx, wake.Jitter(pause)) || e.currentList() != list || e.greet(ctx, list, w) {
+			if !wake.Sleep(ctx, wake.Jitter(time.Duration(i)*lease.Length/greetingShare)) {
+				return
+			}
+			for pause := max(lease.Length, time.Second); e.currentList() == list && !e.greet(ctx, list, w); pause *= 2 {
+				if pause >= longestGreetingPause/2 && pause < longestGreetingPause {
+					e.cfg.Log.Info("a witness does not answer", "witness", w.GetName(), "addresses", w.GetAddresses())
+				}
+				if pause = min(pause, longestGreetingPause); !wake.Sleep(retrying, wake.Jitter(pause)) {
 					return
 				}
-				pause = lease.Length
 			}
-			e.cfg.Log.Info("a witness does not answer", "witness", w.GetName(), "addresses", w.GetAddresses())
 		})
 	}
+	return stop
 }
 
 // greet asks a witness for an extension of no length, at the first of its addresses that answers.
