@@ -29,9 +29,6 @@ type gate struct {
 	hold   func() bool                      // asked before an election: leave it to others; nil means never
 	// screened has the incoming requests once screenRequests has seen them; nil means that they come straight from the transport.
 	screened chan raft.RPC
-	// newestCommit is what pipelines tell their peers after commitInterval; nil leaves that to hashicorp/raft.
-	newestCommit   func() commit
-	commitInterval time.Duration
 
 	mu    sync.Mutex
 	peers map[raft.ServerID]peerNews

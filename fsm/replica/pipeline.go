@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -12,13 +11,8 @@ import (
 // repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new; see docs/dev/constants.md.
 const repeatEvery = 250 * time.Millisecond
 
-// idleCommitFactor stretches hashicorp/raft's own commit interval where pipelines keep Timing.Commit. That timer runs even in an idle
-// cluster. It is still needed for a peer without a pipeline, and for a backlog that is longer than one request.
-const idleCommitFactor = 10
-
-// gatedPipeline carries entries to one peer, and tells it of commits: at once if a launch waits, otherwise after the commit interval
-// unless further entries bring the news. hashicorp/raft would send a request in each interval, with or without news. Heartbeats go
-// another way.
+// gatedPipeline is the way of entries to one peer. hashicorp/raft tells of commits on it once in each commit interval: also when there is nothing to say, which
+// would be most of the load of an idle cluster, and no sooner when a launch waits. Both are put right here. Heartbeats go another way.
 type gatedPipeline struct {
 	raft.AppendPipeline
 	g *gate
@@ -32,8 +26,6 @@ type gatedPipeline struct {
 	// at is when something was sent last; next is a request without entries that follows on it and says nothing new.
 	at   time.Time
 	next raft.AppendEntriesRequest
-	// commitDue runs while the peer has entries that it does not know to be committed. It is nil without gate.newestCommit.
-	commitDue *time.Timer
 }
 
 // commit is an entry that this member committed as the leader of a term.
@@ -41,9 +33,6 @@ type commit struct{ index, term uint64 }
 
 func (g *gate) open(inner raft.AppendPipeline) *gatedPipeline {
 	p := &gatedPipeline{AppendPipeline: inner, g: g, commits: make(chan commit, 1), answers: make(chan raft.AppendFuture), closed: make(chan struct{})}
-	if g.newestCommit != nil {
-		p.commitDue = time.NewTimer(g.commitInterval)
-	}
 	p.running.Go(p.relay)
 	p.running.Go(p.forward)
 	g.mu.Lock()
@@ -64,47 +53,17 @@ func (g *gate) announce(c commit) {
 	}
 }
 
-// relay tells the peer of commits until the pipeline is closed.
+// relay sends what hashicorp/raft would at the end of the interval. In another term the index may be that of another entry.
 func (p *gatedPipeline) relay() {
-	var due <-chan time.Time
-	if p.commitDue != nil {
-		due = p.commitDue.C
-	}
-	for {
-		select {
-		case c := <-p.commits:
-			p.tell(c)
-		case <-due:
-			p.tell(p.g.newestCommit())
-		case <-p.closed:
-			return
+	for c := range p.commits {
+		p.mu.Lock()
+		if q := p.next; q.Term == c.term && q.LeaderCommitIndex < c.index && c.index <= q.PrevLogEntry {
+			q.LeaderCommitIndex = c.index
+			if _, err := p.send(&q, new(raft.AppendEntriesResponse)); err != nil {
+				p.at = time.Time{} // hashicorp/raft finds out with its next request.
+			}
 		}
-	}
-}
-
-// tell sends a request without entries if the commit is news. In another term the index may be that of another entry.
-func (p *gatedPipeline) tell(c commit) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	q := p.next
-	if q.Term != c.term || c.index <= q.LeaderCommitIndex || c.index > q.PrevLogEntry {
-		p.awaitCommit()
-		return
-	}
-	q.LeaderCommitIndex = c.index
-	if _, err := p.send(&q, new(raft.AppendEntriesResponse)); err != nil {
-		p.at = time.Time{} // hashicorp/raft finds out with its next request.
-	}
-}
-
-// awaitCommit restarts or stops commitDue. Like hashicorp/raft, it waits for one to two intervals. p.mu is held.
-func (p *gatedPipeline) awaitCommit() {
-	switch {
-	case p.commitDue == nil:
-	case p.next.LeaderCommitIndex < p.next.PrevLogEntry:
-		p.commitDue.Reset(p.g.commitInterval + rand.N(p.g.commitInterval))
-	default:
-		p.commitDue.Stop()
+		p.mu.Unlock()
 	}
 }
 
@@ -127,7 +86,6 @@ func (p *gatedPipeline) send(q *raft.AppendEntriesRequest, r *raft.AppendEntries
 	if n := len(q.Entries); n > 0 {
 		p.next.Entries, p.next.PrevLogEntry, p.next.PrevLogTerm = nil, q.Entries[n-1].Index, q.Entries[n-1].Term
 	}
-	p.awaitCommit()
 	return p.AppendPipeline.AppendEntries(q, r)
 }
 
@@ -158,6 +116,7 @@ func (p *gatedPipeline) Close() error {
 	p.g.mu.Lock()
 	if i := slices.Index(p.g.pipelines, p); i >= 0 {
 		p.g.pipelines = slices.Delete(p.g.pipelines, i, i+1)
+		close(p.commits)
 		close(p.closed)
 	}
 	p.g.mu.Unlock()

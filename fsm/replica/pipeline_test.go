@@ -2,7 +2,6 @@ package replica
 
 import (
 	"io"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -85,34 +84,6 @@ func TestACommitIsAnnouncedOnlyForEntriesSentInItsTerm(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.announce(commit{9, 3})
-	})
-}
-
-func TestAPeerHearsOfACommitAfterTheIntervalAndAnIdlePipelineDoesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const interval = 5 * time.Millisecond
-		var committed, looks atomic.Uint64
-		inner, g := &counted{}, &gate{commitInterval: interval, newestCommit: func() commit {
-			looks.Add(1)
-			return commit{committed.Load(), 3}
-		}}
-		p := g.open(inner)
-		defer p.Close()
-		committed.Store(7)
-		q := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 3, LeaderCommitIndex: 7, Entries: []*raft.Log{{Index: 8, Term: 3}}}
-		if _, err := p.AppendEntries(q, nil); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(10 * interval) // The quorum is slow.
-		committed.Store(8)
-		time.Sleep(2 * interval)
-		if synctest.Wait(); inner.sent != 2 || inner.last.LeaderCommitIndex != 8 {
-			t.Fatalf("%d were sent, the last with commit %d", inner.sent, inner.last.LeaderCommitIndex)
-		}
-		before := looks.Load()
-		if time.Sleep(time.Second); looks.Load() != before {
-			t.Errorf("an idle pipeline woke %d times", looks.Load()-before)
-		}
 	})
 }
 

@@ -159,15 +159,6 @@ func (m *Member[V]) storeFailed(err error) {
 	m.setAside(err.Error(), true)
 }
 
-// newestCommit reads the term last, so that an index from a later term is never paired with an earlier one.
-func (m *Member[V]) newestCommit() commit {
-	if !m.started.Load() {
-		return commit{}
-	}
-	index := m.raft.CommitIndex()
-	return commit{index, m.raft.CurrentTerm()}
-}
-
 // start starts hashicorp/raft and the member's goroutines.
 func (m *Member[V]) start(p parts) (err error) {
 	m.gate, m.address = p.gate, p.address
@@ -176,10 +167,6 @@ func (m *Member[V]) start(p parts) (err error) {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(p.id)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout, c.CommitTimeout = t.Heartbeat, t.Election, t.Lease, t.Commit
-	if hasPipelines := m.gate.before == nil; hasPipelines {
-		m.gate.newestCommit, m.gate.commitInterval = m.newestCommit, t.Commit
-		c.CommitTimeout *= idleCommitFactor
-	}
 	c.MaxAppendEntries, c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = t.MaxAppendEntries, t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
