@@ -113,7 +113,7 @@ func nodesOf(t *apiv1.Attempt) (n int) {
 	return n
 }
 
-// worthSaying is the share of a job's time that a better interval must save to be advised.
+// worthSaying is the share of a job's time that a better interval must save to be advised. The loss is flat around the best interval.
 const worthSaying = 0.01
 
 // advise says what would make a job lose less.

@@ -16,7 +16,7 @@ import (
 
 // The checks in this file are for servers. Apply makes none of them, so they hold at every feature level.
 
-// maxAccessWarnings bounds the warnings of one answer; see docs/dev/constants.md.
+// maxAccessWarnings bounds the warnings of one answer to a screenful.
 const maxAccessWarnings = 50
 
 // accessList is a list of names that decides who may use something.

@@ -261,7 +261,7 @@ func (m *Machine) setWho(job *apiv1.Job, change func(*apiv1.JobSpec)) *apiv1.Err
 	return refusal
 }
 
-// maxLicenses bounds the licences that a cluster counts.
+// maxLicenses bounds the licences that a cluster counts, which are searched linearly.
 const maxLicenses = 1000
 
 // checkLicenses checks the licences of a configuration.

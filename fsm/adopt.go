@@ -18,7 +18,7 @@ import (
 // Adoption enters work into a restored state that was started in the lost part of the history. What it stores comes from nodes,
 // so its form is checked like a submission's. Limits and reservations are not checked: the work runs already.
 
-// maxLostAttempts bounds the attempts of one job between the restored state and the one that runs.
+// maxLostAttempts bounds the attempts of one job between the restored state and the one that runs. Each becomes a record.
 const maxLostAttempts = 1000
 
 func refuseAdoption(job uint32, why string, args ...any) *apiv1.ErrorDetail {

@@ -14,7 +14,7 @@ import (
 // elements that wait cost what one job does.
 
 const (
-	// maxRuns bounds the ranges of indexes of one record; what is beyond gets another.
+	// maxRuns bounds the index ranges of one record, which is rewritten whenever an element leaves it, to about 30 KiB. More get another record.
 	maxRuns = 2000
 )
 

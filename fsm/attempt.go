@@ -23,7 +23,7 @@ const (
 	classHang       = apiv1.FailureClass_FAILURE_CLASS_HANG
 	// classControlPlane has the consequences of classHardware for the job, and none for its budgets or the node.
 	classControlPlane = apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE
-	// nodeLaunchFailures is the number of consecutive launch failures of its own after which a node is drained.
+	// nodeLaunchFailures is the number of consecutive launch failures of its own after which a node is drained. One can be bad luck.
 	nodeLaunchFailures = 3
 )
 
@@ -340,7 +340,7 @@ func (m *Machine) scheduleRestart(s *apiv1.JobStatus, e ending, f followUp) {
 		s.Sentence = fmt.Sprintf("held after %d failed launches, the last one: %s; release it when the cause is gone", s.LaunchFailures, e.sentence)
 		return
 	}
-	// 2^(n-1) seconds after the n-th failure; launch_tries is at most 100, but nobody waits longer than an hour.
+	// 2^(n-1) seconds after the n-th failure, up to an hour: a broken node costs little time, and a broken cluster gets few tries.
 	delay := int64(1) << min(s.LaunchFailures-1, 12)
 	s.NotBefore = &timestamppb.Timestamp{Seconds: m.now().Seconds + min(delay, 3600), Nanos: m.now().Nanos}
 }

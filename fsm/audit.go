@@ -11,7 +11,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// Bounds of the audit records that wait in the state to be archived; see docs/dev/constants.md.
+// Bounds of the audit records that wait in the state to be archived. They take tens of MB while archiving is stuck.
 const (
 	// maxUserAuditRecords is where new records of ordinary users are dropped, so that a flood of them displaces no other record.
 	maxUserAuditRecords = 50_000

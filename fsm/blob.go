@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// MaxBlobBytes is the size of the largest blob, and so of the largest script.
+	// MaxBlobBytes is the size of the largest blob, and so of the largest script. It is Slurm's default for scripts.
 	MaxBlobBytes = 4 << 20
 	// MaxEnvironmentBytes is the size of the largest environment.
 	MaxEnvironmentBytes = 1 << 20
 	// MaxPieceBytes is the size of the largest piece of an upload: it fits into a log entry.
 	MaxPieceBytes = 192 << 10
-	// maxUploads bounds the unfinished uploads of all users together.
+	// maxUploads bounds the unfinished uploads of all users together, and so their size to 4 GiB.
 	maxUploads = 1024
 	// blobGraceS is how long a blob stays after its upload though nothing refers to it: a submission may be on its way.
 	blobGraceS = 15 * 60
-	// maxBlobUIDs bounds the users that may read one blob by having uploaded it.
+	// maxBlobUIDs bounds the users that may read one blob by having uploaded it. The list is copied at every change.
 	maxBlobUIDs = 10_000
 )
 

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxSignals bounds the signals of one attempt.
+	// maxSignals bounds the signals of one attempt, because the list is sent to every node.
 	maxSignals = 1000
 	// maxSignal is the highest signal number of Linux.
 	maxSignal = 64

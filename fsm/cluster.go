@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// maxPartitions bounds the partitions of a configuration.
+	// maxPartitions bounds the partitions of a configuration, which are searched linearly.
 	maxPartitions = 1000
-	// maxMembers bounds the announced controllers.
+	// maxMembers bounds the announced controllers, which are searched linearly.
 	maxMembers = 64
 	// maxExplanations bounds the reasons in one ExplainJobs, as the protocol says.
 	maxExplanations = 1000
@@ -134,6 +134,7 @@ func CheckConfiguration(c *apiv1.Configuration) *apiv1.ErrorDetail {
 	return checkSettings(c.Settings)
 }
 
+// checkSettings refuses values out of range: below the ranges a busy machine looks dead, and above them nothing is ever decided.
 func checkSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 	full := state.Defaults(s)
 	bad := func(field, sentence string, args ...any) *apiv1.ErrorDetail {

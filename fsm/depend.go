@@ -22,7 +22,7 @@ import (
 const (
 	// maxDependencies bounds the conditions of a job: they are looked at whenever one of them changes.
 	maxDependencies = 1000
-	// maxCycle bounds the jobs that are looked at to find out whether jobs wait for one another.
+	// maxCycle bounds the jobs that are searched for a dependency cycle. A longer cycle shows as a chain that never starts.
 	maxCycle = 10_000
 
 	reasonDepends = apiv1.WaitReason_WAIT_REASON_DEPENDENCY

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxComponents bounds the components of a heterogeneous job.
+	// maxComponents bounds the components of a heterogeneous job, as Slurm does.
 	maxComponents = 128
 	// featuresNamed is how many features a refusal lists.
 	featuresNamed = 20

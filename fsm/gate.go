@@ -17,12 +17,13 @@ import (
 
 const (
 	// requestMemoryNs is how long an answer is remembered, and how old a request id may be, in nanoseconds of state time.
+	// No client retries for so long.
 	requestMemoryNs = int64(15 * 60 * 1e9)
-	// requestAheadNs is how far in the future of the leader's clock an id may have been minted.
+	// requestAheadNs is how far in the future of the leader's clock an id may have been minted. Clocks of login hosts differ, but by less.
 	requestAheadNs = int64(2 * 60 * 1e9)
 	// expirePerCommand bounds the answers forgotten by one command. Each command adds at most one, so that a backlog shrinks.
 	expirePerCommand = 16
-	// maxPrincipals bounds the cache of principals.
+	// maxPrincipals bounds the cache of principals. Further ones only do not share their memory.
 	maxPrincipals = 10_000
 )
 

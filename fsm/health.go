@@ -25,6 +25,7 @@ const (
 	// healthDrainWindowS is the time in which only so many nodes may be drained by checks, in seconds of state time.
 	healthDrainWindowS = 3600
 	// restS is how long a node gets no work that would be drained for failures if the hour allowed it.
+	// The node then fails an occasional launch instead of every one, and returns by itself after a repair.
 	restS = 600
 )
 

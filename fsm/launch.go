@@ -24,9 +24,9 @@ const (
 	maxTaskNice = 39
 	// maxTerminal bounds the lines and columns of a terminal.
 	maxTerminal = 65_535
-	// maxTasksPerGPU bounds the tasks for each GPU, and the CPUs for each.
+	// maxTasksPerGPU bounds the tasks for each GPU, and the CPUs for each, so that products cannot overflow.
 	maxTasksPerGPU = 65_536
-	// maxBindBytes bounds lists in a binding.
+	// maxBindBytes bounds lists in a binding. It fits a mask for each of a thousand tasks.
 	maxBindBytes = 16 << 10
 )
 

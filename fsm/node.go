@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxNodes bounds the nodes of a cluster, removed ones included.
+	// maxNodes bounds the nodes of a cluster, removed ones included, to ten times the largest planned cluster.
 	maxNodes = 100_000
 	// maxCPUs and maxGPUs bound the devices of a node: a mask must stay small.
 	maxCPUs = 65_536
@@ -23,7 +23,7 @@ const (
 	maxMemoryMB = 1 << 40
 	// maxFormerBoots bounds the boot ids that are remembered of a node. A join is late by minutes, a boot takes one at least.
 	maxFormerBoots = 16
-	// maxJobIDJump bounds how far an agent's work moves the job ids: the word of one node must not use them up.
+	// maxJobIDJump bounds how far one node moves the job ids: more than are used between a backup and its restore, too few to exhaust them.
 	maxJobIDJump = 1_000_000
 )
 
@@ -111,7 +111,7 @@ func checkNodeSpec(s *apiv1.NodeSpec) *apiv1.ErrorDetail {
 		return bad("node %s has %d GPUs; at most %d are possible", s.Name, len(s.Gpus), maxGPUs)
 	case s.MemoryMb > maxMemoryMB:
 		return bad("node %s has %d MiB of memory; at most %d are possible", s.Name, s.MemoryMb, uint64(maxMemoryMB))
-	case proto.Size(s) > 64<<10:
+	case proto.Size(s) > 64<<10: // The description is in every record of the node.
 		return bad("the description of node %s has %d bytes; at most %d are allowed", s.Name, proto.Size(s), 64<<10)
 	}
 	if refusal := checkNodeDevices(s); refusal != nil {

@@ -16,7 +16,7 @@ import (
 const (
 	// maxLeadS bounds the time between a notice and the end in seconds: who waits longer drains the node and lets the work end by itself.
 	maxLeadS = 7 * 86_400
-	// progressEveryS is the least time between two records of an attempt's progress in seconds.
+	// progressEveryS is the least time between two records of an attempt's progress in seconds. Every node of a job reports progress.
 	progressEveryS = 60
 )
 

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// MaxOutputsBytes is the size of all that a job publishes, as a JSON object.
+	// MaxOutputsBytes is the size of all that a job publishes, as a JSON object. Outputs are replicated.
 	MaxOutputsBytes = 1 << 20
 	// maxOutputName is the longest name of a member in bytes.
 	maxOutputName = 256
 	// MaxInputs is the most jobs whose outputs one job is given, and MaxInputsBytes the most of them: the first ones by their ids.
+	// They are written to every node of the job.
 	MaxInputs      = 1000
 	MaxInputsBytes = 16 << 20
 )

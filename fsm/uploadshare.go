@@ -7,7 +7,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// One user's share of the unfinished uploads; see docs/dev/constants.md.
+// One user's share of the unfinished uploads, so that one user cannot block all others.
 const (
 	maxUploadsPerUser = maxUploads / 16
 	// maxUploadBytesPerUser counts the announced sizes, so an upload that was admitted can always finish.

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// maxPathBytes bounds paths and patterns of a specification.
+	// maxPathBytes bounds paths and patterns of a specification to Linux's PATH_MAX.
 	maxPathBytes = 4096
-	// maxArgsBytes bounds all arguments of a specification together.
+	// maxArgsBytes bounds all arguments of a specification together to half a log entry.
 	maxArgsBytes = 128 << 10
-	// maxListed bounds the names in lists of a request.
+	// maxListed bounds the names in lists of a request, which are searched linearly, to twice the largest planned cluster.
 	maxListed = 20_000
 )
 

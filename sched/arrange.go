@@ -23,7 +23,7 @@ type arranger struct {
 	must bitset
 }
 
-// switchTries bounds the sets of switches that are tried for one job.
+// switchTries bounds the sets of switches that are tried for one job. The largest sets come first, and usually suffice.
 const switchTries = 256
 
 // arrange chooses nodes for a shape that asks for arranged nodes. from has the slots that may take part, units says how many units each takes then. The

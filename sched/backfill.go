@@ -3,9 +3,9 @@ package sched
 import "slices"
 
 const (
-	// maxReservedElements bounds the elements of one array that get backfill reservations.
+	// maxReservedElements bounds the elements of one array that get backfill reservations, as in Slurm, so that some remain for other jobs.
 	maxReservedElements = 20
-	// prospectInterval is how often nodes are searched for a job that waits for a quota, in milliseconds.
+	// prospectInterval is how often nodes are searched for a job that waits for a quota, in milliseconds. Each search visits all nodes.
 	prospectInterval Time = 60_000
 )
 

@@ -76,7 +76,7 @@ func (s *classShape) ranked(picks []pick) []uint32 {
 	return units
 }
 
-// componentTries bounds how often nodes are chosen for a component, for each of them.
+// componentTries bounds how often nodes are chosen for a component, for each of them. It covers all orders of four components.
 const componentTries = 24
 
 // gather chooses nodes for all components, each of its own: first for those that have the least choice, and of their nodes those that fewest others

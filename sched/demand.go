@@ -8,9 +8,9 @@ import (
 const (
 	// maxFailures bounds the failed searches that are remembered for one demand.
 	maxFailures = 16
-	// maxDemands bounds the cached demands, and maxReleaseTables those with a release time for every slot.
+	// maxDemands bounds the cached demands, and maxReleaseTables those with a release time for every slot: 10 MB with 10,000 nodes.
 	maxDemands, maxReleaseTables = 100_000, 128
-	// maxChangesPerSlot bounds the log of changed slots, as a multiple of the number of slots.
+	// maxChangesPerSlot bounds the log of changed slots, as a multiple of the number of slots. Beyond it, recomputing costs no more.
 	maxChangesPerSlot = 4
 	// tooSmall is the release time of a slot that cannot take a share even when it is empty.
 	tooSmall Time = -1

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// maxLinearTimes is up to how many start times are tried one by one. More are searched by bisection.
+	// maxLinearTimes is up to how many start times are tried one by one. More are bisected, which is cheaper but may find a later time.
 	maxLinearTimes = 64
-	// maxExactEvents is up to how many allocations and bookings the search for uneven shares is exact. Beyond that
-	// only equal shares are tried.
+	// maxExactEvents is up to how many allocations and bookings the search for uneven shares is exact. Beyond that only equal shares are
+	// tried, which is cheaper but may find a later time.
 	maxExactEvents = 4096
 )
 

@@ -1,6 +1,6 @@
 package sched
 
-// soon is how much longer a job is assumed to run once it should have ended, in milliseconds.
+// soon is how much longer an overdue job is assumed to run, in milliseconds. It is being ended; more would let small jobs pass the first.
 const soon Time = 1000
 
 // ledger is the free capacity of each node during one pass: what running jobs leave, less what the pass has allocated.

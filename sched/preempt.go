@@ -3,11 +3,11 @@ package sched
 import "slices"
 
 const (
-	// maxVictimSearches bounds the jobs for which victims are searched in one pass.
+	// maxVictimSearches bounds the jobs for which victims are searched in one pass. Each search tries many sets of victims.
 	maxVictimSearches = 4
-	// victimSearchInterval is when a fruitless search is repeated if nothing improves before, in milliseconds.
+	// victimSearchInterval is when a fruitless search is repeated at the latest, in milliseconds. Exempt jobs become preemptible with time.
 	victimSearchInterval Time = 60_000
-	// maxElementWork bounds the array elements that preempt at once, times the nodes of the cluster.
+	// maxElementWork bounds the array elements that preempt at once, times the nodes of the cluster: each element searches all nodes.
 	maxElementWork = 100_000
 )
 

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// maxBootWaits bounds the jobs and array elements that wait for cold nodes in one pass. They do not count against Limits.
+	// maxBootWaits bounds the jobs and array elements that wait for cold nodes in one pass. Each costs a search that Limits does not count.
 	maxBootWaits = 20_000
 	// maxSingleDrops is up to how many nodes of one source a heterogeneous job is tried without each of them.
 	maxSingleDrops = 16

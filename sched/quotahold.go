@@ -9,7 +9,7 @@ import (
 const (
 	// maxWaiters is for how many jobs that wait for one quota a hold is made.
 	maxWaiters = 8
-	// maxHolds bounds the other holds on one quota: those of jobs with backfill reservations.
+	// maxHolds bounds the other holds on one quota: those of jobs with backfill reservations. Every later job is compared with each.
 	maxHolds = 128
 )
 

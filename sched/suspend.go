@@ -2,7 +2,7 @@ package sched
 
 import "slices"
 
-// maxLenderSearches bounds the jobs for which suspension is tried in one pass.
+// maxLenderSearches bounds the jobs for which suspension is tried in one pass. It is above maxVictimSearches: these jobs start at once.
 const maxLenderSearches = 16
 
 // suspender starts a job that does not fit on the CPUs of running jobs, the lenders, which are suspended meanwhile.

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// maxSwaps bounds the swaps that a pass reports. Later jobs get theirs when the first have started.
+// maxSwaps bounds the swaps of a pass: each is compared with a pool's idle nodes twice a second. Later jobs follow when these have started.
 const maxSwaps = 100
 
 // swap is a job that would start if idle nodes did not hold a pool at its maximum, with the nodes that it would get.

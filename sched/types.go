@@ -387,7 +387,9 @@ type Limits struct {
 	Refreshes int
 }
 
-// DefaultLimits are those of the leader; see docs/dev/constants.md.
+// DefaultLimits are those of the leader. The placements fill a few log entries, and the next pass follows at once. Tests and Work keep a
+// pass to tens of milliseconds however long the queue is. Each backfill reservation visits every node; docs/operator/simulator.md shows the
+// cost of fewer. Few Refreshes keep the pass after one job's end short.
 func DefaultLimits() Limits {
 	return Limits{Placements: 512, Tests: 20_000, Work: 4_000_000, Reservations: 100, Refreshes: 2}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxVictimRemovals bounds the attempts to do with one victim less.
+	// maxVictimRemovals bounds the attempts to do with one victim less. The victims with most to lose are tried first.
 	maxVictimRemovals = 64
 	// restartCostS is the least work that preemption costs, in seconds. Smaller losses count as equal.
 	restartCostS = 60

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// MaxPickle is the largest pickle that ReadShards takes, in bytes: PyTorch's .metadata grows with the number of tensors times ranks.
+// MaxPickle is the largest pickle that ReadShards takes, in bytes. PyTorch's .metadata has hundreds of MiB with 10,000 ranks.
 const MaxPickle = 1 << 30
 
 // Shard is the name of a shard of PyTorch's distributed checkpoint.

@@ -104,7 +104,7 @@ func (a *Archive) structure() (begin, size int64, ok bool) {
 	return begin, size, begin+size <= a.size
 }
 
-// maxSearched is how much of a structure is searched for words, in bytes: some hundred for each tensor.
+// maxSearched is how much of a structure is searched for words, in bytes: enough for 200,000 tensors.
 const maxSearched = 64 << 20
 
 // Lacks tells whether the pickled structure has none of the words, for certain: false too if it can't be found, read or searched as a whole.

@@ -295,7 +295,7 @@ func (c *candidate) older(mark string, files []file) *doubt {
 // marker are files whose contents are part of the manifest.
 var marker = regexp.MustCompile(`(^|/)((__\d+)?\.metadata|metadata\.json|trainer_state\.json|[^/]*\.index\.json|_CHECKPOINT_METADATA|_METADATA|manifest\.ocdbt)$`)
 
-// maxHashed is how much of a marker goes into the manifest.
+// maxHashed is how much of a marker goes into the manifest. Any change of a marker shows there or in its size.
 const maxHashed = 1 << 20
 
 // hash returns the manifest: the SHA-256 of the list of files, a line "PATH\tSIZE\tSECONDS" each, and of the markers, "PATH\n" and the first MiB of each.

@@ -5,7 +5,7 @@
 // whole as far as sizes, headers and ends tell. Something that is missing or torn makes it partial; what nobody can tell makes it unknown.
 // Marks are not believed alone: a save over an older checkpoint leaves the old mark in place while it goes on.
 //
-// Invariants: nothing is ever unpickled, written or executed; every number of files, bytes and levels has a bound (docs/dev/constants.md), and what
+// Invariants: nothing is ever unpickled, written or executed; every number of files, bytes and levels has a bound, and what
 // lies behind a bound is unknown, never complete. There is no clock: Options say what time it is.
 //
 // Called by checkpoint/store in a process of its own, because file systems hang. It has io/fs's interfaces and does no I/O but through them.

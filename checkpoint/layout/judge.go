@@ -14,15 +14,15 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds of one look; see docs/dev/constants.md.
+// Bounds of one look.
 const (
-	maxFiles  = 500_000          // files and directories listed
-	maxOpened = 100_000          // files opened
-	maxLevels = 8                // directories below the one looked at
+	maxFiles  = 500_000          // files and directories listed: 50 checkpoints of 10,000 ranks
+	maxOpened = 100_000          // files opened; the highest steps are read first
+	maxLevels = 8                // directories below the one looked at; frameworks use up to 4
 	maxRead   = 4 << 30          // bytes read
-	maxMarker = 64 << 20         // bytes of a marker that must be parsed
+	maxMarker = 64 << 20         // bytes of a marker that must be parsed; known ones have a few MiB
 	maxFound  = 10_000           // checkpoints returned
-	settle    = 15 * time.Second // a checkpoint that changed within this time may be changing still
+	settle    = 15 * time.Second // a checkpoint that changed within this time may be changing still: ranks finish seconds apart
 	lateAfter = 30 * time.Second // clocks of the nodes that write may differ by this
 )
 

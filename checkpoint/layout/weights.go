@@ -12,9 +12,9 @@ import (
 	"github.com/muster-hpc/muster/checkpoint/content"
 )
 
-// Bounds of the search for an optimizer's state; see docs/dev/constants.md.
+// Bounds of the search for an optimizer's state.
 const (
-	maxSearchedFiles = 16       // of each kind in a checkpoint
+	maxSearchedFiles = 16       // of each kind in a checkpoint; every rank saves the same kinds of state
 	searchPiece      = 1 << 20  // bytes read at a time
 	maxTensorNames   = 16 << 20 // bytes of a safetensors header
 )

@@ -22,7 +22,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds of the child; see docs/dev/constants.md.
+// Bounds of the child: a user's directory must not kill the agent or slow the training.
 const (
 	softMemory = 512 << 20
 	hardMemory = 2 << 30
@@ -150,7 +150,7 @@ func (o *order) options(root string) layout.Options {
 	}
 }
 
-// atOnce is how many files are asked for at a time; see docs/dev/constants.md.
+// atOnce is how many files are asked for at a time. 10,000 files at 3 ms then take 2 s instead of 30; more would burden shared file servers.
 const atOnce = 16
 
 // several calls do for every number below n, several at a time.

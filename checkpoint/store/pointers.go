@@ -21,9 +21,9 @@ import (
 
 const verbPointers = "pointers"
 
-// Bounds of the search for pointers; see docs/dev/constants.md.
+// Bounds of the search for pointers.
 const (
-	maxWalked      = 2_000_000 // directory entries
+	maxWalked      = 2_000_000 // directory entries, four times what a scan lists; beyond it nothing is deleted
 	maxPointerFile = 64 << 10  // bytes of a file such as "latest" or "best.json"
 	maxStateFile   = 64 << 20  // bytes searched of trainer_state.json, or of the structure of a Lightning checkpoint
 )

@@ -13,11 +13,11 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Time limits; see docs/dev/constants.md.
+// Time limits.
 const (
-	lookLimit   = 5 * time.Minute
-	verifyLimit = 45 * time.Second
-	removeLimit = 30 * time.Minute
+	lookLimit   = 5 * time.Minute  // 100,000 files at 3 ms each
+	verifyLimit = 45 * time.Second // within the default prepare timeout
+	removeLimit = 30 * time.Minute // deleting terabytes is slow
 )
 
 // Request says where to look, as whom, and what is known about who writes there.

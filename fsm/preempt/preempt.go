@@ -29,7 +29,7 @@ const (
 	LevelSuspend = level.Suspension
 	// restartS is what a job loses at least by beginning again, in seconds: it loads its program and its checkpoint.
 	restartS = 60
-	// loanGraceS is the most time to save that a job has on nodes which a reservation lends, in seconds.
+	// loanGraceS is the most time to save, in seconds, for a job on nodes that a reservation lends. The reservation's own job waits for them.
 	loanGraceS = 5
 )
 

@@ -32,7 +32,7 @@ const (
 	maxPathBytes = 4096
 	// minScanS and maxScanS bound the seconds between looks for checkpoints: each lists directories of a shared file system.
 	minScanS, maxScanS = 5, 86_400
-	// minHangS and maxHangS bound the silence after which a job hangs, in seconds.
+	// minHangS and maxHangS bound the silence after which a job hangs, in seconds. A training step takes seconds.
 	minHangS, maxHangS = 10, 7 * 86_400
 	// MaxFaults bounds the faults that are remembered of a node, as the protocol says.
 	MaxFaults = 16

@@ -28,8 +28,9 @@ const (
 	checkVariable = "MUSTER_CHECK_FILES"
 	exitDamaged   = 3
 	exitUnchecked = 4 // the files could not be checked, which says nothing about them
-	checkMinimum  = 30 * time.Second
-	checkRate     = 4 << 20 // bytes a second that a check must manage
+	// A check has a deadline, because damaged files can keep a reader busy forever.
+	checkMinimum = 30 * time.Second
+	checkRate    = 4 << 20 // bytes a second that a check must manage: a tenth of a slow disk's speed
 )
 
 var checkerInstalled atomic.Bool

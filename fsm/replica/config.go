@@ -84,17 +84,19 @@ type Timing struct {
 	Heartbeat time.Duration
 	// Election: a candidate starts again after this long.
 	Election time.Duration
-	// Lease: a leader that does not hear from a quorum for this long steps down. At most Heartbeat.
+	// Lease: a leader that does not hear from a quorum for this long steps down. At most Heartbeat; the profiles use that much, because
+	// with less a leader would resign over pauses that followers tolerate.
 	Lease time.Duration
-	// Commit: followers learn of commits at least this often while nothing else is sent. Launch latency depends on it.
+	// Commit: followers learn of commits at least this often while nothing else is sent. Launch latency depends on it:
+	// followers apply 6 to 8 ms after the leader with 5 ms, and 62 to 81 ms after it with 50 ms.
 	Commit time.Duration
-	// MaxAppendEntries is the number of entries in one message, at most 1,024.
+	// MaxAppendEntries is the number of entries in one message, at most 1,024. The profiles' value has 12 % more throughput than 64.
 	MaxAppendEntries int
-	// SnapshotInterval: this often (up to twice as long, at random) a member looks whether a snapshot is due.
+	// SnapshotInterval: this often (up to twice as long, at random) a member looks whether a snapshot is due, so not all do at once.
 	SnapshotInterval time.Duration
-	// SnapshotThreshold: a snapshot is due after this many entries.
+	// SnapshotThreshold: a snapshot is due after this many entries. With the profiles' value a restart replays for under a second.
 	SnapshotThreshold uint64
-	// TrailingLogs: this many entries stay in the log after a snapshot, for followers that lag a little.
+	// TrailingLogs: this many entries stay in the log after a snapshot, for followers that lag by up to one snapshot period.
 	TrailingLogs uint64
 	// SnapshotBytes: a snapshot is also due after entries of this many bytes, and no more than that stays in the log after it, however few
 	// entries that are. 0 means 64 MiB. Members in memory ignore it.
@@ -116,27 +118,26 @@ func Production() Timing {
 	return t
 }
 
-// Bounds and defaults; see docs/dev/constants.md.
 const (
-	maxEntryBytes     = 256 << 10
+	maxEntryBytes     = 256 << 10 // Larger messages delay heartbeats.
 	maxEntryCommands  = 1024
-	entriesInFlight   = 2
-	defaultQueue      = 16384
+	entriesInFlight   = 2     // One is written while the next fills; more gain nothing.
+	defaultQueue      = 16384 // Over a second of full load. Beyond that, ErrBusy is better than waiting.
 	defaultQueueBytes = 64 << 20
-	enqueueTimeout    = 2 * time.Second
-	defaultBallast    = 64 << 20
+	enqueueTimeout    = 2 * time.Second // After that the disk is stuck, and nothing was written.
+	defaultBallast    = 64 << 20        // Lets a member with a full disk follow for minutes.
 
-	defaultSnapshotBytes = 64 << 20
+	defaultSnapshotBytes = 64 << 20 // By the count of entries alone, the log could reach 4.5 GiB.
 	defaultLowSpace      = 16 << 20
-	keptDigests          = 64
-	keptSnapshots        = 2
-	promoteLag           = 1024
-	closeTimeout         = 10 * time.Second
-	leadPause            = time.Second
-	yieldTimeout         = time.Second
-	stallElections       = 4
-	fullPause            = 10 * time.Second
-	fullElections        = 4
+	keptDigests          = 64               // Enough for several rounds of comparison.
+	keptSnapshots        = 2                // One stays usable while the next is written.
+	promoteLag           = 1024             // Entries that a non-voter catches up within a second: once promoted, it counts for the quorum.
+	closeTimeout         = 10 * time.Second // A dead disk must not block the exit.
+	leadPause            = time.Second      // A repeating error must not flood the log.
+	yieldTimeout         = time.Second      // Keeps the gap of a leadership transfer short.
+	stallElections       = 4                // Only a failing disk takes so many election timeouts for an fsync.
+	fullPause            = 10 * time.Second // Two members with full disks would otherwise pass leadership back and forth.
+	fullElections        = 4                // All disks may be full, and reads need a leader.
 )
 
 func (c *Config) fill() {

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Bounds of logCache, within which up-to-date followers cause no disk reads on the leader.
 const (
 	cachedEntries = 1024
 	cachedBytes   = 32 << 20

@@ -29,8 +29,8 @@ type Server struct {
 }
 
 const (
-	bootstrapTimeout = 30 * time.Second
-	memberTimeout    = 10 * time.Second
+	bootstrapTimeout = 30 * time.Second // Covers an election and a commit.
+	memberTimeout    = 10 * time.Second // An earlier membership change may never commit.
 )
 
 // Servers lists the members, this one included.

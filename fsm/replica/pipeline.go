@@ -9,7 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new; see docs/dev/constants.md.
+// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new.
+// That detects a broken connection; at the rate of Timing.Commit it would keep an idle cluster busy.
 const repeatEvery = 250 * time.Millisecond
 
 // idleCommitFactor stretches hashicorp/raft's own commit interval where pipelines keep Timing.Commit. That timer runs even in an idle

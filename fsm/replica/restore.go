@@ -21,9 +21,9 @@ const (
 	// restoreIncarnationGap is the least by which a restore raises the incarnation. It is more than a leader accepts on the word of
 	// a node, so that replaced controllers cannot take the new incarnation for a rollback of their own and overtake it.
 	restoreIncarnationGap = 10_000
-	// maxClockLag is how far the clock of the restoring host may be behind the time of the state.
+	// maxClockLag is how far the clock of the restoring host may be behind the time of the state. A restore's incarnation is its time.
 	maxClockLag = time.Minute
-	// maxFormerMembers bounds the replaced controllers that a state remembers.
+	// maxFormerMembers bounds the replaced controllers that a state remembers, because the leader keeps calling each.
 	maxFormerMembers = 32
 )
 

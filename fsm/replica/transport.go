@@ -21,10 +21,10 @@ import (
 const (
 	memberUnit       = "muster-controller" // organisational unit in the certificates of members
 	helloMagic       = "MUSTRAF1"
-	helloTimeout     = 5 * time.Second
+	helloTimeout     = 5 * time.Second // With maxHandshakes, keeps a silent caller from blocking others.
 	maxHandshakes    = 64
-	pooledConns      = 3
-	pipelinedAppends = 2
+	pooledConns      = 3 // For heartbeats, entries and votes.
+	pipelinedAppends = 2 // One is written while the next fills; more gain nothing.
 	keepAlive        = 15 * time.Second
 )
 

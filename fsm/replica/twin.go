@@ -11,7 +11,7 @@ import (
 // ErrCopied means that another process takes part in the cluster under this member's id.
 var ErrCopied = errors.New("the data directory is a copy of a live member's")
 
-// twinTimeout is how long the address at which the cluster has this member may take to say who is there.
+// twinTimeout is how long the address at which the cluster has this member may take to say who is there. It delays a moved member's start.
 const twinTimeout = 500 * time.Millisecond
 
 // checkTwin refuses to take part if a member with this id answers at the address that the cluster has for it, and that address is not this

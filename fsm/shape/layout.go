@@ -37,7 +37,7 @@ func (s *Share) most() uint64 {
 	return s.NodeMB
 }
 
-// MaxTasks bounds the tasks of a step; see docs/limits.md.
+// MaxTasks bounds the tasks of a step, so that products cannot overflow; see docs/limits.md.
 const MaxTasks = 1 << 20
 
 // Step lays the tasks of a step out as feature level 1 does, on the nodes of an allocation, given in rank order. The step shares the allocation: its nodes

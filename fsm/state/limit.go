@@ -6,8 +6,8 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
-// forgetMost is the size of the largest cluster whose peer lists omit nodes that are down: up to this size every node is told at once,
-// and no node asks only a sample.
+// forgetMost is the size of the largest cluster whose peer lists omit nodes that are down: up to this size every node is told at once, and
+// no node asks only a sample. In a larger cluster, a new list for every agent after each loss costs too much.
 const forgetMost = 256
 
 // LostLimit is the threshold b of docs/architecture.md: so many nodes may be without a lease while others are still declared lost, a fifth of

@@ -27,16 +27,16 @@ func Defaults(set *apiv1.Settings) *apiv1.Settings {
 		{&full.MaxActiveJobs, 1_000_000},
 		{&full.PrologTimeoutS, 300},
 		{&full.HealthDrainPercent, 5},
-		{&full.KeepNodesS, 300},
-		{&full.RecoveryGraceS, 5},
-		{&full.StalledTries, 3},
-		{&full.ProgressAfterS, 600},
+		{&full.KeepNodesS, 300},     // A spare takes seconds and a reboot minutes. Longer would idle a whole job for one node.
+		{&full.RecoveryGraceS, 5},   // The checkpoint is already written, and the whole job waits.
+		{&full.StalledTries, 3},     // A further restart would fail too.
+		{&full.ProgressAfterS, 600}, // Longer than a job needs to load.
 		{&full.CheckpointScanS, 30},
-		{&full.PowerFenceTimeoutS, 60},
-		{&full.LemonFaults, 3},
-		{&full.MaxSwitchWaitS, 300},
-		{&full.PreemptGraceS, 120},
-		{&full.PreemptBudgetGpuHours, 1000},
+		{&full.PowerFenceTimeoutS, 60},      // A management controller answers in seconds.
+		{&full.LemonFaults, 3},              // Two hardware failures can be bad luck.
+		{&full.MaxSwitchWaitS, 300},         // Slurm's default.
+		{&full.PreemptGraceS, 120},          // A large checkpoint takes a minute or two.
+		{&full.PreemptBudgetGpuHours, 1000}, // A job in a crash loop must not keep preempting others.
 		{&full.MaxArraySize, 1_000_001},
 	} {
 		if *f.field == 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/tally"
 )
 
-// MaxTombstones bounds the removals that are remembered for watches; see docs/dev/constants.md.
+// MaxTombstones bounds the removals that are remembered for watches to about 4 MiB. A watcher that is further behind lists again.
 const MaxTombstones = 65536
 
 // State is the mutable state. Its View part reads the newest contents; other goroutines read views made by Publish.

@@ -21,6 +21,7 @@ const (
 
 const (
 	// maxSets is how many sets of devices Choose looks at before it settles for a good one: 16 free devices never reach it.
+	// Choosing 8 of 16 takes 3 ms; MIG instances are more, but alike.
 	maxSets = 20_000
 	// maxSeeds is from how many devices a good set is grown.
 	maxSeeds = 32

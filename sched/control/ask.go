@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// remediesFor bounds the time in which remedies are tried.
+	// remediesFor bounds the time for trying remedies, because questions are answered one at a time. A plan of the largest cluster takes 0.1 s.
 	remediesFor = 2 * time.Second
 	// jobsNamed and delaysNamed bound the lists in an answer.
 	jobsNamed, delaysNamed = 100, 100

@@ -20,7 +20,7 @@ import (
 const (
 	// barrierIdle is how long the barrier rests when nothing prepares.
 	barrierIdle = time.Minute
-	// startFirst and startMost bound the back-off of a start or an end that was refused or failed.
+	// startFirst and startMost bound the back-off of a start or an end that was refused or failed, so that a lasting refusal does not spin.
 	startFirst, startMost = 50 * time.Millisecond, 5 * time.Second
 	// namedNodes is how many nodes a sentence names.
 	namedNodes = 3

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// clockOff is how far a leader's clock may be from the median of a quorum's before it hands over.
+// clockOff is how far a leader's clock may be from the median of a quorum's before it hands over. It exceeds network delay.
 const clockOff = 2 * time.Second
 
 // ahead returns how far a clock that was read while a question was on its way is ahead of ours, at least: the answer was made at some

@@ -79,7 +79,8 @@ const (
 	// patienceShare and patienceMost bound how long a batch of liveness waits for an entry that is written anyway: a twentieth of the lease.
 	// The lease runs from when the agent sent its Sync, and the answer is held for a third of it: a twentieth delays no renewal.
 	patienceShare, patienceMost = 20, 500 * time.Millisecond
-	// patienceReady is the same for nodes that prepare something: its start is such an entry. It is short because a controller has few batches on their way.
+	// patienceReady is the same for nodes that prepare work, whose start is such an entry, and for a node's first grant of a term. An entry
+	// for each ready node would slow launches. It is short because a controller has few batches in flight.
 	patienceReady = 40 * time.Millisecond
 )
 

@@ -16,7 +16,7 @@ const (
 	// containerFeature is what the planner calls NodeSpec.runs_containers. As a feature it takes part in backfill, in the
 	// replacement of nodes and in pending reasons.
 	containerFeature = "container-runtime"
-	// progressInterval is the least time between two log entries about the images of one step.
+	// progressInterval is the least time between two log entries about the images of one step, however many nodes it has.
 	progressInterval = 5 * time.Second
 	// maxProgressBytes bounds a node's text about an image.
 	maxProgressBytes = 1000

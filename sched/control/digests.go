@@ -16,6 +16,7 @@ const (
 	// digestEvery is how often the controllers' states are compared.
 	digestEvery = 10 * time.Second
 	// digestAsk bounds one question to a member; digestTries is how often one that has not come so far is asked, with digestRetry between.
+	// A follower can lag by seconds after a snapshot.
 	digestAsk, digestTries, digestRetry = 2 * time.Second, 5, time.Second
 )
 

@@ -15,9 +15,9 @@ const (
 	expireEvery = 10 * time.Second
 	// expireBacklogEvery applies while blobs are left over: archiving can free thousands of environments in a second.
 	expireBacklogEvery = 100 * time.Millisecond
-	// expireScan is how many jobs a look covers, and pruneMost how many records one command removes.
+	// expireScan bounds the jobs of one scan and pruneMost the records of one command, so that the leader stays responsive and entries small.
 	expireScan, pruneMost = 50_000, 1000
-	// uploadAge is how long an unfinished upload, or a blob to which nothing refers yet, is kept.
+	// uploadAge is how long an unfinished upload or an unreferenced blob is kept. Its client may be between upload and submission.
 	uploadAge = time.Hour
 )
 

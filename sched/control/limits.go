@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
-// limitsEvery is how often allocations are looked at that may have reached their time limit.
+// limitsEvery is how often allocations are checked against their time limits, which are given in minutes.
 const limitsEvery = time.Second
 
 // limits is the duty that ends allocations at their time limit. Other work is ended by its supervisors, which measure the time; an
@@ -64,6 +64,7 @@ func overLimit(v *fsm.View, at time.Time) []*logv1.Command {
 }
 
 // An allocation for one step waits stepWithin for it to be made, and backWithin after its end to be given back.
+// After that its srun is taken to have been killed; a live one may run a prolog first.
 const stepWithin, backWithin = 5 * time.Minute, 5 * time.Second
 
 // abandoned are the commands that end allocations for one step whose maker does not: srun was killed, say.

@@ -13,7 +13,7 @@ import (
 const (
 	// membersEvery is how often the members are looked after.
 	membersEvery = 2 * time.Second
-	// deadAfter is how long a former self of a member must have been silent before it is removed.
+	// deadAfter is how long a former self of a member must have been silent before it is removed. It outlasts any election.
 	deadAfter = 10 * time.Second
 )
 

@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// explainEvery is how often reasons are written at most.
+	// explainEvery is how often reasons are written at most, so that they do not compete with submissions.
 	explainEvery = time.Second
 	// explainMost is how many reasons one command carries.
 	explainMost = 1000
-	// staleFirst and staleMost bound the back-off of a job whose placement was refused.
+	// staleFirst and staleMost bound the back-off of a job whose placement was refused. A stale fact is gone at the next change.
 	staleFirst, staleMost = 20 * time.Millisecond, 5 * time.Second
 	// refusedWait is the pause before a refused request for nodes, or a refused preemption, is made again.
 	refusedWait = 2 * time.Second
 	// failedWait is the pause after a proposal failed with an error: leadership may be going.
 	failedWait = 100 * time.Millisecond
-	// resumeWait is the pause between passes of which each goes on where the last stopped at its limits.
+	// resumeWait is the pause before a pass resumes where the last stopped at its limits. It gives other loops and the log a turn.
 	resumeWait = 10 * time.Millisecond
-	// settleWait is the pause between passes that only see whether promises can move forward.
+	// settleWait is the pause between passes that only move backfill reservations forward. All are rechecked within seconds, at little cost.
 	settleWait = 100 * time.Millisecond
 	// regroupRest is how many times as long as a pass took the planner rests when nodes came or went before it, and regroupRestMost bounds that. Such a pass
 	// looks at all nodes: while thousands join, one for each of them would take the processor from their Syncs.

@@ -19,7 +19,7 @@ import (
 const (
 	// tendEvery is how often pools are checked; idle times are whole seconds.
 	tendEvery = 500 * time.Millisecond
-	// tendRetry is the pause after a change of a pool that was refused or not committed.
+	// tendRetry is the pause after a change of a pool that was refused or not committed, which is not worth a log entry at every check.
 	tendRetry = 2 * time.Second
 )
 

@@ -19,9 +19,9 @@ import (
 const (
 	// powerEvery is how often nodes are looked for that are to be switched off.
 	powerEvery = 500 * time.Millisecond
-	// powerAtOnce is how many programs run at a time.
+	// powerAtOnce is how many programs run at a time. Management controllers are easily overloaded.
 	powerAtOnce = 16
-	// powerFirst and powerMost bound the back-off after a failure; an alarm says so after powerAlarm failures in a row.
+	// powerFirst and powerMost bound the back-off after a failure; the second try often works. powerAlarm failures in a row raise an alarm.
 	powerFirst, powerMost, powerAlarm = 5 * time.Second, 5 * time.Minute, 3
 	// powerOutput is how much of what the program prints is kept for the sentence.
 	powerOutput = 500

@@ -22,7 +22,7 @@ const (
 	weighEvery, weighWithin = time.Second, time.Minute
 	// weighLeast is how many have their turn at a time, at least.
 	weighLeast = 1000
-	// sharesFor is how long the shares of accounts are taken as they were, though more was used since.
+	// sharesFor is how long the shares of accounts are reused. Usage changes with every job, but a user's rank seldom does.
 	sharesFor = 30 * time.Second
 )
 

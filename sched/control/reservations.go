@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// reserveEvery is how often reservations are looked after.
+	// reserveEvery is how often reservations are checked. Maintenance notices are exact to the second.
 	reserveEvery = time.Second
 	// replaceNodeAfter is how long a node of a reservation must have failed before another takes its place: one that is started anew comes back.
 	replaceNodeAfter = time.Minute
 	// saves is how many times the measured time to save a job is told before maintenance begins, and longestLead the most.
+	// One save may have just started.
 	saves, longestLead = 2, 24 * time.Hour
 )
 

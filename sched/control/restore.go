@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
-// Bounds of settling a restore; see docs/dev/constants.md.
+// Bounds of settling a restore.
 const (
 	// settlePoll is how often the nodes' reports are compared with the state.
 	settlePoll = 200 * time.Millisecond

@@ -15,13 +15,13 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// Bounds of what follows a settled restore; see docs/dev/constants.md.
+// Bounds of what follows a settled restore.
 const (
 	// latePoll is how often the reports of late nodes are looked at.
 	latePoll = 500 * time.Millisecond
 	// lateReportLife is how long a report is kept whose node has no condition to go with it. The condition travels separately.
 	lateReportLife = time.Minute
-	// maxNamedJobs bounds the jobs that an alarm names.
+	// maxNamedJobs bounds the jobs that an alarm names, so that it fits on one line.
 	maxNamedJobs = 10
 	// maxSuspendedPerCommand keeps a release well within a log entry.
 	maxSuspendedPerCommand = 1000

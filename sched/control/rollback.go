@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
-// Bounds around a state that went back in time; see docs/dev/constants.md.
+// Bounds around a state that went back in time.
 const (
 	// coldAfter is the time without a leader after which disks may have been replaced. A failover takes about a second.
 	coldAfter = 5 * time.Second
@@ -30,6 +30,7 @@ const (
 	// rollbackAlarmFor is how long a rollback is an alarm, enough for a weekend.
 	rollbackAlarmFor = 72 * time.Hour
 	// lostWorkWait bounds how long placements wait for nodes to end work that the state does not know.
+	// That work may be a later attempt of a job that would start elsewhere.
 	lostWorkWait = 2 * time.Minute
 	// conditionDelay is the time for a node's conditions to reach the state after its Sync.
 	conditionDelay = 500 * time.Millisecond

@@ -119,7 +119,7 @@ func (m *mirror) rebuild(v *fsm.View) {
 	m.readOn(v)
 }
 
-// sliceOfJobs is how many jobs are translated between two passes; see docs/dev/constants.md.
+// sliceOfJobs is how many jobs are translated between two passes: about 0.1 s of work, so that loading the queue delays no recovery.
 const sliceOfJobs = 20_000
 
 // everyJob has all jobs translated anew: those that have nodes at once.
