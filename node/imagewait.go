@@ -20,16 +20,17 @@ import (
 // A job that has used an image before is not failed when a node cannot get that image. The node retries, or reports a storage
 // outage, for which the controllers replace the node or requeue the job without charging either.
 
-// Bounds; see docs/dev/constants.md.
 const (
+	// firstImageRetry and maxImageRetry bound the back-off: a waiting step holds its nodes, but each of them asks the failing registry.
 	firstImageRetry = time.Second
 	maxImageRetry   = 30 * time.Second
-	// sourceFailuresBeforeAvoiding is how often a job retries before it suspects the node's route to the image.
+	// sourceFailuresBeforeAvoiding is how often a job retries before it suspects the node's route to the image: a short outage marks no node.
 	sourceFailuresBeforeAvoiding = 3
 )
 
 // The node conditions that steer a waiting job to other nodes. They name no image, because every user can read them.
 var (
+	// A cache frees space only when jobs end, so this condition lasts longer.
 	nodeLacksContainers = storage.Hindrance{Reason: "the image cache or the container runtime failed a restarted job", Lasts: 10 * time.Minute}
 	nodeLacksImage      = storage.Hindrance{Reason: "a job's container image could not be fetched", Lasts: time.Minute}
 )

@@ -23,9 +23,9 @@ import (
 // After a restore the controllers ask every node what it runs and has run, and adopt the running work. Until they have settled the
 // restore, the agent ends nothing for being unknown and starts nothing that the restored state was launching. Then restore_late.go applies.
 
-// Bounds of an inventory; see docs/dev/constants.md.
+// Bounds of an inventory.
 const (
-	// inventoryInterval is how often it is sent again. The leader keeps it in memory only.
+	// inventoryInterval is how often it is sent again. The leader keeps it in memory only, and a new leader's placements wait for it.
 	inventoryInterval = 2 * time.Second
 	// maxPastAttempts keeps it under 1 MiB. With more, it counts as incomplete.
 	maxPastAttempts = 20_000

@@ -14,7 +14,8 @@ import (
 	"github.com/muster-hpc/muster/node/rights"
 )
 
-// storageTimeout is how long a file system may take to answer, unless a third of the prepare timeout is less.
+// storageTimeout is how long a file system may take to answer, unless a third of the prepare timeout is less. The node then reports before
+// the leader gives up.
 const storageTimeout = 20 * time.Second
 
 // storageLevel is the feature level from which controllers accept JobStorage and StorageFault.

@@ -22,7 +22,7 @@ const (
 	maxStderr = 300
 	// killWait is how long a killed probe may take to go; one in an uninterruptible call takes as long as the driver does.
 	killWait = 2 * time.Second
-	// maxStuck is how many probes that can't be killed there may be.
+	// maxStuck is how many probes that can't be killed there may be. Each holds memory and locks in the driver.
 	maxStuck = 2
 )
 

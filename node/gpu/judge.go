@@ -268,6 +268,7 @@ func (j *judge) links(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 }
 
 // minAlike is how many other GPUs must agree on the number of links before one that never had as many is compared with them.
+// Some machines have NVLink bridges on some GPUs only.
 const minAlike = 3
 
 // expectedLinks is the most that the GPU itself ever had up, or what all others of its model have up, if those are several and have

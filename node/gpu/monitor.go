@@ -24,7 +24,7 @@ const (
 	defaultTimeout = 30 * time.Second
 	// defaultInterval is how often readings are taken. Errors are reported at once.
 	defaultInterval = 10 * time.Second
-	// retryMin and retryMax bound the pause before a probe that failed is started again.
+	// retryMin and retryMax bound the pause before a failed probe is restarted: a hung driver is spared, and a newly loaded one is noticed.
 	retryMin, retryMax = time.Second, time.Minute
 	// leavePatience is how long a probe whose reader leaves may take to end by itself.
 	leavePatience = 100 * time.Millisecond

@@ -29,9 +29,9 @@ type Xid struct {
 }
 
 const (
-	// xidNote is how long an error is shown that says something of the application or is only worth knowing.
+	// xidNote is how long an informational error, or one of the application, is shown. It explains a job that has just failed.
 	xidNote = 10 * time.Minute
-	// xidTrace is how long an error counts whose trace is in the readings.
+	// xidTrace is how long an error counts whose trace is in the readings. After that the readings decide.
 	xidTrace = 10 * time.Minute
 )
 

@@ -23,9 +23,9 @@ const (
 	header = "MUSTERJ1"
 	// frame is the length of length and checksum in front of each record.
 	frame = 8
-	// maxRecord bounds one record: a report with its exits.
+	// maxRecord bounds one record, a report with its exits, and so what a torn length can allocate.
 	maxRecord = 1 << 20
-	// compactAbove is the size from which the file is written anew once most of it is acknowledged.
+	// compactAbove is the size from which the file is written anew once most of it is acknowledged. That costs an fsync.
 	compactAbove = 256 << 10
 )
 

@@ -19,20 +19,19 @@ import (
 	"github.com/muster-hpc/muster/node/rights"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// defaultInterval is the pause between looks where neither job nor cluster say one.
 	defaultInterval = 30 * time.Second
-	// lookTimeout bounds a look while the job runs, lastTimeout the one that an attempt's end waits for.
+	// lookTimeout bounds a scan while the job runs, and lastTimeout the final one, by which a hung file system delays the next attempt.
 	lookTimeout = 2 * time.Minute
 	lastTimeout = 20 * time.Second
-	// checkTimeout bounds each of the two looks before an attempt begins again.
+	// checkTimeout bounds each of the two scans before a restart, so that both fit the default prepare timeout.
 	checkTimeout = 20 * time.Second
-	// settleTimeout is how long an attempt that begins again waits for the controllers to offer what was just found.
+	// settleTimeout is how long a restarting attempt waits for the controllers to offer what was just found. It outlasts an election.
 	settleTimeout = 5 * time.Second
 	// quietAfter is how long a partial checkpoint must not have changed until it is told: nobody goes on writing it.
 	quietAfter = 10 * time.Minute
-	// maxTold bounds what one look tells.
+	// maxTold bounds what one scan reports to half a ledger.
 	maxTold = 64
 )
 

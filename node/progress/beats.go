@@ -9,11 +9,11 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// tellEvery is the least time between two reports of progress.
 	tellEvery = time.Minute
 	// rhythmFactor and leastPause: a pause is a hang if it is so many times the longest one so far, and at least so long.
+	// Evaluation and saving are pauses too, and a false alarm costs more than the wait.
 	rhythmFactor = 5
 	leastPause   = time.Minute
 	// leastOfSeveral is the shortest pause that is a hang where other nodes' signs count: those come once a minute.
@@ -21,7 +21,7 @@ const (
 	// lookEvery is the pause between looks at the clock, and stride the most that counts of one: what is beyond, nobody watched.
 	lookEvery = time.Second
 	stride    = 5 * time.Second
-	// maxRanks bounds the ranks that are told apart.
+	// maxRanks bounds the ranks that are told apart, because users choose rank numbers.
 	maxRanks = 4096
 )
 

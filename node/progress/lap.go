@@ -2,9 +2,8 @@ package progress
 
 import "time"
 
-// Bounds; see docs/dev/constants.md.
 const (
-	// lastLaps is how many training steps in a row a rank must be the last to finish until that is said.
+	// lastLaps is for how many training steps in a row a rank must finish last before that is reported. Some rank is always last.
 	lastLaps = 20
 	// lateFactor: it must be so many times as late as the last but one, and late by a lateShare-th of the step's time.
 	lateFactor = 3

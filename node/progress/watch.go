@@ -15,7 +15,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// fileEvery is the pause between two looks at a progress file; see docs/dev/constants.md.
+// fileEvery is the pause between two checks of a progress file. A check that hangs costs one thread.
 const fileEvery = 5 * time.Second
 
 // Attempt is an attempt that runs on the node.

@@ -113,7 +113,7 @@ func ReserveResult(dir string, plan *supervisorv1.StepPlan) (err error) {
 	return nil
 }
 
-// Space that ReserveResult sets aside; see docs/dev/constants.md.
+// Space that ReserveResult sets aside, so that the result can be written on a full disk.
 const (
 	// resultBytes is for everything but the tasks: two sentences and the file system's rounding.
 	resultBytes = 4096

@@ -29,9 +29,10 @@ const (
 	IdleFD = 3
 	// refillAfter is how long after the last launch missing supervisors are started: not while a step is being launched.
 	refillAfter = 100 * time.Millisecond
-	// longestTurn is after how long a supervisor is taken to wait for something else than a processor.
+	// longestTurn is after how long a supervisor is taken to wait for something other than a CPU. A hung launch must not block others.
 	longestTurn = 250 * time.Millisecond
 	// minTurns lets small machines overlap the waits of a few launches for the disk.
+	// More launches at once are no faster, and put the agent's lease at risk.
 	minTurns = 4
 )
 

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What the spool files of a step may take of a disk that is nearly full; see docs/dev/constants.md.
+// What the spool files of a step may take of a disk that is nearly full, so that a job with too much output slows only itself.
 const (
 	// spoolReserve is the free space below which the disk counts as that.
 	spoolReserve = 256 << 20

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// MaxFrame is the longest message of the protocol in bytes, without its length.
+// MaxFrame is the longest message of the protocol in bytes, without its length. It bounds the memory per connection.
 const MaxFrame = 1 << 20
 
 // MaxInput is the longest piece of stdin that Handle.Input puts into one message, in bytes.

@@ -11,7 +11,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of questions to the controllers about who is an operator; see docs/dev/constants.md.
+// Bounds of questions to the controllers about who is an operator, which any user can cause.
 const (
 	maxOperatorLookups    = 16
 	operatorLookupTimeout = 5 * time.Second

@@ -22,8 +22,9 @@ import (
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
-// Bounds of forwarding; see docs/dev/constants.md. A command that meets one calls the controllers itself.
+// Bounds of forwarding. A command that meets one calls the controllers itself.
 const (
+	// maxUserForwards and maxForwards bound the connections to the leader. Calls take milliseconds, so few are needed.
 	maxUserForwards = 16
 	maxForwards     = 128
 	// forwardTimeout ends a call whose caller neither reads the response nor goes away.

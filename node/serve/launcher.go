@@ -11,6 +11,7 @@ import (
 )
 
 // launcherGone is for how long a step's launcher may be away before the standard input of its tasks ends; a row of docs/limits.md.
+// A live srun reconnects within a second.
 const launcherGone = 20 * time.Second
 
 type stepKey struct{ job, attempt, step uint32 }

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bounds of paths; see docs/dev/constants.md.
+// Bounds of paths, as in Linux.
 const (
 	maxPath  = 4096
 	maxLinks = 40

@@ -21,11 +21,11 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of transfers; see docs/dev/constants.md.
+// Bounds of transfers.
 const (
-	// maxFilePiece bounds a piece of a file.
+	// maxFilePiece bounds a piece of a file to a few milliseconds of a slow disk.
 	maxFilePiece = 256 << 10
-	// maxPuts bounds the pieces that are written at the same time.
+	// maxPuts bounds the pieces that are written at the same time. Each holds a thread.
 	maxPuts = 16
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of the relay; see docs/dev/constants.md.
+// Bounds of the relay.
 const (
-	// maxRelays bounds the connections that are let through at a time.
+	// maxRelays bounds the connections that are let through at a time. A whole rack may have lost its network.
 	maxRelays = 256
 	// relayDial bounds the connecting to a controller.
 	relayDial = 2 * time.Second

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Bounds of a route; see docs/dev/constants.md.
+// Bounds of a route.
 const (
 	// silentController is the silence after which a caller's departure counts against the controller. It is below the callers' patience.
 	silentController = 500 * time.Millisecond

@@ -17,11 +17,10 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// maxPiece bounds a piece of output or input.
 	maxPiece = 64 << 10
-	// pollMin and pollMax bound the pauses between looks at files that may grow.
+	// pollMin and pollMax bound the pauses between looks at files that may grow. Polling works on every file system.
 	pollMin = 2 * time.Millisecond
 	pollMax = 100 * time.Millisecond
 	// maxTerminal bounds the lines and columns of a terminal.

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of the local socket; see docs/dev/constants.md.
+// Bounds of the local socket.
 const (
 	// maxUserConnections keeps one user from using up the agent's file descriptors or filling its run queue.
 	maxUserConnections = 1024

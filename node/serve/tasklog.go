@@ -21,7 +21,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of reads for controllers; see docs/dev/constants.md.
+// Bounds of reads for controllers.
 const (
 	// maxLogReads and maxLogReadsPerOwner bound the threads that a hung file system can keep.
 	maxLogReads         = 32

@@ -19,7 +19,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of the token cache; see docs/dev/constants.md.
+// Bounds of the token cache.
 const (
 	// tokenReuse is how long a user gets the same tokens. That spares the agent two signatures and a name lookup for each command,
 	// and the controller two verifications. It is also how long a changed login name goes unnoticed.

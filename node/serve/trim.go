@@ -6,8 +6,8 @@ import (
 	"github.com/muster-hpc/muster/node/run"
 )
 
-// spoolKeep is how much of a step's delivered output stays on a node for sattach and `muster logs`, shared evenly among its streams; a row of
-// docs/limits.md.
+// spoolKeep is how much of a step's delivered output stays on a node for sattach and `muster logs`, shared evenly among its streams; a row
+// of docs/limits.md. Weeks of logs must not fill the disk.
 const spoolKeep = 16 << 20
 
 // marks are the offsets that a stream had reached each time run.SpoolBehind more bytes of the step were sent, newest first.

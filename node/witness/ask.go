@@ -8,14 +8,15 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds of the questions; see docs/dev/constants.md.
+// Bounds of the questions.
 const (
-	// askLeast and askMost bound how long peers may take to answer, which is a third of the fence window.
+	// askLeast and askMost bound how long peers may take to answer, which is a third of the fence window. The deadline is near, and a
+	// silent peer counts as having a lease.
 	askLeast = 200 * time.Millisecond
 	askMost  = 2 * time.Second
 	// againLeast is the least pause between two rounds of questions.
 	againLeast = 20 * time.Millisecond
-	// reachTimeout is how long a node may take to answer, reachPause the time after which it is tried again meanwhile.
+	// reachTimeout is how long a node may take to answer while the job waits. It is asked again after reachPause, in case a packet was lost.
 	reachTimeout = time.Second
 	reachPause   = 500 * time.Millisecond
 )

@@ -8,7 +8,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// maxError is how likely a sample may let a node go on that the leader replaces; see docs/dev/constants.md.
+// maxError is how likely a sample of peers may let a node go on that the leader replaces. Only large clusters sample; see needed.
 const maxError = 1e-4
 
 // maxPeers is the most peers that a book has, as the protocol says: only larger clusters are sampled. A smaller book of a small cluster lacks

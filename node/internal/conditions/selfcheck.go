@@ -34,7 +34,7 @@ const (
 	// checkInterval is the time between checks. stuckCheckInterval replaces it while unkillable processes hold devices.
 	checkInterval      = time.Minute
 	stuckCheckInterval = 5 * time.Second
-	// With less than minSpoolBytes free the node gets no work; with less than lowSpoolBytes other nodes are preferred.
+	// Below minSpoolBytes free the node gets no work, as a step needs space for its records; below lowSpoolBytes other nodes are preferred.
 	minSpoolBytes = 32 << 20
 	lowSpoolBytes = 512 << 20
 	// A clock skew of maxClockSkew is reported once skewedResponses responses in a row show it: one may just have been delayed.

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// joinRetryMin and joinRetryMax bound the back-off between joins.
+	// joinRetryMin and joinRetryMax bound the back-off between joins. With jitter, agents do not all return at once.
 	joinRetryMin = 50 * time.Millisecond
 	joinRetryMax = 2 * time.Second
-	// joinTimeout bounds one call.
+	// joinTimeout bounds one call. It outlasts an election.
 	joinTimeout = 5 * time.Second
 	// removalPatience is how long a revoked certificate is tried. A controller may not yet know that the host has joined again.
 	removalPatience = 5 * time.Second

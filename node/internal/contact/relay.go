@@ -10,10 +10,10 @@ import (
 const (
 	// relaySlack is the least slack of a relayed Sync, which needs two more handshakes.
 	relaySlack = 2 * time.Second
-	// relayRetryMin and relayRetryMax bound the back-off between probes for a relay.
+	// relayRetryMin and relayRetryMax bound the back-off between probes for a relay. When all controllers are down, every node probes.
 	relayRetryMin = time.Second
 	relayRetryMax = 10 * time.Second
-	// directProbeInterval is how often the direct route is probed while Syncs are relayed.
+	// directProbeInterval is how often the direct route is probed while Syncs are relayed. That costs other nodes nothing.
 	directProbeInterval = 5 * time.Second
 )
 

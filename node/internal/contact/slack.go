@@ -6,7 +6,7 @@ import "time"
 // controllers get slower still and more agents leave. So an agent that has seen late responses waits longer, while its lease allows.
 
 const (
-	// latenessFactor is the slack as a multiple of the recent lateness.
+	// latenessFactor is the slack as a multiple of the recent lateness. Leaving a slow controller adds load.
 	latenessFactor = 3
 	// failoverReserve is the part of the lease that is never spent on waiting for a slow controller: it covers an election.
 	failoverReserve = 2 * time.Second

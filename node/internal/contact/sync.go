@@ -20,6 +20,7 @@ const (
 	minSlack = time.Second
 	maxSlack = 4 * time.Second
 	// LateResponseWindow is how long the response to an overdue Sync is still applied.
+	// It carries a lease, and the next controller may be as busy.
 	LateResponseWindow = 3 * time.Second
 	// syncRetryMin and syncRetryMax bound the back-off once every controller has failed.
 	syncRetryMin = 50 * time.Millisecond

@@ -26,12 +26,12 @@ const (
 	maxConditions = 20
 	// refreshInterval is the longest time between evaluations: findings expire without a notification.
 	refreshInterval = time.Minute
-	// unknownAfter is how long the probe may be silent before that is reported.
+	// unknownAfter is how long the probe may be silent before that is reported. It may be restarting, or the driver reloading.
 	unknownAfter = time.Minute
 	// inventorySettle is how long the inventory must differ from the specification: a GPU that is being reset comes back sooner.
 	inventorySettle = 10 * time.Second
 	// The processes on GPUs are listed firstScanDelay after the start, scanAfterJob after a job has ended, and every scanInterval;
-	// every strayScanInterval while there are processes of no job.
+	// every strayScanInterval while there are processes of no job. Each listing starts a process that loads the driver's library.
 	firstScanDelay    = 30 * time.Second
 	scanAfterJob      = 2 * time.Second
 	scanInterval      = 5 * time.Minute

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// pathTimeout is how long a node may take to accept or refuse a connection; see docs/dev/constants.md.
+// pathTimeout is how long a node may take to accept or refuse a connection.
+// TCP sends at least three SYNs in that time, and only a failed script with a silent node waits for it.
 const pathTimeout = 4 * time.Second
 
 // Dialer opens connections, as net.Dialer does.

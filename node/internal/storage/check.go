@@ -12,11 +12,10 @@ import (
 	"github.com/muster-hpc/muster/ops/mounts"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// maxHungProbes bounds the threads that wait for file systems on behalf of one user.
 	maxHungProbes = 64
-	// maxKnownMounts bounds the mount points that the node remembers.
+	// maxKnownMounts bounds the mount points that the node remembers. Container runtimes make many.
 	maxKnownMounts = 4096
 )
 

@@ -24,13 +24,12 @@ const Owner = "storage"
 // restoreRemedy says what clears the condition of a file system or the name service.
 const restoreRemedy = "restore the mount or the name service; the node notices by itself"
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// recheckEvery is the pause between looks at an outage.
 	recheckEvery = 2 * time.Second
-	// forgetAfter is how long an outage is reported after a job last ran into it.
+	// forgetAfter is how long an outage is reported after a job last ran into it. By then the job may be gone.
 	forgetAfter = 10 * time.Minute
-	// maxOutages bounds the conditions.
+	// maxOutages leaves most of the node's 64 conditions to other causes.
 	maxOutages = 8
 	// maxMessageBytes bounds a message.
 	maxMessageBytes = 900

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/ops/mounts"
 )
 
-// maxSurveyed bounds the directories that are checked for one step, and so each list of a JobStorage.
+// maxSurveyed bounds the directories that are checked for one step, and so each list of a JobStorage, which is replicated.
 const maxSurveyed = 32
 
 // Survey checks the directories of one attempt or step, and collects where they are. It is used by one goroutine.

@@ -15,14 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
-	// RemoveTimeout bounds the wait for a group to become empty.
+	// RemoveTimeout bounds the wait for a group to become empty. Only a process asleep in the kernel takes longer.
 	RemoveTimeout = 5 * time.Second
 	// removePause is the first pause between two tries to remove a group, doubled up to removePauseMost.
 	removePause     = time.Millisecond
 	removePauseMost = 100 * time.Millisecond
-	// killRounds bounds the rounds of one Kill in which new processes appear.
+	// killRounds bounds the rounds of one Kill in which new processes appear. Another Kill follows.
 	killRounds = 20
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// lastWordTime bounds the one attempt to tell the root about a failed task, on a node that never used MPI. The root
-// answers only once its own tasks have started.
+// lastWordTime bounds the one attempt to tell the root about a failed task, on a node that never used MPI. The root answers only once its
+// own tasks have started. It must not be long, because a failed step behind a firewall waits for it.
 const lastWordTime = 10 * time.Second
 
 // LazyLeaf is a Leaf that connects at its first use, so that a step without MPI makes no connection.

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// MinKey is the shortest key of a step in bytes.
+	// MinKey is the shortest key of a step in bytes, too long to be guessed.
 	MinKey = 16
 	// maxQueue bounds the frames that wait to be sent to one node; a connection that has more is given up.
 	maxQueue = 64

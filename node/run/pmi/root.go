@@ -14,16 +14,16 @@ import (
 // ErrEnded says that an exchange has ended; why has been said by End, if anybody needs to know.
 var ErrEnded = errors.New("the exchange between the nodes has ended")
 
-// Times are the bounds of a star. See docs/dev/constants.md.
+// Times are the bounds of a star.
 type Times struct {
 	// Handshake bounds the beginning of a connection, dialling included.
 	Handshake time.Duration
 	// Retry is the first pause before a node connects again, doubled up to RetryMax.
 	Retry, RetryMax time.Duration
 	// Lost is how long a fence waits for a node whose connection broke, and Absent for one that never had any. A node that
-	// has ended tries for Lost to say so.
+	// has ended tries for Lost to say so. Absent is longer, because an agent may restart before it starts its tasks.
 	Lost, Absent time.Duration
-	// Refused is how long the root's address must refuse connections until it is certain that the root has ended.
+	// Refused is how long the root's address must refuse connections until the root counts as ended: longer than a firewall change.
 	Refused time.Duration
 }
 
@@ -351,7 +351,7 @@ func (r *Root) accept() {
 	}
 }
 
-// maxStrangers are the connections, beside one of each node, that have not proved anything.
+// maxStrangers bounds the unauthenticated connections beside one of each node. Anyone can connect to the port.
 const maxStrangers = 16
 
 // serve speaks with one connection until it ends.

@@ -7,14 +7,13 @@ import (
 	"strings"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// MaxKey and MaxValue are the longest key and value in bytes, those of the PMI-2 library.
 	MaxKey   = 64
 	MaxValue = 1024
 	// maxValue1 is the longest value that PMI-1 tasks are told of: put into one of their lines of 1,024 bytes.
 	maxValue1 = 896
-	// maxStore is the size of all pairs of a step.
+	// maxStore is the size of all pairs of a step: 1,000 nodes of 64 ranks with 1 KiB each.
 	maxStore = 64 << 20
 	// maxPart is the size of what one node contributes to one fence.
 	maxPart = 8 << 20

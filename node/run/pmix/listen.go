@@ -11,12 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// greetingTime and maxGreetingBytes bound a connection until it has named the namespace. libpmix does so at once.
 	greetingTime     = 30 * time.Second
 	maxGreetingBytes = 4096
-	// maxStrangers are the connections, beside one of each task, that may be waited for at a time.
+	// maxStrangers are the connections, beside one of each task, that may be waited for at a time. Any local user can connect.
 	maxStrangers = 64
 	// acceptPause follows a failure to accept, such as a lack of descriptors.
 	acceptPause = 100 * time.Millisecond

@@ -17,7 +17,6 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// maxRelayed bounds the direct modex messages that wait for muster-pmix. Further ones are dropped, and repeated by their sender.
 	maxRelayed = 64

@@ -20,9 +20,10 @@ const (
 	// handoverTimeout bounds the wait for the watchdog to stop the keeper, beyond two of its ticks; handoverPoll is the pause between looks.
 	handoverTimeout = 2 * time.Second
 	handoverPoll    = 5 * time.Millisecond
-	// restartPause is the pause before a watchdog that did not come up is started again.
+	// restartPause is the pause before a watchdog that did not come up is started again. An older supervisor has no watchdog.
 	restartPause = 5 * time.Second
 	// slowStartLimit is how much longer a watchdog may take to come up while its process runs.
+	// On an overloaded node, a second watchdog would only slow the first.
 	slowStartLimit = 2 * time.Minute
 	// provenAfter is how long an agent must have worked before its program replaces the keeper's on a busy node.
 	provenAfter = 10 * time.Minute

@@ -24,7 +24,7 @@ const (
 	logName     = "log"
 	// idleLinger is how long the watchdog stays on an idle node, so that short jobs do not each start one.
 	idleLinger = 10 * time.Second
-	// maxLog bounds the log of watchdog and keeper; a longer one is emptied.
+	// maxLog bounds the log of watchdog and keeper, because an outage may last weeks. A longer log is emptied.
 	maxLog = 8 << 20
 )
 

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxConns bounds the connections; a new one displaces the oldest.
+	// maxConns bounds the connections of old and new agents. A new one displaces the oldest, so that a paused agent locks no other out.
 	maxConns = 8
 	// maxUnanswered bounds the requests of one connection that wait for their answers; then it is not read from.
 	maxUnanswered = 32

@@ -7,7 +7,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
-// maxWaitingInputs bounds the pieces of stdin in memory: one that is being written, and these.
+// maxWaitingInputs bounds the pieces of stdin in memory: one that is being written, and these. Back-pressure holds the rest at the sender.
 const maxWaitingInputs = 4
 
 // input feeds the stdin pipes of all tasks with one stream. Only the loop calls its methods.

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxNotices bounds the lines that wait to be written.
+	// maxNotices bounds the lines that wait to be written. The user's output file may block forever.
 	maxNotices = 64
 	// noticeTimeout bounds the wait for them at the end of a step.
 	noticeTimeout = 500 * time.Millisecond

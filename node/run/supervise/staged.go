@@ -15,7 +15,8 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
-// stageTimeout bounds the wait for stages to tell whether they could execute their tasks; less if something else is due. See docs/dev/constants.md.
+// stageTimeout bounds the wait for stages to tell whether they could execute their tasks; less if something else is due.
+// A working directory on a hung file system must not delay the step's deadline.
 const stageTimeout = 5 * time.Second
 
 // staged is a task, or a program around it, whose stage was forked.

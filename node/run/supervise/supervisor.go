@@ -18,22 +18,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Times are the supervisor's bounds. See docs/dev/constants.md.
+// Times are the supervisor's bounds.
 type Times struct {
-	// Leftover is how long other processes may outlive the last task before they are killed.
+	// Leftover is how long other processes may outlive the last task before they are killed: pipelines may finish, daemons may not stay.
 	Leftover time.Duration
 	// Drain is how long an srun outlives the KILL of its script, to write the last output of its own step.
 	Drain time.Duration
-	// Linger is how long a supervisor waits to be dismissed after the result is on disk.
+	// Linger is how long a supervisor waits to be dismissed after the result is on disk. A restarting agent may still ask.
 	Linger time.Duration
-	// Orphan is how long a step that was not started waits while no agent is connected.
+	// Orphan is how long a step that was not started waits while no agent is connected. Ending it loses no work.
 	Orphan time.Duration
-	// KillAgain is the first pause between rounds of KILL, doubled up to KillAgainMax.
+	// KillAgain is the first pause between rounds of KILL, doubled up to KillAgainMax. Processes may be forked meanwhile.
 	KillAgain, KillAgainMax time.Duration
 	// Stuck is how long after the first KILL the state says which process does not end; Abandon is how long until a
-	// step ends without processes that nothing can end.
+	// step ends without processes that nothing can end. Brief uninterruptible sleep is normal.
 	Stuck, Abandon time.Duration
-	// WriteAgain is the pause between tries to write the result.
+	// WriteAgain is the pause between tries to write the result. The tries never end, because the result exists nowhere else.
 	WriteAgain time.Duration
 }
 

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stopAgainMost bounds the pause between rounds of STOP; see docs/dev/constants.md.
+// stopAgainMost bounds the pause between rounds of STOP. Processes may be forked or continued meanwhile.
 const stopAgainMost = 2 * time.Second
 
 // suspension is the time in which the step's processes are stopped.

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// drainTimeout bounds the wait for the last output of a terminal at the end of a step. See docs/dev/constants.md.
+	// drainTimeout bounds the wait for the last output of a terminal at the end of a step. The user's output file may block forever.
 	drainTimeout = time.Second
 	// typeTimeout bounds the typing of the end-of-file character.
 	typeTimeout = 50 * time.Millisecond
