@@ -8,7 +8,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/internal/bounded"
 )
 
-// requestLimits are checked before a request is decoded; rows of docs/limits.md.
+// requestLimits are checked before decoding, because an empty message takes 2 bytes to send and hundreds to decode; rows of docs/limits.md.
 var requestLimits = bounded.Limits{
 	Messages:  200_000,
 	Values:    1 << 20,

@@ -11,7 +11,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds of the log lines about denied calls; see docs/dev/constants.md.
+// Bounds of the log lines about denied calls, which must neither fill the disk nor hide those of another caller.
 const (
 	denialWindow        = time.Minute
 	maxDenialsPerCaller = 10

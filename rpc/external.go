@@ -26,7 +26,7 @@ const (
 	ReasonIdentityUnavailable = "IDENTITY_UNAVAILABLE"
 )
 
-// tokenRecheckInterval is how long a call that sends nothing may outlive its token.
+// tokenRecheckInterval is how long a call that sends nothing may outlive its token. A check reads only the local state.
 const tokenRecheckInterval = time.Second
 
 // ExternalTokens checks service tokens and OIDC tokens. Errors are refusals.

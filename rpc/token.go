@@ -21,11 +21,11 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds of tokens; see docs/dev/constants.md.
+// Bounds of tokens.
 const (
-	// TokenLifetime is how long an agent vouches for a user at a time.
+	// TokenLifetime is the lifetime of the tokens that an agent issues. It is short so that a stolen token expires soon.
 	TokenLifetime = time.Hour
-	// TokenLeeway is by how much clocks may differ.
+	// TokenLeeway is by how much clocks may differ. They drift that far unnoticed.
 	TokenLeeway = 30 * time.Second
 	// MaxTokenLifetime is the longest lifetime that is accepted, whatever a node signs.
 	MaxTokenLifetime = 24 * time.Hour
@@ -33,7 +33,7 @@ const (
 	maxTokenBytes = 8 << 10
 	// maxUserName bounds a login name; Linux allows 256 bytes.
 	maxUserName = 256
-	// tokenCacheSize bounds the tokens whose signatures are remembered.
+	// tokenCacheSize bounds the tokens whose signatures are remembered to about 4 MB. A miss costs two signature checks.
 	tokenCacheSize = 4096
 )
 

@@ -23,6 +23,7 @@ const (
 	// noProbe is the word that turns looking for GPUs off.
 	noProbe = "none"
 	// firstProbe is how long a node waits for the first reading of its GPUs before it joins without: it joins again when they are known.
+	// Without persistence mode the driver takes seconds per GPU.
 	firstProbe = 20 * time.Second
 	// probeInterval is how often GPUs are read; errors are told at once.
 	probeInterval = 10 * time.Second

@@ -28,9 +28,9 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// Bounds of the agent's listeners; see docs/dev/constants.md.
+// Bounds of the agent's listeners.
 const (
-	headerTimeout = 10 * time.Second
+	headerTimeout = 10 * time.Second // Drops slow or forgotten clients.
 	// idleTimeout is above the pause between a node's calls to its witnesses.
 	idleTimeout = 10 * time.Minute
 )

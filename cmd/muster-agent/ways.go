@@ -21,13 +21,13 @@ import (
 	"github.com/muster-hpc/muster/node"
 )
 
-// Bounds of the search for a way through other nodes; see docs/dev/constants.md.
+// Bounds of the search for a way through other nodes.
 const (
 	// wayStagger is the pause before the next address is tried beside those that have not answered yet.
 	wayStagger = 100 * time.Millisecond
 	// mostWays bounds the addresses that are tried for one connection.
 	mostWays = 16
-	// directPatience is how long a controller has to take a bare connection before a way around is looked for.
+	// directPatience is how long a controller has to accept a connection before a relay is tried, which would add load to a busy one.
 	directPatience = time.Second
 )
 

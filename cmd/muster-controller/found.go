@@ -17,9 +17,10 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of founding a cluster; see docs/dev/constants.md.
+// Bounds of founding a cluster.
 const (
 	// askTimeout bounds the question whether a controller has a cluster; askPause is the time until it is asked again.
+	// The question is repeated without limit, because a silent controller of --join may already have a cluster.
 	askTimeout = 2 * time.Second
 	askPause   = 250 * time.Millisecond
 	// listenElections is for how many election timeouts a founder listens for calls to a former member at its address. A leader

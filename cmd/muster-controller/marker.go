@@ -15,9 +15,9 @@ import (
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
-// markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write. See docs/dev/constants.md.
+// markerSpacing is the least time between two looks at the members; markerRetry the pause after a failed write.
 const (
-	markerSpacing = 50 * time.Millisecond
+	markerSpacing = 50 * time.Millisecond // A look is cheap: the file is written only when the members change.
 	markerRetry   = time.Minute
 )
 

@@ -34,10 +34,10 @@ import (
 	"github.com/muster-hpc/muster/sched/control"
 )
 
-// Bounds of leaving; see docs/dev/constants.md.
+// Bounds of leaving.
 const (
-	transferTimeout = 2 * time.Second
-	shutdownTimeout = 5 * time.Second
+	transferTimeout = 2 * time.Second // A leadership transfer takes about 50 ms.
+	shutdownTimeout = 5 * time.Second // Long polls end at once.
 )
 
 // controller is everything that runs in the process.

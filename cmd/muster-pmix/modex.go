@@ -10,7 +10,6 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// modexRepeat is the time after which a request is sent again, because the star drops messages when it is busy.
 	modexRepeat = time.Second

@@ -15,7 +15,6 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// maxFences bounds the fences that wait for their turn. MPI libraries have one at a time.
 	maxFences = 64

@@ -97,7 +97,7 @@ func (a *app) refused(refusals []*apiv1.ErrorDetail) error {
 	return &exitError{code: exitFailed}
 }
 
-// parseJobs reads job ids: "17", "17,18", "17-19".
+// parseJobs reads job ids: "17", "17,18", "17-19". A range is bounded, so that a typo does not ask for every job id.
 func parseJobs(args []string) ([]uint32, error) {
 	var ids []uint32
 	for _, arg := range args {

@@ -24,7 +24,7 @@ import (
 // noticeVariable names the file in which a job finds that it is about to be ended.
 const noticeVariable = "MUSTER_NOTICE_FILE"
 
-// Pauses between looks of `notice --wait`; see docs/dev/constants.md.
+// Pauses between looks of `notice --wait`. Notice comes minutes ahead.
 const (
 	noticeFileEvery = time.Second
 	noticeAskEvery  = 5 * time.Second

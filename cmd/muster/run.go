@@ -242,7 +242,7 @@ func awaitDecision(ctx context.Context, c *client.Client, id, attempt uint32) (*
 	})
 }
 
-// watchPause is the time before a broken watch is begun again.
+// watchPause is the pause before a broken watch is opened again. It is shorter than an election.
 const watchPause = 200 * time.Millisecond
 
 // awaitJob watches one job until done says so. A watch that breaks is begun again: controllers come and go.

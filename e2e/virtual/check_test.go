@@ -11,7 +11,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// checkEvery is how many entries there are between two looks at everything.
+// checkEvery is how many entries lie between two checks, each of which reads the whole state. Digests are compared at every entry.
 const checkEvery = 200
 
 type attemptKey struct{ job, attempt uint32 }

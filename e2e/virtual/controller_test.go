@@ -19,7 +19,7 @@ const (
 	watchEvery   = 60 * time.Second
 	expireEvery  = 10 * time.Minute
 	beatWait     = 60 * time.Second // Syncs that carry no readiness wait this long for others
-	tickWait     = 60 * time.Second // so long acknowledgements wait for an entry that is written anyway
+	tickWait     = 60 * time.Second // so long acknowledgements wait for an entry that is written anyway; else they are half of all entries
 	forwardLimit = 30 * time.Second
 )
 

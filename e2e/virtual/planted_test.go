@@ -9,7 +9,7 @@ import (
 	"github.com/muster-hpc/muster/sched/control"
 )
 
-// plantedSeeds is how many days a planted bug may stay unnoticed.
+// plantedSeeds is how many days a planted bug may stay unnoticed. Most show on the first day.
 const plantedSeeds = 12
 
 // TestPlantedBugsAreNoticed plants one bug after the other: each must make a day fail, and for the right reason. A bug that stays

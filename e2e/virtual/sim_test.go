@@ -14,10 +14,10 @@ import (
 
 const (
 	day      = 24 * time.Hour
-	patience = 12 * time.Hour // in which everything must come to an end when the faults have stopped
+	patience = 12 * time.Hour // in which everything must end once the faults have stopped: launch back-off, time limits, several leases
 	machines = 50
-	leaseMs  = 1_200_000
-	windowMs = 600_000 // half a lease, as by default: longer than a renewal takes
+	leaseMs  = 1_200_000 // long, because the cost of a virtual day is its Syncs
+	windowMs = 600_000   // half a lease, as by default: longer than a renewal takes
 	lostMs   = 2_400_000
 	cpus     = 64
 	gpus     = 8

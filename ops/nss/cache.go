@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
-	// answerTTL is how long an answer is used without asking again.
+	// answerTTL is how long an answer is reused, so that a burst of launches asks once.
 	answerTTL = time.Minute
 	// failureTTL is how long a failed lookup is not repeated.
 	failureTTL = 2 * time.Second
-	// keepLastGood is how long the last good answer stands in for failed lookups.
+	// keepLastGood is how long the last good answer stands in for failed lookups. A deleted user must lose their groups eventually.
 	keepLastGood = 24 * time.Hour
 	// maxEntries bounds each cache.
 	maxEntries = 4096

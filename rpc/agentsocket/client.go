@@ -16,11 +16,11 @@ import (
 // Variable is the environment variable that names the agent's socket.
 const Variable = "MUSTER_AGENT_SOCKET"
 
-// Bounds of a connection; see docs/dev/constants.md.
+// Bounds of a connection.
 const (
 	// reuseFor is how long an idle connection is used again. The agent closes it after twice that time.
 	reuseFor = time.Second
-	// stallTimeout is how long a response that has begun may take to arrive whole.
+	// stallTimeout is how long a response that has begun may take to arrive whole. It normally takes milliseconds.
 	stallTimeout = 5 * time.Second
 )
 

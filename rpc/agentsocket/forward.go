@@ -15,9 +15,10 @@ import (
 const (
 	// ReasonNotForwarded: the agent has sent nothing to a controller. The caller should call the controllers itself.
 	ReasonNotForwarded = "NOT_FORWARDED"
-	// MaxForwardedBytes bounds a request that an agent forwards, because the agent holds the request in memory.
+	// MaxForwardedBytes bounds a request that an agent forwards, because the agent holds it in memory. An ordinary script and environment fit.
 	MaxForwardedBytes = 256 << 10
-	// ForwardPatience is how long a caller waits for a forwarded call's first byte before it calls the controllers itself.
+	// ForwardPatience is how long a caller waits for a forwarded call's first byte before it calls the controllers itself. Like the
+	// client's HedgeAfter, it outlasts a slow commit.
 	ForwardPatience = 750 * time.Millisecond
 	// ClusterHeader names the cluster in the response to a forwarded call, and in that to Vouch.
 	ClusterHeader = "Muster-Cluster"

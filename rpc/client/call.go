@@ -19,8 +19,9 @@ import (
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
-// Bounds of retries; see docs/dev/constants.md.
+// Bounds of retries.
 const (
+	// firstBackoff and maxBackoff bound the pauses between tries. An election takes 0.6 to 2 s.
 	firstBackoff = 50 * time.Millisecond
 	maxBackoff   = time.Second
 	// maxPollExtra bounds by how much the wait of a long poll delays the hedge.

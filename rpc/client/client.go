@@ -61,9 +61,9 @@ type Direct struct {
 const (
 	// DefaultSocket is where the agent of an installed node vouches for users.
 	DefaultSocket = "/run/muster/agent.sock"
-	// DefaultTimeout is how long a unary call goes on trying.
+	// DefaultTimeout is how long a unary call goes on trying. Elections take seconds, and a person waits about this long.
 	DefaultTimeout = agentsocket.DefaultTimeout
-	// HedgeAfter is the silence after which a call is sent to another controller as well.
+	// HedgeAfter is the silence after which a call also goes to another controller. It outlasts a slow commit; a paused leader never answers.
 	HedgeAfter = 750 * time.Millisecond
 	// SocketVariable and TimeoutVariable are the environment variables that Config falls back to.
 	SocketVariable  = "MUSTER_AGENT_SOCKET"

@@ -17,11 +17,11 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of vouching; see docs/dev/constants.md.
+// Bounds of vouching.
 const (
 	// vouchTimeout is how long the local agent may take.
 	vouchTimeout = 5 * time.Second
-	// renewBefore is how long before its expiry a token is renewed.
+	// renewBefore is how long before its expiry a token is renewed. It allows several tries.
 	renewBefore = 5 * time.Minute
 	// firstVouchPause is the pause before the agent is asked again, doubled up to maxVouchPause.
 	firstVouchPause = 25 * time.Millisecond

@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// streamAgain is for how long Syncs are calls after a controller had no stream for them; see docs/dev/constants.md.
+// streamAgain is for how long Syncs are calls after a controller had no stream for them: about the length of a controller upgrade.
 const streamAgain = 10 * time.Minute
 
 // breakSpreadPerNode lets the agents whose streams broke come back at 500 a second or less.

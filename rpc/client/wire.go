@@ -17,11 +17,11 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of connections; see docs/dev/constants.md.
+// Bounds of connections.
 const (
-	dialTimeout    = 3 * time.Second
+	dialTimeout    = 3 * time.Second // A paused host accepts the connection and stays silent.
 	idleTimeout    = 90 * time.Second
-	pingAfter      = 5 * time.Second
+	pingAfter      = 5 * time.Second // With pingTimeout, bounds how long a stream from a paused controller lasts.
 	pingTimeout    = 3 * time.Second
 	maxIdlePerHost = 64
 	// maxConnsPerHost keeps a burst of first calls from making a connection each: with HTTP/2 they share a few.

@@ -14,7 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// maxPriorities bounds the lines of one answer about all waiting jobs.
+// maxPriorities keeps one answer about all waiting jobs under 20 MB.
 const maxPriorities = 100_000
 
 // accountService is apiv1connect.AccountServiceHandler.

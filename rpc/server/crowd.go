@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// handshakeWait is how long a handshake waits for its turn: its client gives up soon after. See docs/dev/constants.md.
+// handshakeWait is how long a handshake waits for its turn; its client gives up soon after. Turns keep handshakes from delaying heartbeats.
 const handshakeWait = 2 * time.Second
 
 // turnstile lets a crowd of goroutines go on one by one, each behind all else that is ready to run. Go has no priorities: without it Raft's heartbeats

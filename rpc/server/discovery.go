@@ -23,9 +23,10 @@ import (
 // and both sides learn where the other is now. The same call tells a replaced controller of a restore (lineage.go). The leader
 // tells the agents that it does not hear from.
 
-// Bounds of discovery; see docs/dev/constants.md.
+// Bounds of discovery.
 const (
 	// greetEvery is the pause between greetings while there is a leader, and greetUrgently while there is none.
+	// A replaced controller must learn of it soon, and controllers that moved must meet before they can elect.
 	greetEvery    = 2 * time.Second
 	greetUrgently = 500 * time.Millisecond
 	// unreachableAfter is the silence after which a leader tries the address that a member names instead of the configured one.
@@ -33,7 +34,7 @@ const (
 	// announceEvery is the pause between calls to silent agents. Agents of nodes that are down are called every announceDownEvery-th time.
 	announceEvery     = 5 * time.Second
 	announceDownEvery = 6
-	// announceTimeout bounds one call, and maxAnnouncements the calls in flight.
+	// announceTimeout bounds one call, and maxAnnouncements the calls in flight. Each costs a TLS handshake or a timeout.
 	announceTimeout  = 2 * time.Second
 	maxAnnouncements = 64
 	// maxSilentCalls bounds the silent agents that are called in one round. When thousands are silent because the controllers are

@@ -13,7 +13,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/internal/gpuuse"
 )
 
-// maxGPUReads and maxGPUReadsPerUser bound the calls that ask agents at one time; see docs/dev/constants.md.
+// maxGPUReads and maxGPUReadsPerUser bound the calls that ask agents at one time. Each asks a page of agents at once.
 const (
 	maxGPUReads        = 32
 	maxGPUReadsPerUser = 8

@@ -65,5 +65,5 @@ func unknownUsers(users []string) []string {
 	return []string{fmt.Sprintf("the controller knows no user named %s; names are case-sensitive", strings.Join(unknown, ", "))}
 }
 
-// maxUserLookups bounds the users of a reservation that are looked up; see docs/dev/constants.md.
+// maxUserLookups bounds the users of a reservation that are looked up. Each lookup may query a directory.
 const maxUserLookups = 100

@@ -10,10 +10,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds of briefCache; see docs/dev/constants.md.
+// Bounds of briefCache.
 const (
-	maxCachedBriefs = 1 << 17
-	briefCacheIdle  = time.Minute
+	maxCachedBriefs = 1 << 17     // About 40 MB.
+	briefCacheIdle  = time.Minute // Pollers return within seconds.
 )
 
 // briefCache keeps the encodings of brief job records. Encoding is most of a listing's cost, and few jobs change between two listings.

@@ -17,13 +17,13 @@ import (
 	"github.com/muster-hpc/muster/rpc/internal/joblog"
 )
 
-// Bounds of reading logs; see docs/limits.md and docs/dev/constants.md.
+// Bounds of reading logs; see docs/limits.md.
 const (
 	maxLogWait = 5 * time.Minute
-	// maxLogReads and maxLogReadsPerUser bound the calls to agents at one time. A call that waits for output holds no slot.
+	// maxLogReads and maxLogReadsPerUser bound the calls to agents at one time, of up to 1 MiB each. A call that waits for output holds no slot.
 	maxLogReads        = 128
 	maxLogReadsPerUser = 16
-	// firstLogPoll and lastLogPoll bound the pauses between looks at a file that may grow.
+	// firstLogPoll and lastLogPoll bound the pauses between looks at a file that may grow. Each look is a call to an agent.
 	firstLogPoll = 50 * time.Millisecond
 	lastLogPoll  = time.Second
 )

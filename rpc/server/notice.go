@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// noticeEvery is how often the nodes of a step are looked at for somebody who waits for its end; see docs/dev/constants.md.
+// noticeEvery is how often a step's nodes are checked for a caller who waits for its end, whom each node's exit would otherwise wake.
 const noticeEvery = time.Second
 
 // noticed tells whether somebody who waits for a step's end and has heard one notice should hear another. It looks at the step's nodes at

@@ -21,6 +21,7 @@ const (
 	// inventoryTimeout bounds passing an inventory to the leader. The Sync waits for that, and the agent repeats the inventory.
 	inventoryTimeout = 500 * time.Millisecond
 	// adoptionGrace is how long after the start of a restored controller any waiting job may turn out to be running.
+	// An srun must not be told that its job waits while the job is being adopted.
 	adoptionGrace = 15 * time.Second
 )
 

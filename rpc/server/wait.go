@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/internal/jobwait"
 )
 
-// Bounds of waiting; see docs/limits.md and docs/dev/constants.md.
+// Bounds of waiting; see docs/limits.md.
 const (
 	maxJobWait = 24 * time.Hour
 	// waitRefresh is how often a wait asks the leader, so that it does not go on at a controller that was cut off.

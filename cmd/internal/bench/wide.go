@@ -18,7 +18,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// nodesPerProcess is how many declared nodes share an agent process where there are many.
+// nodesPerProcess is how many declared nodes share an agent process where there are many. A thousand processes exceed a small machine's memory.
 const nodesPerProcess = 100
 
 // wideCluster has the declared nodes. Its controllers have the calmer timeouts, because a thousand nodes and their tasks share the

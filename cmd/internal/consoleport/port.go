@@ -23,7 +23,8 @@ const (
 	// maxConnections leaves the controller's descriptors and memory to the API. A browser uses one.
 	maxConnections = 1024
 	// maxStreams is far above the requests that one page has open.
-	maxStreams     = 32
+	maxStreams = 32
+	// maxHeaderBytes and the timeouts bound what callers without credentials can hold open.
 	maxHeaderBytes = 64 << 10
 	readTimeout    = 10 * time.Second
 	// writeTimeout ends the answer to a browser that has stopped reading.

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// sampleInterval is well below any scrape interval.
+	// sampleInterval is well below any scrape interval. Raft's locks are taken at this rate, however often metrics are read.
 	sampleInterval = time.Second
 	// unreachableAfter is several times the longest pause between Raft's heartbeats.
 	unreachableAfter = 3 * time.Second

@@ -8,11 +8,11 @@ import (
 	"runtime/metrics"
 )
 
-// The headroom is what may be allocated between two collections; see docs/dev/constants.md.
+// The headroom is what may be allocated between two collections.
 const (
 	// minHeadroom keeps a small heap from being collected more than a few times a second under load.
 	minHeadroom = 64 << 20
-	// largeHeadroom is the heap size from which the heap may no longer double.
+	// largeHeadroom is the heap size from which the heap may no longer double, so that a million pending jobs fit in 2 GB.
 	largeHeadroom = 400 << 20
 	// minPercent bounds the collector's work per allocated byte to four times that of the default.
 	minPercent = 25

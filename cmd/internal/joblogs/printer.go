@@ -18,7 +18,6 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// longPollS is below the delay after which the client would ask a second controller too.
 	longPollS = 4

@@ -21,19 +21,20 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// Bounds of an attachment; see docs/dev/constants.md.
+// Bounds of an attachment.
 const (
-	// stepPoll is how long a controller may hold the question for the step's end.
+	// stepPoll is how long a controller may hold the question for the step's end. It is below the client's timeout.
 	stepPoll = 20 * time.Second
-	// placePoll is the same while its nodes may still be replaced.
+	// placePoll is the same while its nodes may still be replaced. Most steps start before the first poll.
 	placePoll = 500 * time.Millisecond
 	// stepWait is how long an agent may wait for the step to appear on its node.
 	stepWait = 10 * time.Second
 	// drainAfterEnd is how long a silent agent is waited for once the controllers know the step's end. It is counted in
 	// looks drainLook apart at which nothing came and nothing was being written, so that neither a slow reader of the
-	// output nor a process that was stopped counts as a silent agent.
+	// output nor a process that was stopped counts as a silent agent. Output may be in flight, but a dead node never answers.
 	drainAfterEnd = 5 * time.Second
 	// drainUnreachable is that time for the launcher of a completed step, if the agent does not answer at all.
+	// It outlasts the restart of a switch, but the allocation is idle meanwhile.
 	drainUnreachable = 5 * time.Minute
 	// drainLeaving is that time for a reader that was told to end: the job that it is in makes way, and begins again when it has.
 	drainLeaving = 500 * time.Millisecond

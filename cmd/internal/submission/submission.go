@@ -16,9 +16,8 @@ import (
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
-	// lookTimeout is how long a submission waits for the submit host's file systems.
+	// lookTimeout is how long a submission waits for the submit host's file systems. sbatch must not hang on one.
 	lookTimeout = time.Second
 	// maxMounts is the protocol's bound on JobSpec.submit_mounts.
 	maxMounts = 32

@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// Bounds; see docs/limits.md and docs/dev/constants.md.
+// Bounds; see docs/limits.md.
 const (
 	// maxLineBytes is the most that is held of one stream, and maxHeldBytes of all streams.
 	maxLineBytes, maxHeldBytes = 1 << 20, 64 << 20
-	// promptDelay is how long an unfinished line waits for its end.
+	// promptDelay is how long an unfinished line waits for its end: a line written in parts stays whole, yet a prompt appears.
 	promptDelay = 2 * time.Second
 	// RedrawDelay replaces promptDelay on a terminal, and for a line with a carriage return. It is too short to be seen.
 	RedrawDelay = 50 * time.Millisecond
-	// blockBytes divides the sizes of stdio's buffers and of the pieces that nodes send.
+	// blockBytes divides the sizes of stdio's buffers and of the pieces that nodes send, so a line that is cut at a multiple is no prompt.
 	blockBytes = 4 << 10
 )
 

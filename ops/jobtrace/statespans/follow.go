@@ -10,7 +10,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// See docs/dev/constants.md.
 const (
 	pollInterval = 200 * time.Millisecond
 	// pollsPerMark makes a new leader repeat the last 10 to 20 s, which covers an election and the delay of an export.

@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/ops/telemetry"
 )
 
-// See docs/dev/constants.md.
 const (
 	// exportDelay replaces the SDK's 5 s, because a killed daemon loses the spans that wait.
 	exportDelay = time.Second

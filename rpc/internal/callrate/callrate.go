@@ -10,6 +10,7 @@ import (
 
 const (
 	// burstSeconds is the size of a bucket, and of the largest debt, in seconds of calls.
+	// The burst covers a listing of a million jobs, and the longest wait is a third of a command's timeout.
 	burstSeconds = 10
 	// sweepPeriod is how often the buckets that are full again are forgotten, which bounds the memory by the users who call.
 	sweepPeriod = time.Minute

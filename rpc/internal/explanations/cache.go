@@ -11,15 +11,16 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
-	// maxWait is how long a caller waits for the scheduler.
+	// maxWait is how long a caller waits for the scheduler, so that a page appears within a second.
 	maxWait = 300 * time.Millisecond
 	// lifetimePerCost times its cost and the number of watched jobs is how long an explanation is used, up to maxLifetime.
+	// Polling then takes 1 % of a core of the leader for each controller, and a forecast still follows the cluster.
 	lifetimePerCost = 100
 	maxLifetime     = 30 * time.Minute
-	// watchedFor is how long after the last call a job's explanation is kept.
+	// watchedFor is how long after the last call a job's explanation is kept. It outlasts the pause of a slow page.
 	watchedFor = time.Minute
+	// maxWatched bounds memory: an explanation can name thousands of nodes.
 	maxWatched = 256
 	// maxQuestions bounds the questions that wait at the leader, which answers one at a time.
 	maxQuestions = 4

@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// pageNodes bounds the agents that one call asks.
 	pageNodes = 32

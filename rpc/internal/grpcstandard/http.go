@@ -14,7 +14,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of the streams that need no credentials; see docs/dev/constants.md.
+// Bounds of the streams that need no credentials.
 const (
 	maxStreamsPerProcedure = 1024
 	// maxStreamRequestBytes bounds all requests of one stream together. Each is a name.

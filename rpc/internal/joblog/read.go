@@ -16,7 +16,6 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// maxSubstitutes is how many other nodes are asked for a file that the task's node does not return.
 	maxSubstitutes = 3

@@ -24,7 +24,7 @@ const (
 	submissionMemory = time.Second
 	// maxSharedRows bounds the answers that an index keeps to about 20 MB. Each counts with its limit, and at least defaultRows.
 	maxSharedRows = 50_000
-	// maxUserLookups bounds the calls to the name service for one search.
+	// maxUserLookups bounds the calls to the name service for one search. Each may query a directory.
 	maxUserLookups = 8
 )
 

@@ -9,7 +9,7 @@ import (
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 )
 
-// maxSteps is about what a person reads in one table.
+// maxSteps is about what a person reads in one table. An attempt may have 40,000.
 const maxSteps = 50
 
 // Bound keeps the last steps of one attempt, and the first failed step of every attempt. Attempt 0 is the latest that has a step.

@@ -20,7 +20,7 @@ import (
 const (
 	// fetchTimeout is how long a caller waits for an issuer that is silent.
 	fetchTimeout = 5 * time.Second
-	// retryInterval is the least time between two fetches. A new key is unknown for at most this long.
+	// retryInterval is the least time between two fetches, which anyone can trigger. A new key is unknown for at most this long.
 	retryInterval = 5 * time.Second
 	// keyLifetime is how long a key that the issuer has withdrawn is still accepted.
 	keyLifetime = 10 * time.Minute

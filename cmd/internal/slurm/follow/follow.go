@@ -17,7 +17,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// retry is the pause before a broken watch is opened again; see docs/dev/constants.md.
+// retry is the pause before a broken watch is opened again. It is shorter than an election.
 const retry = 200 * time.Millisecond
 
 // Changes gives every change of a job and its steps to seen, first the present state, until ctx ends or asking again is pointless, which

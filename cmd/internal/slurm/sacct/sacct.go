@@ -23,10 +23,10 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// parallel is how many jobs are asked for their steps at once; see docs/dev/constants.md.
+// parallel is how many jobs are asked for their steps at once. One client must not occupy a whole controller.
 const parallel = 16
 
-// idsPerCall is how many ids one listing may name; see docs/dev/constants.md.
+// idsPerCall is how many ids one listing may name, so that each call is a small load for the controller.
 const idsPerCall = 5_000
 
 // Table is the option table of sacct.

@@ -17,11 +17,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
-	// sayQueued is after how long salloc says that its job waits.
+	// sayQueued is after how long salloc says that its job waits. An idle cluster starts the job sooner.
 	sayQueued = 300 * time.Millisecond
-	// ringAfter is how long the job must have waited for the bell to ring unasked.
+	// ringAfter is how long the job must have waited for the bell to ring unasked. By then the user is looking elsewhere.
 	ringAfter = 10 * time.Second
 )
 

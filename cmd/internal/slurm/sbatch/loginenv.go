@@ -17,7 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc/login"
 )
 
-// defaultLoginTimeout ends a profile that waits for something; see docs/dev/constants.md.
+// defaultLoginTimeout lets a profile on a slow file system finish, and ends one that waits for input.
 const defaultLoginTimeout = 30 * time.Second
 
 // loginTimeout reads the value of --get-user-env: seconds, and Slurm's mode letter S or L, which both mean a login shell here.

@@ -27,11 +27,10 @@ import (
 
 const operands = "SOURCE DEST"
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// maxPiece is the largest piece that agents take.
 	maxPiece = 256 << 10
-	// usualFanout is how many nodes are sent to at the same time.
+	// usualFanout is how many nodes are sent to at the same time, as in Slurm.
 	usualFanout = 8
 	// usualTimeout is how long a node may make no progress.
 	usualTimeout = time.Minute

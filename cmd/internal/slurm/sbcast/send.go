@@ -20,12 +20,12 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Pauses before a node is asked again, and the time for a last word to it; see docs/dev/constants.md.
+// Pauses before a node is asked again, and the time for a last word to it.
 const (
 	retryFirst   = 20 * time.Millisecond
-	retryMost    = time.Second
+	retryMost    = time.Second // An agent that is being upgraded returns within the timeout.
 	abortTimeout = 2 * time.Second
-	// notYet is how long a node may not know that the job has begun there.
+	// notYet is how long a node may not know that the job has begun there. Controllers know of a start before the nodes do.
 	notYet = 5 * time.Second
 )
 

@@ -21,7 +21,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// longestRange bounds "FIRST-LAST"; a row of docs/limits.md.
+// longestRange bounds "FIRST-LAST", so that a typo does not ask for every job id; a row of docs/limits.md.
 const longestRange = 100_000
 
 // idsPerCall is how many ids one request may name.

@@ -24,7 +24,7 @@ var Names = slurmnames.List()
 // waiting for a controller. Others show a picture, and say soon that there is none.
 var patient = []string{"srun", "sbatch", "salloc", "sattach", "sbcast", "scancel"}
 
-// gcPercent is how much a command's heap may grow between two collections; see docs/dev/constants.md.
+// gcPercent is how much a command's heap may grow between two collections. It is high because commands live for milliseconds.
 const gcPercent = 400
 
 // SplitCommandLine finds the command's name in the program's name or, failing that, in the first argument.

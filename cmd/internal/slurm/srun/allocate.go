@@ -13,7 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// sayQueued is after how long srun says that its job waits; see docs/dev/constants.md.
+// sayQueued is after how long srun says that its job waits. An idle cluster starts the job sooner.
 const sayQueued = 300 * time.Millisecond
 
 // allocate submits the job, waits for its nodes and runs the program there.

@@ -16,12 +16,12 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 )
 
-// Bounds of ending a step; see docs/dev/constants.md.
+// Bounds of ending a step.
 const (
 	// twice is how close two Ctrl-C must be to end the step. A signal that comes again as soon after an end was ordered is the same
 	// one: timeout and others send it to the process and to its group.
 	twice = time.Second
-	// afterGrace is how long beyond the job's time between TERM and KILL nodes are waited for once an end was ordered.
+	// afterGrace is how long beyond the job's grace between TERM and KILL srun waits for nodes. One that answers has ended its tasks by then.
 	afterGrace = 10 * time.Second
 	// usualGrace is taken if nobody tells that time within askGrace.
 	usualGrace = 30 * time.Second

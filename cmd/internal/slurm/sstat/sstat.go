@@ -20,7 +20,6 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// parallel is how many agents are asked at the same time.
 	parallel = 32

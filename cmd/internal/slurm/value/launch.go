@@ -9,7 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// Bounds of --signal, as Slurm has them; see docs/dev/constants.md.
+// Bounds of --signal, as Slurm has them.
 const (
 	// warnLead is how many seconds before the time limit a signal comes that is given without a time.
 	warnLead = 60

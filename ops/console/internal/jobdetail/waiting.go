@@ -27,7 +27,7 @@ const (
 	maxBlockingJobs = 8
 	maxNodeGroups   = 8
 	maxDependencies = 50
-	// maxDependencyRecords bounds the records, those of arrays included, from which the dependencies' states are read.
+	// maxDependencyRecords bounds the records from which the dependencies' states are read. An array has one for each started element.
 	maxDependencyRecords = 1000
 )
 

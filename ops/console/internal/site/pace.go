@@ -8,9 +8,9 @@ import (
 // pauseHeader tells the script the least number of milliseconds before its next live update.
 const pauseHeader = "Muster-Pause-Ms"
 
-// Bounds; see docs/dev/constants.md.
 const (
 	// updateSpacing is the controller's time between two live updates, once many tabs are open.
+	// An update costs a few ms, so up to 33 tabs take 1 to 2 % of a core. Up to six tabs are not slowed.
 	updateSpacing = 300 * time.Millisecond
 	maxPacedPause = 10 * time.Second
 )
