@@ -15,7 +15,7 @@ func TestTheDoctorPageFindsAStoppedAgent(t *testing.T) {
 		return strings.Contains(controller.Run("muster doctor").Stdout, "kept on the only controller")
 	})
 	controller.Must("muster doctor")
-	site.RunPage("docs/operator/doctor.md")
+	site.RunPage("docs/operator/monitoring.md", "Run muster doctor")
 
 	node.Must("muster doctor host")
 	node.Must("chmod 644 " + node.Layout.AgentDir() + "/tls/key.pem")

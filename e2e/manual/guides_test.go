@@ -33,22 +33,25 @@ func TestGuidesShowRealOutput(t *testing.T) {
 	for _, name := range []string{"api.md", "job-environment.md"} {
 		pages = append(pages, filepath.Join(repository, "docs/reference", name))
 	}
-	for _, name := range []string{"configuration.md", "identities.md", "migrate-from-slurm.md", "pools.md"} {
+	for _, name := range []string{"configuration.md", "migrate-from-slurm.md", "pools.md", "security.md"} {
 		pages = append(pages, filepath.Join(repository, "docs/operator", name))
 	}
+	// The other sections of security.md need installed hosts; e2e/security follows them.
+	sections := map[string][]string{"security.md": {"Service tokens", "Coordinators"}}
 	for _, path := range pages {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			t.Parallel()
-			testPage(t, path)
+			testPage(t, path, sections[filepath.Base(path)])
 		})
 	}
 }
 
-func testPage(t *testing.T, path string) {
+// testPage runs the blocks directly below the given headings, or all blocks if there are none.
+func testPage(t *testing.T, path string, sections []string) {
 	name := strings.TrimPrefix(path, repository+"/")
 	document, err := os.ReadFile(path)
 	must(t, err)
-	blocks, err := parsePage(string(document))
+	blocks, err := selectBlocks(string(document), sections)
 	if err != nil {
 		t.Fatalf("%s:%v", name, err)
 	}

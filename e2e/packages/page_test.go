@@ -23,7 +23,7 @@ func repository(t *testing.T) string {
 // procedure returns the commands under a heading of the manual's page.
 func procedure(t *testing.T, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(repository(t), "docs/operator/packages.md"))
+	page, err := os.ReadFile(filepath.Join(repository(t), "docs/operator/install.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

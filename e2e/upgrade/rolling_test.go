@@ -40,7 +40,7 @@ func pageCommand(t *testing.T, prefix string) string {
 }
 
 func TestTheUpgradePageUpgradesAndRollsBackUnderLoad(t *testing.T) {
-	for _, from := range []release.Release{releaseAt(t, 7), release.Previous(t)} { // The page has a section for level 7.
+	for _, from := range []release.Release{releaseAt(t, 7), release.Previous(t)} { // The manual covers the upgrade from level 7.
 		t.Run(from.Name, func(t *testing.T) { followUpgradePage(t, from) })
 	}
 }

@@ -2,7 +2,7 @@
 # Usage: package.sh DIST
 #
 # Builds packages and SHA256SUMS in the directory DIST. `make package` runs it at the top of the repository, and sets GO, VERSION,
-# LDFLAGS, PGO, ARCHS and FORMATS. docs/operator/packages.md describes the other variables.
+# LDFLAGS, PGO, ARCHS and FORMATS. docs/operator/install.md describes the other variables.
 set -euo pipefail
 umask 022
 

@@ -10,7 +10,7 @@ import (
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 
-// Bounds on the size of a trace; see docs/operator/tracing.md. Tracing backends refuse or truncate traces of many thousand spans.
+// Bounds on the size of a trace; see docs/operator/monitoring.md. Tracing backends refuse or truncate traces of many thousand spans.
 const (
 	// MaxElements is how many elements of an array have spans, counted from the lowest index.
 	MaxElements = 16
