@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new; see docs/dev/constants.md.
+// repeatEvery is how often a peer is sent an AppendEntries that tells it nothing new.
+// That detects a broken connection; at the rate of Timing.Commit it would keep an idle cluster busy.
 const repeatEvery = 250 * time.Millisecond
 
 // gatedPipeline is the way of entries to one peer. hashicorp/raft tells of commits on it once in each commit interval: also when there is nothing to say, which
