@@ -72,7 +72,7 @@ func (l *syncLoop) backOff(failed result, rounds int, endsRound bool) time.Durat
 	case !couldNotConnect(failed.err) || sinceGrant/2 <= l.pace.retry:
 		return l.pace.pauseForBusyController(sinceGrant)
 	case endsRound:
-		return wake.Jitter(min(sinceGrant/2, l.pace.longestRetry))
+		return wake.Jitter(min(sinceGrant, l.pace.longestRetry))
 	}
 	return 0 // After each long pause all controllers are tried, because some may stay down.
 }

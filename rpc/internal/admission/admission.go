@@ -18,6 +18,8 @@ const (
 	maxDelay = 50 * time.Millisecond
 	// maxJoinDelay is the same for joins. Each adds load for good, and a growing heap needs spare CPU for its next collection.
 	maxJoinDelay = 10 * time.Millisecond
+	// maxHandshakeDelay is the same for handshakes. After an outage each brings a node's renewals back, which must find spare CPU.
+	maxHandshakeDelay = 15 * time.Millisecond
 	// floor is the least rate of a class per second. A join costs as much as twenty renewals, so joins have a lower one.
 	floor, joinFloor = 20, 3
 	// A sample with overload multiplies the rates by decrease, and any other by increase: they double in under a second.
@@ -42,8 +44,11 @@ const (
 
 // limits returns the delay above which the class is slowed down, and its least rate.
 func (c Class) limits() (delay time.Duration, least float64) {
-	if c == Joins {
+	switch c {
+	case Joins:
 		return maxJoinDelay, joinFloor
+	case Handshakes:
+		return maxHandshakeDelay, floor
 	}
 	return maxDelay, floor
 }
