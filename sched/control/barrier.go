@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -70,7 +71,7 @@ type launchBarrier struct {
 	mu    sync.Mutex
 	// works is guarded by mu, and so are its values.
 	works map[workKey]*waiting
-	ended signal
+	ended wake.Signal
 	// agentsAway are the nodes on which a lease keeper stands in for the agent, as of at.
 	agentsAway map[uint32]bool
 	// spares knows which nodes are free; it follows the state only when nodes are to be replaced. taken are those chosen at this revision.
@@ -79,7 +80,7 @@ type launchBarrier struct {
 }
 
 func newLaunchBarrier(r *leaderTerm, clock func() time.Time) *launchBarrier {
-	return &launchBarrier{r: r, clock: clock, works: map[workKey]*waiting{}, ended: newSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{},
+	return &launchBarrier{r: r, clock: clock, works: map[workKey]*waiting{}, ended: wake.NewSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{},
 		agentsAway: map[uint32]bool{}}
 }
 
@@ -444,7 +445,7 @@ func (g *launchBarrier) propose(ctx context.Context, key workKey, w *waiting, cm
 		case result.GetRefusal() != nil:
 			g.r.log.Info("a job start, node replacement or job end was refused", "job", key.job, "attempt", key.attempt, "sentence", result.Refusal.Sentence)
 		}
-		g.ended.raise()
+		g.ended.Notify()
 		return nil
 	})
 }

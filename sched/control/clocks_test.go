@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
 
@@ -26,11 +27,11 @@ func (p *timePeers) Digest(ctx context.Context, id string, index uint64) (*peerv
 	off, ok := p.off[id]
 	there, back := p.there, p.back
 	p.mu.Unlock()
-	if !ok || !pause(ctx, there) {
+	if !ok || !wake.Sleep(ctx, there) {
 		return nil, context.DeadlineExceeded
 	}
 	clock := time.Now().Add(off).UnixNano()
-	if !pause(ctx, back) {
+	if !wake.Sleep(ctx, back) {
 		return nil, context.DeadlineExceeded
 	}
 	response := &peerv1.DigestResponse{ClockNs: clock}

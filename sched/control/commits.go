@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
@@ -18,7 +19,7 @@ type commits struct {
 	mu      sync.Mutex
 	seq     uint64
 	waiters []waiter
-	wake    signal
+	wake    wake.Signal
 }
 
 type waiter struct {
@@ -57,7 +58,7 @@ func (c *commits) wait(due time.Time) <-chan uint64 {
 	c.seq++
 	w := waiter{c.seq, due, make(chan uint64, 1)}
 	c.waiters = append(c.waiters, w)
-	c.wake.raise()
+	c.wake.Notify()
 	return w.done
 }
 
@@ -131,7 +132,7 @@ func (r *leaderTerm) tick(ctx context.Context, failed *failures) {
 	if ctx.Err() == nil && !errors.Is(err, ErrBlocked) {
 		failed.say(r.log, err, time.Now())
 	}
-	pause(ctx, tickRetry)
+	wake.Sleep(ctx, tickRetry)
 }
 
 // failures logs what fails again and again: when the error changes, and then once a minute with the number of times.

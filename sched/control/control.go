@@ -17,6 +17,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -141,9 +142,9 @@ type leaderTerm struct {
 	commits       commits
 	rollbackCheck rollbackCheck
 	// suspects tells the planner that the set of silent nodes changed; ready tells the barrier that nodes reported.
-	suspects, ready signal
+	suspects, ready wake.Signal
 	// found tells watchNodes that probes or witnesses have reported.
-	found signal
+	found wake.Signal
 
 	// told is what the last pass promised to jobs that wait. asking has room for one question at a time: each plans several times over.
 	told   atomic.Pointer[told]
@@ -168,11 +169,11 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 	group, ctx := errgroup.WithContext(ctx)
 	r := &leaderTerm{
 		c: c, cfg: &c.cfg, log: c.cfg.Log.With("term", term), term: term, began: time.Now(), ctx: ctx, group: group,
-		suspects: newSignal(), ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
+		suspects: wake.NewSignal(), ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
 		asking: make(chan struct{}, 1), remember: make(chan chan *sched.Memory),
 	}
 	r.nodes = liveness.New(r.began, c.cfg.Replica.View().StateTime())
-	r.commits.wake = newSignal()
+	r.commits.wake = wake.NewSignal()
 	r.rollbackCheck.confirmed, r.rollbackCheck.checking = make(chan struct{}), make(chan struct{}, 1)
 	c.mu.Lock()
 	c.term, c.status = r, apiv1.SchedulerStatus{Since: stamp(time.Now())}
@@ -346,3 +347,14 @@ func now(v *fsm.View) time.Time {
 
 // stamp is a time as a message.
 func stamp(t time.Time) *timestamppb.Timestamp { return timestamppb.New(t) }
+
+// backoff is the wait before the next of several tries in a row: first·2^(n-1), at most most.
+func backoff(n int, first, most time.Duration) time.Duration {
+	d := first
+	for range n - 1 {
+		if d *= 2; d >= most {
+			return most
+		}
+	}
+	return min(d, most)
+}

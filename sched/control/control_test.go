@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -168,7 +169,7 @@ func TestNoGrantBeforeACommitThatFollows(t *testing.T) {
 // An entry that was proposed before the batch came in does not acknowledge it.
 func TestAnEntryFromBeforeDoesNotAcknowledge(t *testing.T) {
 	var c commits
-	c.wake = newSignal()
+	c.wake = wake.NewSignal()
 	cut := c.cut()
 	done := c.wait(time.Time{})
 	c.done(cut, 7)

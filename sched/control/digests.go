@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
@@ -22,7 +23,7 @@ const (
 
 // digests is the duty that compares the controllers' states at a marked entry.
 func (r *leaderTerm) digests(ctx context.Context) error {
-	for pause(ctx, digestEvery) {
+	for wake.Sleep(ctx, digestEvery) {
 		if !r.cfg.Replica.View().Bootstrapped() {
 			continue
 		}
@@ -102,7 +103,7 @@ func (r *leaderTerm) ask(ctx context.Context, id string, index uint64) (a answer
 		return a
 	}
 	for try := range digestTries {
-		if try > 0 && !pause(ctx, digestRetry) {
+		if try > 0 && !wake.Sleep(ctx, digestRetry) {
 			return a
 		}
 		asked, cancel := context.WithTimeout(ctx, digestAsk)

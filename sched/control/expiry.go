@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -24,7 +25,7 @@ const (
 // expire is the duty that removes finished jobs, unused blobs and unfinished uploads from the hot state.
 func (r *leaderTerm) expire(ctx context.Context) error {
 	from, wait := uint32(0), expireEvery
-	for pause(ctx, wait) {
+	for wake.Sleep(ctx, wait) {
 		wait = expireEvery
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() {

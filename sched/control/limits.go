@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -19,7 +20,7 @@ const limitsEvery = time.Second
 // limits is the duty that ends allocations at their time limit. Other work is ended by its supervisors, which measure the time; an
 // allocation has none of its own.
 func (r *leaderTerm) limits(ctx context.Context) error {
-	for pause(ctx, limitsEvery) {
+	for wake.Sleep(ctx, limitsEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() {
 			continue

@@ -60,10 +60,10 @@ func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*pe
 	if hasReadiness {
 		urgency = max(urgency, liveness.FirstOfTerm)
 		r.noteFailed(v, accepted)
-		r.ready.raise()
+		r.ready.Notify()
 	}
 	if hasFindings {
-		r.found.raise()
+		r.found.Notify()
 	}
 	if planted.Active(c.cfg.Faults.GrantWithoutCommit) {
 		response.Index = v.Revision().GetIndex()
@@ -123,8 +123,8 @@ func (r *leaderTerm) watchNodes(ctx context.Context) error {
 func (r *leaderTerm) surveyNodes(v *fsm.View, at time.Time) liveness.Survey {
 	survey := r.nodes.Survey(v, at)
 	if survey.SilentChanged {
-		r.suspects.raise()
-		r.ready.raise() // A silent node is no longer prepared.
+		r.suspects.Notify()
+		r.ready.Notify() // A silent node is no longer prepared.
 	}
 	if r.cfg.Observer != nil {
 		r.cfg.Observer.LeasesSurveyed(survey.Overdue, survey.Silent)
@@ -201,7 +201,7 @@ func (r *leaderTerm) askWitness(ctx context.Context, question liveness.Question,
 	var answer *nodev1.InspectResponse
 	defer func() {
 		r.nodes.Answer(question, answer, time.Now())
-		r.found.raise()
+		r.found.Notify()
 	}()
 	if r.cfg.Witnesses == nil {
 		return

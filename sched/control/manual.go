@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -37,8 +38,8 @@ func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
 	c := New(Config{Log: slog.New(slog.DiscardHandler), Faults: faults})
 	m := &Manual{at: began, waits: map[sched.JobID]int{}}
 	m.r = &leaderTerm{
-		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: newSignal(),
-		ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
+		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: wake.NewSignal(),
+		ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
 	}
 	m.plans = &planning{r: m.r, refused: map[sched.JobID]int{}, explained: began.Add(-explainEvery)}
 	m.gate = newLaunchBarrier(m.r, func() time.Time { return m.at })

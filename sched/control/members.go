@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -19,7 +20,7 @@ const (
 
 // members is the duty that lets learners vote that have caught up, and removes the former self of a member that joined again.
 func (r *leaderTerm) members(ctx context.Context) error {
-	for pause(ctx, membersEvery) {
+	for wake.Sleep(ctx, membersEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() || r.isBlocked() {
 			continue

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/planted"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -65,7 +66,7 @@ func (r *leaderTerm) plan(ctx context.Context) error {
 		nodes := len(p.mirror.members)
 		next := p.round(ctx)
 		if nodes > 0 && nodes != len(p.mirror.members) {
-			pause(ctx, min(regroupRest*p.took, regroupRestMost))
+			wake.Sleep(ctx, min(regroupRest*p.took, regroupRestMost))
 		}
 		timer := time.NewTimer(next)
 		select {

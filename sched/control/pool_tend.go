@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/reserve"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -150,7 +151,7 @@ func (c *poolCheck) propose(change *logv1.ChangePower, nodes, candidates []*apiv
 // tendPools is the control loop that releases the nodes of pools, and requests those that no job asks for. Apply itself
 // releases the nodes that an operator or an eviction has marked, when their last job leaves.
 func (r *leaderTerm) tendPools(ctx context.Context) error {
-	for wait := tendEvery; pause(ctx, wait); {
+	for wait := tendEvery; wake.Sleep(ctx, wait); {
 		wait = tendEvery
 		jobs := r.demand()
 		v := r.cfg.Replica.View()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
@@ -42,7 +43,7 @@ func (r *leaderTerm) power(ctx context.Context) error {
 	var mu sync.Mutex
 	nodes := map[uint32]*switching{}
 	running := 0
-	for pause(ctx, powerEvery) {
+	for wake.Sleep(ctx, powerEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() {
 			continue

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
@@ -23,7 +24,7 @@ func TestARestartWaitsForOneCallOfThePowerFence(t *testing.T) {
 	const timeout = 30 * time.Second
 	succeedsAfter := func(delay time.Duration) func(context.Context) error {
 		return func(ctx context.Context) error {
-			pause(ctx, delay)
+			wake.Sleep(ctx, delay)
 			return ctx.Err()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/tally"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -190,7 +191,7 @@ func (m *mirror) weigh(v *fsm.View) time.Duration {
 
 // charge is the duty that has running attempts charged.
 func (r *leaderTerm) charge(ctx context.Context) error {
-	for pause(ctx, chargeEvery) {
+	for wake.Sleep(ctx, chargeEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() || fsm.AccountsChanged(v) == nil {
 			continue

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -39,7 +40,7 @@ type upkeep struct {
 // reservations is the duty that tells jobs in time of maintenance, and gives reservations other nodes for those that failed.
 func (r *leaderTerm) reservations(ctx context.Context) error {
 	u := &upkeep{r: r, failed: map[uint32]time.Time{}, tried: map[string]time.Time{}}
-	for pause(ctx, reserveEvery) {
+	for wake.Sleep(ctx, reserveEvery) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() {
 			continue

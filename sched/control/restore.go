@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -132,7 +133,7 @@ func (r *leaderTerm) settleRestore(ctx context.Context) {
 			return
 		}
 		s.advance(ctx, &findings{view: v, restore: restore, reports: r.rollbackCheck.inventories.all()})
-		if fsm.OpenRestore(r.cfg.Replica.View()) != nil && !pause(ctx, settlePoll) {
+		if fsm.OpenRestore(r.cfg.Replica.View()) != nil && !wake.Sleep(ctx, settlePoll) {
 			return
 		}
 	}
@@ -270,7 +271,7 @@ func (r *leaderTerm) watchHeldJobs(ctx context.Context) {
 		message := describeHeldJobs(v)
 		r.alarm("held after restore", message)
 		rest := max(alarmPoll, 100*time.Since(began)) // counting takes at most 1 % of a core
-		if (message == "" && !hasCompletingHold(v)) || !pause(ctx, rest) {
+		if (message == "" && !hasCompletingHold(v)) || !wake.Sleep(ctx, rest) {
 			return
 		}
 	}
@@ -298,7 +299,7 @@ func (r *leaderTerm) afterRestore(loop func(context.Context) error) func(context
 // awaitSettled returns when no restore is open; false if ctx has ended first.
 func (r *leaderTerm) awaitSettled(ctx context.Context) bool {
 	for fsm.OpenRestore(r.cfg.Replica.View()) != nil {
-		if !pause(ctx, settlePoll) {
+		if !wake.Sleep(ctx, settlePoll) {
 			return false
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -50,7 +51,7 @@ func (r *leaderTerm) followLateNodes(ctx context.Context) {
 		v := r.cfg.Replica.View()
 		s.adoptLateWork(ctx, v)
 		machinesInDoubt = machinesInDoubt && r.tendLostMachines(ctx, v)
-		if !pause(ctx, latePoll) {
+		if !wake.Sleep(ctx, latePoll) {
 			return
 		}
 	}

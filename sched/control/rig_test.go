@@ -19,6 +19,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -73,7 +74,7 @@ func (l *fakeLog) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Resul
 			return nil, fmt.Errorf("%w: %w", replica.ErrOutcomeUnknown, ctx.Err())
 		}
 	}
-	if !pause(ctx, commitTime) {
+	if !wake.Sleep(ctx, commitTime) {
 		return nil, replica.ErrOutcomeUnknown
 	}
 	l.mu.Lock()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -178,7 +179,7 @@ func (r *leaderTerm) watchRollbacks(ctx context.Context) error {
 	for {
 		r.updateRollbackAlarm()
 		r.alarm("snapshots", r.snapshotLoopMessage())
-		if !pause(ctx, alarmPoll) {
+		if !wake.Sleep(ctx, alarmPoll) {
 			return nil
 		}
 	}
@@ -212,14 +213,14 @@ func (r *leaderTerm) awaitLostWork(ctx context.Context, found time.Time) {
 	}
 	b := liveness.TimingOf(r.cfg.Replica.View())
 	r.awaitNodes(ctx, found.Add(b.Deadline()), func(up, _, echoed int) bool { return echoed == up })
-	pause(ctx, conditionDelay)
-	for hasUnknownWork(r.cfg.Replica.View()) && time.Now().Before(deadline) && pause(ctx, coldStartPoll) {
+	wake.Sleep(ctx, conditionDelay)
+	for hasUnknownWork(r.cfg.Replica.View()) && time.Now().Before(deadline) && wake.Sleep(ctx, coldStartPoll) {
 	}
 }
 
 // awaitNodes waits until the counts of nodes that are up, that have synced in this term, and that have echoed a grant are enough.
 func (r *leaderTerm) awaitNodes(ctx context.Context, deadline time.Time, enough func(up, heard, echoed int) bool) {
-	for !enough(r.nodes.CountSynced(r.cfg.Replica.View())) && time.Now().Before(deadline) && pause(ctx, coldStartPoll) {
+	for !enough(r.nodes.CountSynced(r.cfg.Replica.View())) && time.Now().Before(deadline) && wake.Sleep(ctx, coldStartPoll) {
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 const (
@@ -39,7 +40,7 @@ type standby struct {
 // Standby keeps a long queue loaded for the planner while this controller follows, so that it can place jobs as soon
 // as it is elected. It returns when ctx ends. Lead works without it, but then loads the whole queue first.
 func (c *Control) Standby(ctx context.Context) {
-	for pause(ctx, c.standby.catchUp(c.cfg.Replica.View())) {
+	for wake.Sleep(ctx, c.standby.catchUp(c.cfg.Replica.View())) {
 	}
 }
 
