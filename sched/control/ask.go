@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 const (
@@ -146,21 +147,21 @@ type around struct {
 	r   *leaderTerm
 	ctx context.Context
 	v   *fsm.View
-	m   *mirror
+	m   *mirror.Mirror
 	now sched.Time
 }
 
 func (r *leaderTerm) lookAround(ctx context.Context) *around {
-	a := &around{r: r, ctx: ctx, v: r.cfg.Replica.View(), m: &mirror{}}
+	a := &around{r: r, ctx: ctx, v: r.cfg.Replica.View(), m: &mirror.Mirror{}}
 	a.now = sched.Time(now(a.v).UnixMilli())
-	for a.m.follow(a.v); a.m.unread != 0 && ctx.Err() == nil; {
-		a.m.readOn(a.v)
+	for a.m.Follow(a.v); a.m.IsReading() && ctx.Err() == nil; {
+		a.m.ReadOn(a.v)
 	}
 	if memory := r.memory(ctx); memory != nil {
-		a.m.view.Recall(memory)
+		a.m.View().Recall(memory)
 	}
 	for node := range r.silentNodes() {
-		a.m.view.SetSuspect(sched.NodeID(node), true)
+		a.m.View().SetSuspect(sched.NodeID(node), true)
 	}
 	return a
 }
@@ -203,9 +204,9 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		}
 		return &apiv1.ExplainJobResponse{Reason: s.Reason, Sentence: text}, nil
 	}
-	id, view, limits := sched.JobID(job.Id), a.m.view, a.r.c.limits
+	id, view, limits := sched.JobID(job.Id), a.m.View(), a.r.c.limits
 	f, d := view.Forecast(a.now, limits, id)
-	answer := &apiv1.ExplainJobResponse{Ahead: uint32(view.Before(id)), Reason: reasonOf[f.Reason.Code], Sentence: f.Reason.Sentence}
+	answer := &apiv1.ExplainJobResponse{Ahead: uint32(view.Before(id)), Reason: mirror.WaitReason(f.Reason.Code), Sentence: f.Reason.Sentence}
 	if answer.Sentence == "" && job.Status.Reason == answer.Reason {
 		answer.Sentence = job.Status.Sentence
 	}
@@ -231,16 +232,16 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 
 // overBudget says so, to follow on a sentence, if only its budget keeps others from making way for a job.
 func (a *around) overBudget(job *apiv1.Job, f sched.Forecast) string {
-	if len(f.Victims) > 0 || !a.m.customs.rules.Any() {
+	if len(f.Victims) > 0 || !a.m.Rules().Any() {
 		return ""
 	}
-	rich := a.m.waiting(a.v, job)
+	rich := a.m.TrialJob(a.v, job)
 	rich.PreemptS, rich.Kind = sched.NoLimit, rich.Kind+" " // A class of its own: for the job's, victims were just looked for.
-	if len(a.m.view.Try(a.now, a.r.c.limits, rich).Victims) == 0 {
+	if len(a.m.View().Try(a.now, a.r.c.limits, rich).Victims) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("; no job is preempted, because the cost exceeds its remaining preemption budget: %.1f of %d GPU-hours (preempt_budget_gpu_hours)",
-		float64(a.m.customs.rules.Left(job))/3600, a.v.Settings().GetPreemptBudgetGpuHours())
+		float64(a.m.Rules().Left(job))/3600, a.v.Settings().GetPreemptBudgetGpuHours())
 }
 
 // helps has the reasons against which another request may help.
@@ -290,16 +291,15 @@ func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJob
 	if job == nil {
 		return &apiv1.TryJobResponse{Sentence: "its partition no longer exists"}
 	}
-	waiting := a.m.waiting(a.v, job)
-	a.m.fill(a.v)
+	waiting := a.m.TrialJob(a.v, job)
 	begin := waiting.BeginAt // Nothing is planned for a job before that.
 	waiting.BeginAt = 0
-	f := a.m.view.Try(a.now, a.r.c.limits, waiting)
+	f := a.m.View().Try(a.now, a.r.c.limits, waiting)
 	answer := &apiv1.TryJobResponse{Sentence: f.Reason.Sentence}
 	if f.Start == sched.Never && (f.Reason.Code == sched.Priority || f.Reason.Code == sched.Resources) {
 		// The plan does not reach so far. As if it were the next: no earlier than that.
 		waiting.Ahead, waiting.Priority = true, ^uint32(0)
-		f = a.m.view.Try(a.now, a.r.c.limits, waiting)
+		f = a.m.View().Try(a.now, a.r.c.limits, waiting)
 		answer.Sentence = "it is beyond the backfill depth, so this is its earliest possible start"
 	}
 	f.Start = max(f.Start, begin)

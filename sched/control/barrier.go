@@ -16,6 +16,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/resumecheck"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 const (
@@ -75,12 +76,12 @@ type launchBarrier struct {
 	// agentsAway are the nodes on which a lease keeper stands in for the agent, as of at.
 	agentsAway map[uint32]bool
 	// spares knows which nodes are free; it follows the state only when nodes are to be replaced. taken are those chosen at this revision.
-	spares mirror
+	spares mirror.Mirror
 	taken  map[sched.NodeID]bool
 }
 
 func newLaunchBarrier(r *leaderTerm, clock func() time.Time) *launchBarrier {
-	return &launchBarrier{r: r, clock: clock, works: map[workKey]*waiting{}, ended: wake.NewSignal(), spares: mirror{nodesOnly: true}, taken: map[sched.NodeID]bool{},
+	return &launchBarrier{r: r, clock: clock, works: map[workKey]*waiting{}, ended: wake.NewSignal(), spares: mirror.Mirror{NodesOnly: true}, taken: map[sched.NodeID]bool{},
 		agentsAway: map[uint32]bool{}}
 }
 

@@ -54,7 +54,7 @@ func TestAContainerJobWaitsForNodesWithARuntime(t *testing.T) {
 		}
 		agents[2].installRuntime()
 		job := r.submit(containerSpec(2))
-		r.eventually(time.Minute, "the reason names the runtime", func() bool { return strings.Contains(r.job(job).Status.Sentence, containerFeature) })
+		r.eventually(time.Minute, "the reason names the runtime", func() bool { return strings.Contains(r.job(job).Status.Sentence, "container-runtime") })
 		agents[1].installRuntime()
 		r.eventually(time.Minute, "the job runs", r.running(job))
 		if nodes := r.job(job).Status.NodeList; nodes != "n[2-3]" {

@@ -12,7 +12,7 @@
 //   - A gang is started only when every node of it reports the current fence prepared.
 //   - A silent node's tasks count as ended only as package internal/liveness decides.
 //   - A new leader releases no node of a pool before a pass has seen the whole queue.
-//   - The planner's view fed by changes equals one translated from scratch; one file translates.
+//   - Only package internal/mirror translates the state for the planner.
 //   - Every goroutine belongs to the errgroup of Lead, which waits for all of them.
 //
 // cmd/muster-controller passes Lead to the replica; rpc/server calls ReportLiveness, JoinNode and Status. It calls no agents but the

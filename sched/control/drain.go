@@ -11,6 +11,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 // drain says what it would cost to take nodes out of service.
@@ -21,10 +22,10 @@ func (a *around) drain(q *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, err
 	}
 	at := a.now
 	if q.Time != nil {
-		at = max(at, millis(q.Time))
+		at = max(at, mirror.Time(q.Time))
 	}
 	answer := &apiv1.PlanDrainResponse{NodeList: foldNodes(a.v, nodes)}
-	idle, free := a.m.view.Emptying(a.now, nodes)
+	idle, free := a.m.View().Emptying(a.now, nodes)
 	answer.IdleGpuS = idle
 	if free != sched.Never {
 		answer.FreeTime = moment(free)
@@ -33,23 +34,22 @@ func (a *around) drain(q *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, err
 	before := a.plan()
 	if at > a.now { // What waits begins later than planned only where it would meet that time.
 		for _, d := range answer.Running {
-			a.m.view.EndBy(sched.JobID(d.JobId), at)
+			a.m.View().EndBy(sched.JobID(d.JobId), at)
 		}
-		a.m.view.TakeOut(a.now, at, nodes)
+		a.m.View().TakeOut(a.now, at, nodes)
 		answer.Waiting = delays(before, a.plan())
 	}
 	// Who could go on elsewhere is judged by what is free now.
 	for _, d := range answer.Running {
 		answer.LostGpuS += d.LostGpuS
-		a.m.view.End(sched.JobID(d.JobId))
+		a.m.View().End(sched.JobID(d.JobId))
 		if job := a.v.Job(d.JobId); job.Spec.Requeue {
-			again := waitingJob(a.v, job)
-			requireContainers(a.v, job, &again)
+			again := mirror.Job(a.v, job)
 			again.Ahead, again.Cleaning, again.Held, again.Draws = true, false, 0, nil // It counts against its limits already.
-			a.m.view.SetJob(again)
+			a.m.View().SetJob(again)
 		}
 	}
-	a.m.view.TakeOut(a.now, a.now, nodes)
+	a.m.View().TakeOut(a.now, a.now, nodes)
 	after := a.plan()
 	for _, d := range answer.Running {
 		start, planned := after[sched.JobID(d.JobId)]
@@ -66,7 +66,7 @@ func (a *around) named(words string) ([]sched.NodeID, error) {
 	refuse := func(sentence string, args ...any) ([]sched.NodeID, error) {
 		return nil, &RefusedError{Detail: &apiv1.ErrorDetail{Reason: "NODE_UNKNOWN", Subject: words, Sentence: fmt.Sprintf(sentence, args...)}}
 	}
-	if area := a.m.view.Within(words); len(area) > 0 {
+	if area := a.m.View().Within(words); len(area) > 0 {
 		return area, nil
 	}
 	names, err := notation.Expand(words)
@@ -99,7 +99,7 @@ func (a *around) disturbed(nodes []sched.NodeID, at sched.Time) []*apiv1.Disturb
 	for id, there := range on {
 		job := a.v.Job(id)
 		attempt := a.v.Attempt(id, job.Status.Attempt)
-		end := endOf(a.v, attempt)
+		end := mirror.EndOf(a.v, attempt)
 		if end <= at {
 			continue
 		}
@@ -122,11 +122,11 @@ func (a *around) lost(job *apiv1.Job, attempt *apiv1.Attempt, at sched.Time) uin
 	if attempt.StartTime == nil {
 		return 0
 	}
-	from := millis(attempt.StartTime)
+	from := mirror.Time(attempt.StartTime)
 	var saves []sched.Time
 	if job.Spec.Requeue {
 		for _, c := range checkpoint.Candidates(a.v.Ledger(job.Id), job.Spec.Checkpoint) {
-			if saved := millis(savedAt(c)); c.Fence.GetAttempt() == attempt.Number && saved > from {
+			if saved := mirror.Time(savedAt(c)); c.Fence.GetAttempt() == attempt.Number && saved > from {
 				saves = append(saves, saved)
 			}
 		}
@@ -157,7 +157,7 @@ func savedAt(c *apiv1.Checkpoint) *timestamppb.Timestamp {
 
 // plan returns when each waiting job begins that begins at once or has a promise.
 func (a *around) plan() map[sched.JobID]sched.Time {
-	_, d := a.m.view.Forecast(a.now, a.r.c.limits, 0)
+	_, d := a.m.View().Forecast(a.now, a.r.c.limits, 0)
 	starts := map[sched.JobID]sched.Time{}
 	for _, p := range d.Placements {
 		starts[p.Job] = a.now

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 // CheckFit answers "can this job ever run?" for a specification that fsm.ValidateSpec accepts. It returns nil if the planner could
@@ -31,7 +31,7 @@ func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Pri
 	if draft == nil {
 		return nil
 	}
-	job := waitingJob(v, draft)
+	job := mirror.PlainJob(v, draft)
 	if refusal := checkContainerRuntime(v, draft, job.Partitions); refusal != nil {
 		return refusal
 	}
@@ -40,7 +40,7 @@ func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Pri
 		for _, reservation := range usableReservations(v, spec) {
 			query := fitQuery{
 				resources: spec.Resources, request: job.Request, partition: partition, reservation: reservation,
-				limits: jobLimits(v, draft, partition),
+				limits: mirror.JobLimits(v, draft, partition),
 			}
 			why := f.check(v, &query)
 			if why == nil && len(job.Partitions) > 1 {
@@ -96,20 +96,6 @@ func usableReservations(v *fsm.View, spec *apiv1.JobSpec) []string {
 		return wanted
 	}
 	return longEnough
-}
-
-// jobLimits returns the account, user and QOS limits on the size of one job in a partition.
-func jobLimits(v *fsm.View, job *apiv1.Job, partition string) []sched.Quota {
-	if !quota.Enforced(v) {
-		return nil
-	}
-	var limits []sched.Quota
-	for _, q := range quota.Of(v, v.Sums().SubjectIn(job, partition)) {
-		if each, bounded := q.Each(); bounded {
-			limits = append(limits, sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Each: useOf(each), BoundsEach: true})
-		}
-	}
-	return limits
 }
 
 // checkMaxTime rules out one of several partitions. A job has one time limit, which may come from another of its partitions.

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 // idleCluster is a planner's view in which every registered node is healthy and empty. The nodes of pools are powered
@@ -72,7 +73,7 @@ func (c *idleCluster) update(v *fsm.View, reconfigured bool) inventoryChange {
 		if oldSpec == n.Spec && !reconfigured {
 			continue
 		}
-		node := idleNode(v, sched.NodeID(n.Number), hardwareOf(lastingSpec(v, n)))
+		node := mirror.IdleNode(v, sched.NodeID(n.Number), lastingSpec(v, n))
 		if n.Power != nil {
 			node.Power = sched.Power{Pool: n.Power.Pool, State: sched.PowerDown}
 		}
@@ -97,7 +98,7 @@ func lastingSpec(v *fsm.View, n *apiv1.Node) *apiv1.NodeSpec {
 
 // poolsWithoutFailures returns the pools for the idle cluster, where only their maximum matters.
 func poolsWithoutFailures(v *fsm.View) []sched.Pool {
-	all := plannedPools(v)
+	all := mirror.Pools(v)
 	for i := range all {
 		all[i].RetryAt, all[i].Failure = 0, ""
 	}
@@ -123,7 +124,7 @@ func (c *idleCluster) updatePartitions(v *fsm.View) {
 	var all []sched.Partition
 	for _, p := range v.Configuration().GetPartitions() {
 		c.partitions[p.Name] = idlePartition{registered: v.PartitionNodes(p.Name), size: v.PartitionSize(p.Name), maxNodes: p.MaxNodes}
-		open := partitionOf(v, p)
+		open := mirror.Partition(v, p)
 		open.Down, open.MaxTimeS, open.MaxNodes = false, 0, 0
 		all = append(all, open)
 		if p.MaxNodes > 0 {
@@ -139,7 +140,7 @@ func (c *idleCluster) updateReservations(v *fsm.View) {
 	c.reservations = map[string]sched.Window{}
 	var all []sched.Window
 	for entry := range v.Entries(state.EntryReservation) {
-		reservation := windowOf(entry.GetReservation())
+		reservation := mirror.Window(entry.GetReservation())
 		reservation.Recurs = false
 		c.reservations[reservation.Name] = reservation
 		all = append(all, reservation)

@@ -14,6 +14,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
@@ -236,4 +237,21 @@ func (r *leaderTerm) askWitness(ctx context.Context, question liveness.Question,
 func (r *leaderTerm) silentNodes() map[uint32]bool {
 	nodes, _ := r.nodes.SilentNodes()
 	return nodes
+}
+
+// withheld says which nodes checks would drain if not too many were drained within the hour; empty if there are none.
+func withheld(v *fsm.View) string {
+	var names []string
+	for n := range v.AilingNodes() {
+		if n.HealthDrainWithheld || n.ResumeTime != nil {
+			names = append(names, n.Spec.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("failures and health checks would drain %d more nodes (%s), but the hourly cap on automatic drains (%d%% of the nodes) "+
+		"is reached: check whether the nodes or the checks are faulty; drain the nodes with scontrol update nodename=… state=drain, or raise "+
+		"health_drain_percent",
+		len(names), notation.Fold(names), v.Settings().GetHealthDrainPercent())
 }

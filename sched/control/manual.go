@@ -64,19 +64,14 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		at = s
 	}
 	p := m.plans
-	if p.mirror.follow(v) {
+	if p.mirror.Follow(v) {
 		m.last, p.suspects = nil, nil
 	}
 	p.suspect()
-	view, now := p.mirror.view, sched.Time(at.UnixMilli())
-	if w := &p.mirror.weights; w.scale != nil && view.Dirty() && at.Sub(w.weighed) >= weighWithin { // A leader has been round them all by now.
-		w.weighed = at
-		for j := range v.PendingJobsAfter(nil) {
-			p.mirror.job(v, j.Id)
-		}
-	}
-	if m.last == nil || !m.last.Complete || p.mirror.unread != 0 || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
-		m.last, m.settle = p.mirror.plan(now, p.r.c.limits), at.Add(settleWait)
+	view, now := p.mirror.View(), sched.Time(at.UnixMilli())
+	p.mirror.ReweighAll(v, at)
+	if m.last == nil || !m.last.Complete || p.mirror.IsReading() || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
+		m.last, m.settle = p.mirror.Plan(now, p.r.c.limits), at.Add(settleWait)
 		p.publishPlan(m.last, now)
 	}
 	commands, jobs := p.r.carrying(v, m.last)
@@ -99,7 +94,7 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		m.last = nil
 		return commands
 	}
-	if !p.mirror.partial && at.Sub(p.explained) >= explainEvery {
+	if !p.mirror.IsPartial() && at.Sub(p.explained) >= explainEvery {
 		if reasons, _ := explanation(m.last); reasons != nil {
 			p.explained = at
 			return []*logv1.Command{m.decided(&logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: reasons}})}
@@ -110,20 +105,19 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 
 // Preload takes in a state without planning, as Control.Standby does on a follower. It comes before the first Plan.
 func (m *Manual) Preload(v *fsm.View) {
-	mirror := &m.plans.mirror
-	mirror.follow(v)
-	for mirror.unread != 0 {
-		mirror.readOn(v)
+	m.plans.mirror.Follow(v)
+	for m.Reading() {
+		m.plans.mirror.ReadOn(v)
 	}
 }
 
 // Reading reports whether there are waiting jobs that the next Plan has yet to take in.
-func (m *Manual) Reading() bool { return m.plans.mirror.unread != 0 }
+func (m *Manual) Reading() bool { return m.plans.mirror.IsReading() }
 
 // Next returns when Plan has something to do though nothing changes: a job's time comes, or the last pass did not get to its end. It returns
 // false if there is no such time.
 func (m *Manual) Next() (time.Time, bool) {
-	view := m.plans.mirror.view
+	view := m.plans.mirror.View()
 	switch {
 	case view == nil:
 		return time.Time{}, false
@@ -149,7 +143,7 @@ func (m *Manual) Placed(job uint32, refused, unwritten bool, at time.Time) {
 	case refused:
 		m.plans.refuse(id, now)
 	case unwritten:
-		m.plans.mirror.view.Defer(id, now+sched.Time(failedWait.Milliseconds()))
+		m.plans.mirror.View().Defer(id, now+sched.Time(failedWait.Milliseconds()))
 	default:
 		delete(m.plans.refused, id)
 	}

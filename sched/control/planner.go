@@ -8,10 +8,12 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/planted"
+	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 const (
@@ -37,7 +39,7 @@ const (
 // planning is the memory of the planning duty.
 type planning struct {
 	r       *leaderTerm
-	mirror  mirror
+	mirror  mirror.Mirror
 	refused map[sched.JobID]int // placements refused in a row
 	// last is what the last pass decided: it holds as long as the view is not dirty. nil if there must be a pass.
 	last *sched.Decisions
@@ -63,9 +65,9 @@ func (r *leaderTerm) plan(ctx context.Context) error {
 	defer r.c.standby.resume()
 	for ctx.Err() == nil {
 		changed := r.cfg.Replica.Changed()
-		nodes := len(p.mirror.members)
+		nodes := p.mirror.NodeCount()
 		next := p.round(ctx)
-		if nodes > 0 && nodes != len(p.mirror.members) {
+		if nodes > 0 && nodes != p.mirror.NodeCount() {
 			wake.Sleep(ctx, min(regroupRest*p.took, regroupRestMost))
 		}
 		timer := time.NewTimer(next)
@@ -84,10 +86,10 @@ func (r *leaderTerm) plan(ctx context.Context) error {
 
 // memory is what the planner promised; empty before its first pass.
 func (p *planning) memory() *sched.Memory {
-	if p.mirror.view == nil {
+	if p.mirror.View() == nil {
 		return &sched.Memory{}
 	}
-	return p.mirror.view.Memory()
+	return p.mirror.View().Memory()
 }
 
 // round takes in what changed, plans if it matters, and returns how long nothing is to be done unless something changes.
@@ -96,11 +98,11 @@ func (p *planning) round(ctx context.Context) time.Duration {
 	if !v.Bootstrapped() {
 		return time.Minute
 	}
-	if p.mirror.follow(v) {
+	if p.mirror.Follow(v) {
 		p.last, p.suspects = nil, nil
 	}
 	p.suspect()
-	weigh := p.mirror.weigh(v)
+	weigh := p.mirror.Reweigh(v, time.Now())
 	if p.r.isBlocked() {
 		return failedWait
 	}
@@ -108,8 +110,8 @@ func (p *planning) round(ctx context.Context) time.Duration {
 		return wait
 	}
 	at := now(v)
-	view := p.mirror.view
-	if p.last == nil || !p.last.Complete || p.mirror.unread != 0 || view.Dirty() || view.NextWake() <= sched.Time(at.UnixMilli()) || !p.last.Settled && time.Until(p.settle) <= 0 {
+	view := p.mirror.View()
+	if p.last == nil || !p.last.Complete || p.mirror.IsReading() || view.Dirty() || view.NextWake() <= sched.Time(at.UnixMilli()) || !p.last.Settled && time.Until(p.settle) <= 0 {
 		p.last = p.pass(ctx, sched.Time(at.UnixMilli()))
 		if len(p.last.Placements)+len(p.last.Releases)+len(p.last.Requests) > 0 || p.told {
 			p.last = nil // Look at what they left first.
@@ -117,7 +119,7 @@ func (p *planning) round(ctx context.Context) time.Duration {
 		}
 		p.settle = time.Now().Add(settleWait)
 	}
-	if p.mirror.partial {
+	if p.mirror.IsPartial() {
 		return 0
 	}
 	wait := p.explain(ctx, p.last, at)
@@ -141,11 +143,11 @@ func (p *planning) suspect() {
 	}
 	for node := range p.suspects {
 		if !silent[node] {
-			p.mirror.view.SetSuspect(sched.NodeID(node), false)
+			p.mirror.View().SetSuspect(sched.NodeID(node), false)
 		}
 	}
 	for node := range silent {
-		p.mirror.view.SetSuspect(sched.NodeID(node), true)
+		p.mirror.View().SetSuspect(sched.NodeID(node), true)
 	}
 	p.suspects, p.suspectsAt = silent, changes
 }
@@ -154,7 +156,7 @@ func (p *planning) suspect() {
 func (p *planning) pass(ctx context.Context, at sched.Time) *sched.Decisions {
 	began := time.Now()
 	p.told = false
-	d := p.mirror.plan(at, p.r.c.limits)
+	d := p.mirror.Plan(at, p.r.c.limits)
 	p.took = time.Since(began)
 	p.publishPlan(d, at)
 	placed := 0
@@ -191,7 +193,7 @@ func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Ti
 				p.r.log.Warn("could not commit a placement decision", "job", job, "error", errs[i])
 			}
 			p.again = time.Now().Add(failedWait)
-			p.mirror.view.Defer(job, at+sched.Time(failedWait.Milliseconds()))
+			p.mirror.View().Defer(job, at+sched.Time(failedWait.Milliseconds()))
 		case results[i].GetRefusal() != nil:
 			wait := p.refuse(job, at)
 			p.r.log.Info("a placement decision was refused", "job", job,
@@ -236,21 +238,32 @@ func (r *leaderTerm) carrying(v *fsm.View, d *sched.Decisions) (commands []*logv
 // placing is the command that carries a placement out.
 func placing(v *fsm.View, w *sched.Placement) *logv1.Command {
 	p := &logv1.Place{
-		JobId: uint32(w.Job), Attempt: w.Attempt, PlacementNumber: 1, Placement: placement(w.Groups, w.Epochs), Partition: w.Partition,
-		Spares: placement(w.Spares, w.SpareEpochs), Reservation: w.Window, TimeLimitS: w.TimeLimitS,
+		JobId: uint32(w.Job), Attempt: w.Attempt, PlacementNumber: 1, Placement: mirror.Placement(w.Groups, w.Epochs), Partition: w.Partition,
+		Spares: mirror.Placement(w.Spares, w.SpareEpochs), Reservation: w.Window, TimeLimitS: w.TimeLimitS,
 	}
 	for _, id := range w.Suspends {
 		p.Suspends = append(p.Suspends, uint32(id))
 	}
-	element(v, w, p)
+	setArrayIndex(v, w, p)
 	return &logv1.Command{Op: &logv1.Command_Place{Place: p}}
+}
+
+// setArrayIndex names the element that a placement is of. The state may have moved on since it was planned: Apply refuses one that has nodes already.
+func setArrayIndex(v *fsm.View, w *sched.Placement, p *logv1.Place) {
+	j := v.Job(p.JobId)
+	if j == nil || j.Status.ArrayJobId == 0 {
+		return
+	}
+	if index, some := state.Elements(j).At(w.Element); some {
+		p.ArrayIndex = &index
+	}
 }
 
 // refuse keeps a job whose placement was refused from being considered for a while, which it returns.
 func (p *planning) refuse(id sched.JobID, at sched.Time) time.Duration {
 	p.refused[id]++
 	wait := backoff(p.refused[id], staleFirst, staleMost)
-	p.mirror.view.Defer(id, at+sched.Time(wait.Milliseconds()))
+	p.mirror.View().Defer(id, at+sched.Time(wait.Milliseconds()))
 	return wait
 }
 
@@ -262,7 +275,7 @@ func explanation(d *sched.Decisions) (*logv1.ExplainJobs, bool) {
 	}
 	cmd := &logv1.ExplainJobs{}
 	for id, reason := range reasons {
-		cmd.Reasons = append(cmd.Reasons, &logv1.JobReason{JobId: uint32(id), Reason: reasonOf[reason.Code], Sentence: reason.Sentence})
+		cmd.Reasons = append(cmd.Reasons, &logv1.JobReason{JobId: uint32(id), Reason: mirror.WaitReason(reason.Code), Sentence: reason.Sentence})
 	}
 	slices.SortFunc(cmd.Reasons, func(a, b *logv1.JobReason) int { return int(a.JobId) - int(b.JobId) })
 	return cmd, more
@@ -270,7 +283,7 @@ func explanation(d *sched.Decisions) (*logv1.ExplainJobs, bool) {
 
 // explain writes the reasons that changed, if it is time, and returns when the planner is to look again.
 func (p *planning) explain(ctx context.Context, d *sched.Decisions, at time.Time) time.Duration {
-	view := p.mirror.view
+	view := p.mirror.View()
 	wait := time.Minute
 	if next := view.NextWake(); next != sched.Never {
 		wait = min(wait, max(0, time.UnixMilli(int64(next)).Sub(at)))

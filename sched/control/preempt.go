@@ -20,7 +20,7 @@ func (p *planning) telling(v *fsm.View, d *sched.Decisions) (commands []*logv1.C
 			if a == nil || fsm.NoticeOf(a) != nil || !alive(a) {
 				continue
 			}
-			y := p.mirror.customs.rules.Yield(a)
+			y := p.mirror.Rules().Yield(a)
 			if y == nil || y.Suspends {
 				continue
 			}

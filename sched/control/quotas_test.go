@@ -9,6 +9,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 // accountsOf is a change that makes alice a member of account lab, whose jobs may have some GPUs.
@@ -109,11 +110,11 @@ func TestAPartitionThatIsNamedTwiceCountsOnce(t *testing.T) {
 		r := newRig(t, &apiv1.Settings{EnforceAccounts: true}, Faults{})
 		defer r.end()
 		r.must(accountsOf(8))
-		id, draws := r.submit(spec(1)), 0
-		for range quotasOf(r.log.View(), r.job(id), []string{"main", "main"}) {
-			draws++
-		}
-		if draws != 1 {
+		job := proto.CloneOf(r.job(r.submit(spec(1))))
+		job.Spec.Partitions = []string{"main", "main"}
+		m, v := &mirror.Mirror{}, r.log.View()
+		m.Follow(v)
+		if draws := len(m.TrialJob(v, job).Draws); draws != 1 {
 			t.Errorf("it draws %d times on its account", draws)
 		}
 	})

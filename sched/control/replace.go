@@ -10,6 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 const (
@@ -92,27 +93,13 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 	if j == nil || a == nil || len(leave) >= nodes || w.fence.Placement >= placementsMost || w.replacing >= replaceTries {
 		return nil
 	}
-	g.spares.follow(v)
-	r := &sched.Replacement{Job: waitingJob(v, j), Partition: j.Status.Partition, Avoid: map[sched.NodeID]bool{}}
-	requireContainers(v, j, &r.Job)
-	r.Job.Attempt = key.attempt
-	if a.Reservation != "" {
-		r.Job.Windows, r.Job.Windowed = []string{a.Reservation}, true
-	}
-	for _, group := range a.Placement.Groups {
-		r.Groups = append(r.Groups, groupOf(group, nil))
-	}
+	g.spares.Follow(v)
+	r := mirror.Replacement(v, j, a)
 	for _, n := range leave {
 		r.Leave = append(r.Leave, sched.NodeID(n))
 	}
 	for n := range g.r.silentNodes() {
 		r.Avoid[sched.NodeID(n)] = true
-	}
-	for _, u := range a.Unprepared {
-		r.Avoid[sched.NodeID(u.Node)] = true
-	}
-	for _, l := range a.Leftovers {
-		r.Avoid[sched.NodeID(l.Node)] = true
 	}
 	for n := range g.r.promises() {
 		r.Avoid[sched.NodeID(n)] = true
@@ -120,8 +107,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 	for n := range g.taken {
 		r.Avoid[n] = true
 	}
-	r.Spares = keptGroups(a, nil)
-	p, ok := g.spares.view.Replace(r)
+	p, ok := g.spares.View().Replace(r)
 	if !ok {
 		return nil
 	}
@@ -132,7 +118,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 		}
 	}
 	place.JobId, place.Attempt, place.PlacementNumber = key.job, key.attempt, w.fence.Placement+1
-	place.Placement, place.Spares, place.Partition = placement(p.Groups, p.Epochs), placement(p.Spares, p.SpareEpochs), p.Partition
+	place.Placement, place.Spares, place.Partition = mirror.Placement(p.Groups, p.Epochs), mirror.Placement(p.Spares, p.SpareEpochs), p.Partition
 	place.Reservation = a.Reservation
 	return &logv1.Command{Op: &logv1.Command_Place{Place: place}}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 const (
@@ -32,7 +33,7 @@ type standby struct {
 	mu sync.Mutex
 	// suspended is set while a term's planner runs.
 	suspended bool
-	mirror    mirror
+	mirror    mirror.Mirror
 	lineage   state.Lineage
 	compacted time.Time
 }
@@ -50,20 +51,20 @@ func (s *standby) catchUp(v *fsm.View) time.Duration {
 	defer s.mu.Unlock()
 	s.dropIfRestored(v)
 	least := s.fromJobs
-	if s.mirror.view != nil {
+	if s.mirror.View() != nil {
 		least /= 2
 	}
 	if s.suspended || !v.Bootstrapped() || v.ActiveJobCount() < least {
-		s.mirror = mirror{}
+		s.mirror = mirror.Mirror{}
 		return standbyEvery
 	}
-	s.mirror.follow(v)
-	s.mirror.weigh(v)
+	s.mirror.Follow(v)
+	s.mirror.Reweigh(v, time.Now())
 	if time.Since(s.compacted) >= compactEvery {
-		s.mirror.view.Compact()
+		s.mirror.View().Compact()
 		s.compacted = time.Now()
 	}
-	if s.mirror.unread != 0 {
+	if s.mirror.IsReading() {
 		return standbyRest
 	}
 	return standbyEvery
@@ -73,17 +74,17 @@ func (s *standby) catchUp(v *fsm.View) time.Duration {
 // accounts or QOS were removed.
 func (s *standby) dropIfRestored(v *fsm.View) {
 	if s.lineage != v.Lineage() {
-		s.mirror, s.lineage = mirror{}, v.Lineage()
+		s.mirror, s.lineage = mirror.Mirror{}, v.Lineage()
 	}
 }
 
 // suspend hands the view, which may be empty, to a term's planner. v is the newest state.
-func (s *standby) suspend(v *fsm.View) mirror {
+func (s *standby) suspend(v *fsm.View) mirror.Mirror {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dropIfRestored(v)
 	loaded := s.mirror
-	s.mirror, s.suspended = mirror{}, true
+	s.mirror, s.suspended = mirror.Mirror{}, true
 	return loaded
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 func TestAStandbyViewDecidesLikeOneLoadedAtTheElection(t *testing.T) {
@@ -31,13 +32,13 @@ func TestAStandbyViewDecidesLikeOneLoadedAtTheElection(t *testing.T) {
 				}
 			}
 			v := r.log.View()
-			warm, cold := s.suspend(v), mirror{}
-			if warm.view == nil {
+			warm, cold := s.suspend(v), mirror.Mirror{}
+			if warm.View() == nil {
 				t.Fatalf("seed %d: the standby has no view", seed)
 			}
-			warm.follow(v)
-			cold.follow(v)
-			if got, want := warm.view.Dump(), cold.view.Dump(); got != want {
+			warm.Follow(v)
+			cold.Follow(v)
+			if got, want := warm.View().Dump(), cold.View().Dump(); got != want {
 				t.Fatalf("seed %d: the standby's view\n%s\na new one\n%s", seed, got, want)
 			}
 			if got, want := placements(&warm, v), placements(&cold, v); !reflect.DeepEqual(got, want) {
@@ -52,10 +53,10 @@ func (r *rig) standbyJobs() int {
 	s := &r.control.standby
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mirror.view == nil {
+	if s.mirror.View() == nil {
 		return 0
 	}
-	return len(s.mirror.view.Waiting())
+	return len(s.mirror.View().Waiting())
 }
 
 func TestANewLeaderPlansWithTheQueueThatItLoadedAsFollower(t *testing.T) {
@@ -84,7 +85,7 @@ func TestANewLeaderPlansWithTheQueueThatItLoadedAsFollower(t *testing.T) {
 
 		// Only a leader that takes over this view sees the mark, and passes over the first job.
 		r.control.standby.mu.Lock()
-		r.control.standby.mirror.view.RemoveJob(sched.JobID(first))
+		r.control.standby.mirror.View().RemoveJob(sched.JobID(first))
 		r.control.standby.mu.Unlock()
 		r.lead()
 		r.eventually(time.Second, "the second job runs", r.running(second))
@@ -113,12 +114,12 @@ func TestAStandbyViewDoesNotOutliveASnapshotRestore(t *testing.T) {
 		}
 		s := &standby{}
 		s.catchUp(r.log.View())
-		old := s.mirror.view
+		old := s.mirror.View()
 		s.catchUp(restored.Publish())
-		if s.mirror.view == old {
+		if s.mirror.View() == old {
 			t.Error("the standby goes on with the view of the replaced state")
 		}
-		if s.suspend(r.log.View()).view != nil {
+		if handed := s.suspend(r.log.View()); handed.View() != nil {
 			t.Error("a term gets the view of a replaced state")
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 func (r *rig) change(job uint32, request *apiv1.UpdateJobRequest) {
@@ -45,13 +46,13 @@ func TestTheEndOfASuspendedJobMovesWithThatOfTheBorrower(t *testing.T) {
 		}
 		by := r.submit(allCPUs(600, "urgent"))
 		r.eventually(time.Second, "the second runs", r.running(by))
-		var followed, fresh mirror
-		followed.follow(r.log.View())
+		var followed, fresh mirror.Mirror
+		followed.Follow(r.log.View())
 		r.change(by, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_TimeLimitS{TimeLimitS: 1800}})
 		v := r.log.View()
-		followed.follow(v)
-		if fresh.follow(v); followed.view.Dump() != fresh.view.Dump() {
-			t.Errorf("followed:\n%s\nfresh:\n%s", followed.view.Dump(), fresh.view.Dump())
+		followed.Follow(v)
+		if fresh.Follow(v); followed.View().Dump() != fresh.View().Dump() {
+			t.Errorf("followed:\n%s\nfresh:\n%s", followed.View().Dump(), fresh.View().Dump())
 		}
 		next := allCPUs(60)
 		if wait := time.Until(r.tried(next).Expected.StartTime.AsTime()); wait.Round(time.Minute) != 90*time.Minute {

@@ -15,6 +15,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
 // What changes bring about equals a translation from scratch.
@@ -24,7 +25,7 @@ func TestTranslationByChangesEqualsOneFromScratch(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(uint64(seed), 1))
 			r := newRig(t, nil, Faults{})
 			r.depose() // The test itself decides.
-			m := &mirror{}
+			m := &mirror.Mirror{}
 			skipped := 0
 			for step := range 150 {
 				random(r, rnd)
@@ -32,12 +33,12 @@ func TestTranslationByChangesEqualsOneFromScratch(t *testing.T) {
 				if rnd.IntN(3) == 0 {
 					continue
 				}
-				if m.follow(v) && step > 10 {
+				if m.Follow(v) && step > 10 {
 					skipped++
 				}
-				fresh := &mirror{}
-				fresh.rebuild(v)
-				if a, b := m.view.Dump(), fresh.view.Dump(); a != b {
+				fresh := &mirror.Mirror{}
+				fresh.Follow(v)
+				if a, b := m.View().Dump(), fresh.View().Dump(); a != b {
 					t.Fatalf("seed %d step %d: by changes\n%s\nfrom scratch\n%s", seed, step, a, b)
 				}
 			}
@@ -96,8 +97,8 @@ func random(r *rig, rnd *rand.Rand) {
 		do(root, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{s},
 			Blobs: []*logv1.BlobContent{{Sha256: hashOf(script), Data: []byte(script)}}}}})
 	case 4, 5:
-		m := &mirror{}
-		m.rebuild(v)
+		m := &mirror.Mirror{}
+		m.Follow(v)
 		for _, cmd := range placements(m, v) {
 			do(self, cmd)
 			place := cmd.GetPlace()
@@ -211,9 +212,9 @@ func randomCustoms(r *rig, rnd *rand.Rand, a *apiv1.Attempt) *logv1.Command {
 }
 
 // placements are the commands that a pass over a view decides on.
-func placements(m *mirror, v *fsm.View) []*logv1.Command {
+func placements(m *mirror.Mirror, v *fsm.View) []*logv1.Command {
 	var all []*logv1.Command
-	d := m.view.Plan(sched.Time(time.Now().UnixMilli()), sched.DefaultLimits())
+	d := m.View().Plan(sched.Time(time.Now().UnixMilli()), sched.DefaultLimits())
 	for i := range d.Placements {
 		all = append(all, placing(v, &d.Placements[i]))
 	}
@@ -227,7 +228,7 @@ func TestALongQueueHoldsNoRecoveryUp(t *testing.T) {
 		defer r.end()
 		held := training(1, 0)
 		held.Hold = true
-		for range sliceOfJobs/500 + 1 {
+		for range mirror.SliceOfJobs/500 + 1 {
 			r.must(&logv1.Command{Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Name: "alice"},
 				Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{Specs: slices.Repeat([]*apiv1.JobSpec{held}, 500)}}})
 		}
@@ -238,11 +239,11 @@ func TestALongQueueHoldsNoRecoveryUp(t *testing.T) {
 			JobId: run, Fence: r.log.View().Attempt(run, 1).Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, Sentence: "a GPU failed"}}})
 		r.change(1, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Hold{Hold: false}})
 		first := r.contend("phigh g8")
-		m, v := &mirror{}, r.log.View()
+		m, v := &mirror.Mirror{}, r.log.View()
 		for _, want := range [][]uint32{{run}, {run, first}} {
-			m.follow(v)
+			m.Follow(v)
 			var placed []uint32
-			for _, p := range m.plan(sched.Time(time.Now().UnixMilli()), sched.DefaultLimits()).Placements {
+			for _, p := range m.Plan(sched.Time(time.Now().UnixMilli()), sched.DefaultLimits()).Placements {
 				placed = append(placed, uint32(p.Job))
 			}
 			if slices.Sort(placed); !slices.Equal(placed, want) {

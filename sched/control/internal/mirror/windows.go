@@ -1,4 +1,4 @@
-package control
+package mirror
 
 import (
 	"github.com/muster-hpc/muster/fsm"
@@ -23,8 +23,8 @@ type customs struct {
 	rules *preempt.Rules
 }
 
-// learn brings the customs up to a view. It returns true if all jobs must be translated again.
-func (m *mirror) learn(v *fsm.View) bool {
+// followRules brings the customs up to a view. It returns true if all jobs must be translated again.
+func (m *Mirror) followRules(v *fsm.View) bool {
 	at := [4]state.Rev{v.EntriesChanged(state.EntryReservation), state.RevOf(v.ConfigurationRevision()), v.EntriesChanged(state.EntryQos),
 		v.EntriesChanged(state.EntryAccount)}
 	old := m.customs
@@ -37,7 +37,7 @@ func (m *mirror) learn(v *fsm.View) bool {
 		next.book = fsm.BookOf(v)
 		var windows []sched.Window
 		for e := range v.Entries(state.EntryReservation) {
-			windows = append(windows, windowOf(e.GetReservation()))
+			windows = append(windows, Window(e.GetReservation()))
 		}
 		m.view.SetWindows(windows)
 	}
@@ -47,8 +47,8 @@ func (m *mirror) learn(v *fsm.View) bool {
 	return old.book == nil || next.level != old.level || [3]state.Rev(at[:3]) != [3]state.Rev(old.at[:3]) || next.book.Len() > 0 || quota.Enforced(v)
 }
 
-// windowOf is a reservation for the planner.
-func windowOf(r *apiv1.Reservation) sched.Window {
+// Window is a reservation for the planner.
+func Window(r *apiv1.Reservation) sched.Window {
 	w := sched.Window{Name: r.Name, Maintenance: r.Maintenance, Flex: r.Flex, Lend: r.Lend, Spares: r.Spares, Recurs: reserve.Period(r) > 0}
 	first := reserve.First(r)
 	for _, s := range reserve.Spans(r, reserve.Span{Begin: first.Begin, End: first.Begin + windowAheadS}) {
@@ -60,8 +60,8 @@ func windowOf(r *apiv1.Reservation) sched.Window {
 	return w
 }
 
-// entitle says in which reservations a job may run, and who makes way for it.
-func (m *mirror) entitle(v *fsm.View, j *apiv1.Job, job *sched.Job) {
+// setRights says in which reservations a job may run, and who makes way for it.
+func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	c := &m.customs
 	mayEnterAny := j.Spec.Reservation != "" || len(c.book.Magnetic()) > 0
 	if c.book.Len() > 0 && mayEnterAny {
@@ -77,8 +77,8 @@ func (m *mirror) entitle(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	}
 }
 
-// yield says how an attempt makes way; nil if it does not, or is being ended for another reason.
-func (m *mirror) yield(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
+// yieldOf says how an attempt makes way; nil if it does not, or is being ended for another reason.
+func (m *Mirror) yieldOf(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 	if !m.customs.rules.Any() {
 		return nil
 	}
@@ -96,14 +96,14 @@ func (m *mirror) yield(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 	if y == nil {
 		return nil
 	}
-	started := millis(a.StartTime)
+	started := Time(a.StartTime)
 	if started == 0 {
-		started = millis(a.PlaceTime)
+		started = Time(a.PlaceTime)
 	}
 	out := &sched.Yield{Kinds: y.Kinds, From: sched.Time(y.From) * 1000, GraceS: y.GraceS, SavedAt: started, Cancelled: y.Cancelled, Started: started, For: sched.JobID(by),
 		Loans: y.Loans, Within: y.Within, Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
 	if saved := preempt.Saved(v, a); saved != nil {
-		out.SavedAt = millis(saved)
+		out.SavedAt = Time(saved)
 	}
 	return out
 }

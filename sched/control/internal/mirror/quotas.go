@@ -1,7 +1,6 @@
-package control
+package mirror
 
 import (
-	"context"
 	"iter"
 	"slices"
 	"time"
@@ -10,15 +9,11 @@ import (
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/tally"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
 )
 
 const (
-	// chargeEvery is how often running attempts are charged for what they use: so much is missing at most when shares are compared.
-	chargeEvery = 5 * time.Minute
 	// weighEvery is how often some waiting jobs get their present priority, and weighWithin the time within which each has its turn.
 	weighEvery, weighWithin = time.Second, time.Minute
 	// weighLeast is how many have their turn at a time, at least.
@@ -77,8 +72,8 @@ func quotasOf(v *fsm.View, j *apiv1.Job, partitions []string) iter.Seq2[quota.Qu
 	}
 }
 
-// draw finds out what a waiting job draws on.
-func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
+// addDraws finds out what a waiting job draws on.
+func (m *Mirror) addDraws(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	for q, draw := range quotasOf(v, j, job.Partitions) {
 		job.Draws = append(job.Draws, draw)
 		if m.quotas.known == nil {
@@ -91,7 +86,7 @@ func (m *mirror) draw(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 		}
 		known.Quota, known.jobs = q, known.jobs+1
 	}
-	m.undraw(job.ID) // after counting, so that what is drawn on again stays
+	m.removeDraws(job.ID) // after counting, so that what is drawn on again stays
 }
 
 // drawn writes into the claim of a job's attempt what it counts for.
@@ -108,8 +103,8 @@ func drawn(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt, c *sched.Claim) {
 	}
 }
 
-// undraw takes back the draws that a job has in the planner's view. It comes before the job is replaced or removed there.
-func (m *mirror) undraw(id sched.JobID) {
+// removeDraws takes back the draws that a job has in the planner's view. It comes before the job is replaced or removed there.
+func (m *Mirror) removeDraws(id sched.JobID) {
 	for _, d := range m.view.Draws(id) {
 		known := m.quotas.known[d.Quota]
 		if known == nil { // The quota of an array is not counted here.
@@ -124,8 +119,8 @@ func (m *mirror) undraw(id sched.JobID) {
 	}
 }
 
-// fill tells the planner how much of each quota is in use.
-func (m *mirror) fill(v *fsm.View) {
+// followQuotaUse tells the planner how much of each quota is in use.
+func (m *Mirror) followQuotaUse(v *fsm.View) {
 	for _, q := range m.quotas.known {
 		m.view.SetQuota(quotaOf(v, &q.Quota))
 	}
@@ -152,8 +147,8 @@ type weights struct {
 	after           *apiv1.Job
 }
 
-// weighing brings the scale up to a view.
-func (m *mirror) weighing(v *fsm.View) {
+// followScale brings the scale up to a view.
+func (m *Mirror) followScale(v *fsm.View) {
 	at := v.StateTime()
 	if !priority.Weighed(v.Settings()) {
 		m.weights = weights{}
@@ -166,39 +161,52 @@ func (m *mirror) weighing(v *fsm.View) {
 	w.scale = priority.ScaleAt(v, w.shares, at.Unix())
 }
 
-// weigh gives the next waiting jobs their present priority, and returns how long it need not be called; 0 if jobs have no weights.
-func (m *mirror) weigh(v *fsm.View) time.Duration {
+// Reweigh gives the next waiting jobs their present priority, and returns how long it need not be called; 0 if jobs have no weights.
+func (m *Mirror) Reweigh(v *fsm.View, now time.Time) time.Duration {
 	w := &m.weights
 	if w.scale == nil {
 		return 0
 	}
-	if wait := weighEvery - time.Since(w.weighed); wait > 0 {
+	if wait := weighEvery - now.Sub(w.weighed); wait > 0 {
 		return wait
 	}
-	w.weighed = time.Now()
+	w.weighed = now
 	turns := max(weighLeast, v.JobCounts()[apiv1.JobState_JOB_STATE_PENDING]/int(weighWithin/weighEvery)+1)
 	for j := range v.PendingJobsAfter(w.after) {
 		if turns == 0 {
 			return weighEvery
 		}
 		turns--
-		m.jobRecord(v, j.Id, j)
+		m.followJobRecord(v, j.Id, j)
 		w.after = j
 	}
 	w.after = nil
 	return weighEvery
 }
 
-// charge is the duty that has running attempts charged.
-func (r *leaderTerm) charge(ctx context.Context) error {
-	for wake.Sleep(ctx, chargeEvery) {
-		v := r.cfg.Replica.View()
-		if !v.Bootstrapped() || fsm.AccountsChanged(v) == nil {
-			continue
-		}
-		if _, err := r.decide(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Charge: true}}}); err != nil && ctx.Err() == nil {
-			r.log.Warn("could not charge usage of running jobs; it is charged in the next cycle or when they end", "error", err)
+// ReweighAll is Reweigh for a caller in virtual time, which does not come back every second. If the view has changed, it gives all
+// pending jobs their present priority at once, as often as Reweigh would have been round them.
+func (m *Mirror) ReweighAll(v *fsm.View, now time.Time) {
+	w := &m.weights
+	if w.scale == nil || !m.view.Dirty() || now.Sub(w.weighed) < weighWithin {
+		return
+	}
+	w.weighed = now
+	for j := range v.PendingJobsAfter(nil) {
+		m.followJob(v, j.Id)
+	}
+}
+
+// JobLimits returns the account, user and QOS limits on the size of one job in a partition.
+func JobLimits(v *fsm.View, job *apiv1.Job, partition string) []sched.Quota {
+	if !quota.Enforced(v) {
+		return nil
+	}
+	var limits []sched.Quota
+	for _, q := range quota.Of(v, v.Sums().SubjectIn(job, partition)) {
+		if each, bounded := q.Each(); bounded {
+			limits = append(limits, sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Each: useOf(each), BoundsEach: true})
 		}
 	}
-	return nil
+	return limits
 }
