@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/fit"
 )
 
 const (
@@ -72,7 +73,7 @@ func (g *affectedGroups) add(effect apiv1.JobEffect, cause string, id uint32) {
 // jobJudge applies the rules of one view. Its cache of fits is its own, because a preview has the revisions of the real state.
 type jobJudge struct {
 	v     *fsm.View
-	fit   fitChecker
+	fit   fit.Checker
 	rules *preempt.Rules
 	// expectsNodes is false for a new cluster, in which jobs may wait for the first node.
 	expectsNodes bool
@@ -129,7 +130,7 @@ func (j *jobJudge) startBlocker(job *apiv1.Job, partition string) string {
 	spec := state.CopyJobSpec(job.Spec)
 	spec.Partitions = []string{partition}
 	owner := &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: job.Owner.Uid, Name: job.Owner.User}
-	return j.fit.checkJob(j.v, spec, owner).GetSentence()
+	return j.fit.Check(j.v, spec, owner).GetSentence()
 }
 
 func comparePending(old, updated *jobJudge, job *apiv1.Job) (apiv1.JobEffect, string) {

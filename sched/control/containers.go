@@ -17,23 +17,6 @@ const (
 	maxProgressBytes = 1000
 )
 
-// checkContainerRuntime refuses a job with a container if its partitions have nodes, and none of them can run one.
-func checkContainerRuntime(v *fsm.View, j *apiv1.Job, partitions []string) *apiv1.ErrorDetail {
-	for _, partition := range partitions {
-		nodes := v.PartitionNodes(partition)
-		if !fsm.NeedsContainers(v, j, 0, partition) || nodes.Len() == 0 {
-			return nil
-		}
-		for number := range nodes.All() {
-			if v.Node(number).GetSpec().GetRunsContainers() {
-				return nil
-			}
-		}
-	}
-	return &apiv1.ErrorDetail{Reason: "CONTAINERS_UNAVAILABLE", Subject: "partition " + partitions[0], Sentence: fmt.Sprintf(
-		"no node of partition %s can run containers; `muster doctor` on a node says what is missing", partitions[0])}
-}
-
 // imageFetch is what the barrier remembers about the images of something that prepares.
 type imageFetch struct {
 	// wasActive is set if a node was fetching at the last look.

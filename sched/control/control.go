@@ -22,6 +22,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/fit"
 	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
@@ -119,7 +120,7 @@ type Control struct {
 	mu      sync.Mutex
 	term    *leaderTerm
 	status  apiv1.SchedulerStatus // of the last term; guarded by mu
-	fit     fitChecker
+	fit     fit.Checker
 	standby standby
 }
 
@@ -233,6 +234,16 @@ func (c *Control) Status() *apiv1.SchedulerStatus {
 		s.Alarms = append(c.term.alarmList(), splitBlocks...)
 	}
 	return s
+}
+
+// CheckFit answers "can this job ever run?" for a specification that fsm.ValidateSpec accepts. It returns nil if the planner could
+// place the job in one of its partitions with every node up and idle, and else the cause and a remedy. Any controller answers.
+//
+// Conditions that pass are no reason to refuse: nodes that are down, drained or busy, failed devices, a partition that is down or
+// whose MaxNodes is below --nodes, nodes of different profiles, and --switches. While a partition names nodes that have never
+// registered, their size is unknown, and only the number of nodes and the request itself are checked.
+func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	return c.fit.Check(v, spec, owner)
 }
 
 func (c *Control) note(change func(*apiv1.SchedulerStatus)) {

@@ -1,4 +1,4 @@
-package control
+package fit
 
 import (
 	"crypto/sha256"
@@ -24,8 +24,8 @@ const (
 	maxResolved = 4096
 )
 
-// fitChecker caches the planner's verdicts by request class. The zero value is ready to use.
-type fitChecker struct {
+// Checker caches the planner's verdicts by request class. The zero value is ready to use.
+type Checker struct {
 	// planning guards cluster and resolved, and is taken before mu. Cached verdicts do not wait for it.
 	planning sync.Mutex
 	cluster  *idleCluster
@@ -73,8 +73,8 @@ type fitVerdict struct {
 	survivesNewNodes bool
 }
 
-// check returns the refusal of a query, or nil. The caller must not change the result.
-func (f *fitChecker) check(v *fsm.View, q *fitQuery) *apiv1.ErrorDetail {
+// checkQuery returns the refusal of a query, or nil. The caller must not change the result.
+func (f *Checker) checkQuery(v *fsm.View, q *fitQuery) *apiv1.ErrorDetail {
 	class := q.class()
 	if verdict, known := f.lookUp(v, class); known {
 		return verdict.refusal
@@ -105,7 +105,7 @@ func (f *fitChecker) check(v *fsm.View, q *fitQuery) *apiv1.ErrorDetail {
 	return verdict.refusal
 }
 
-func (f *fitChecker) lookUp(v *fsm.View, class fitClass) (verdict fitVerdict, known bool) {
+func (f *Checker) lookUp(v *fsm.View, class fitClass) (verdict fitVerdict, known bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	verdict, known = f.verdicts[class]
@@ -114,7 +114,7 @@ func (f *fitChecker) lookUp(v *fsm.View, class fitClass) (verdict fitVerdict, kn
 
 // catchUp brings the idle cluster up to v and drops the verdicts that may have changed. A caller
 // whose view is older than the idle cluster gets the newer answer.
-func (f *fitChecker) catchUp(v *fsm.View) {
+func (f *Checker) catchUp(v *fsm.View) {
 	current := inventoryOf(v)
 	startAgain := f.cluster == nil || f.resolved >= maxResolved
 	var change inventoryChange

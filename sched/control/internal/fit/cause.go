@@ -1,4 +1,4 @@
-package control
+package fit
 
 // This file words the cause of a refusal. The planner has decided by then: arithmetic here only chooses the clearest message.
 

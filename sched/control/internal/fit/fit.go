@@ -1,4 +1,4 @@
-package control
+package fit
 
 import (
 	"cmp"
@@ -13,17 +13,8 @@ import (
 	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
-// CheckFit answers "can this job ever run?" for a specification that fsm.ValidateSpec accepts. It returns nil if the planner could
-// place the job in one of its partitions with every node up and idle, and else the cause and a remedy. Any controller answers.
-//
-// Conditions that pass are no reason to refuse: nodes that are down, drained or busy, failed devices, a partition that is down or
-// whose MaxNodes is below --nodes, nodes of different profiles, and --switches. While a partition names nodes that have never
-// registered, their size is unknown, and only the number of nodes and the request itself are checked.
-func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
-	return c.fit.checkJob(v, spec, owner)
-}
-
-func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+// Check returns nil if the job could run in one of its partitions, and else the cause and a remedy. The caller may edit the result.
+func (f *Checker) Check(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
 	if v.NodeCount() == 0 {
 		return nil
 	}
@@ -42,7 +33,7 @@ func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Pri
 				resources: spec.Resources, request: job.Request, partition: partition, reservation: reservation,
 				limits: mirror.JobLimits(v, draft, partition),
 			}
-			why := f.check(v, &query)
+			why := f.checkQuery(v, &query)
 			if why == nil && len(job.Partitions) > 1 {
 				why = checkMaxTime(v.Partition(partition), job.TimeLimitS)
 			}
@@ -117,4 +108,21 @@ func closerToRunning(first, second *apiv1.ErrorDetail) *apiv1.ErrorDetail {
 		return second
 	}
 	return cmp.Or(first, second)
+}
+
+// checkContainerRuntime refuses a job with a container if its partitions have nodes, and none of them can run one.
+func checkContainerRuntime(v *fsm.View, j *apiv1.Job, partitions []string) *apiv1.ErrorDetail {
+	for _, partition := range partitions {
+		nodes := v.PartitionNodes(partition)
+		if !fsm.NeedsContainers(v, j, 0, partition) || nodes.Len() == 0 {
+			return nil
+		}
+		for number := range nodes.All() {
+			if v.Node(number).GetSpec().GetRunsContainers() {
+				return nil
+			}
+		}
+	}
+	return &apiv1.ErrorDetail{Reason: "CONTAINERS_UNAVAILABLE", Subject: "partition " + partitions[0], Sentence: fmt.Sprintf(
+		"no node of partition %s can run containers; `muster doctor` on a node says what is missing", partitions[0])}
 }

@@ -1,4 +1,4 @@
-package control
+package fit
 
 // This file finds remedies for a refused request: it changes one option at a time and asks the planner again, so every remedy
 // that it names is known to fit. An option that is missing from its tables is merely never suggested.
