@@ -27,8 +27,6 @@ type Manual struct {
 	waits map[sched.JobID]int // placements that were decided and whose outcome is not known: several for an array
 	// questions are those of Watch that AskWitnesses has yet to pass on.
 	questions []liveness.Question
-	last      *sched.Decisions
-	settle    time.Time // when promises are looked at again that may move forward
 	pruning   uint32
 	requests  openRequests
 }
@@ -41,7 +39,7 @@ func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
 		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: wake.NewSignal(),
 		ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
 	}
-	m.plans = &planning{r: m.r, refused: map[sched.JobID]int{}, explained: began.Add(-explainEvery)}
+	m.plans = newPlanning(m.r)
 	m.gate = newLaunchBarrier(m.r, func() time.Time { return m.at })
 	return m
 }
@@ -64,17 +62,14 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		at = s
 	}
 	p := m.plans
-	if p.mirror.Follow(v) {
-		m.last, p.suspects = nil, nil
-	}
-	p.suspect()
-	view, now := p.mirror.View(), sched.Time(at.UnixMilli())
+	p.followState(v)
 	p.mirror.ReweighAll(v, at)
-	if m.last == nil || !m.last.Complete || p.mirror.IsReading() || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
-		m.last, m.settle = p.mirror.Plan(now, p.r.c.limits), at.Add(settleWait)
-		p.publishPlan(m.last, now)
+	now := sched.Time(at.UnixMilli())
+	if p.needsPass(now, at) {
+		p.last, p.settle = p.mirror.Plan(now, p.r.c.limits), at.Add(settleWait)
+		p.publishPlan(p.last, now)
 	}
-	commands, jobs := p.r.carrying(v, m.last)
+	commands, jobs := p.makeCommands(v, p.last)
 	for i, cmd := range commands {
 		m.decided(cmd)
 		switch {
@@ -82,20 +77,16 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 			m.waits[jobs[i]]++
 		case cmd.GetChangePower() != nil:
 			m.requests.add(v, cmd.GetChangePower(), at)
-		default:
-			view.Defer(jobs[i], now+sched.Time(refusedWait.Milliseconds()))
+		case cmd.GetReleaseNodes() != nil:
+			p.mirror.View().Defer(jobs[i], now+sched.Time(refusedWait.Milliseconds()))
 		}
 	}
-	told, _ := p.telling(v, m.last)
-	for _, cmd := range told {
-		commands = append(commands, m.decided(cmd))
-	}
 	if len(commands) > 0 {
-		m.last = nil
+		p.last = nil
 		return commands
 	}
 	if !p.mirror.IsPartial() && at.Sub(p.explained) >= explainEvery {
-		if reasons, _ := explanation(m.last); reasons != nil {
+		if reasons, _ := explanation(p.last); reasons != nil {
 			p.explained = at
 			return []*logv1.Command{m.decided(&logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: reasons}})}
 		}
@@ -117,16 +108,17 @@ func (m *Manual) Reading() bool { return m.plans.mirror.IsReading() }
 // Next returns when Plan has something to do though nothing changes: a job's time comes, or the last pass did not get to its end. It returns
 // false if there is no such time.
 func (m *Manual) Next() (time.Time, bool) {
-	view := m.plans.mirror.View()
+	p := m.plans
+	view := p.mirror.View()
 	switch {
 	case view == nil:
 		return time.Time{}, false
 	case len(m.requests.before) > 0:
 		return m.requests.until, true
-	case m.last != nil && !m.last.Complete:
-		return m.settle.Add(resumeWait - settleWait), true
-	case m.last != nil && !m.last.Settled:
-		return m.settle, true
+	case p.last != nil && !p.last.Complete:
+		return p.settle.Add(resumeWait - settleWait), true
+	case p.last != nil && !p.last.Settled:
+		return p.settle, true
 	case view.NextWake() == sched.Never:
 		return time.Time{}, false
 	}

@@ -58,9 +58,13 @@ type planning struct {
 	took time.Duration
 }
 
+func newPlanning(r *leaderTerm) *planning {
+	return &planning{r: r, refused: map[sched.JobID]int{}, explained: r.began.Add(-explainEvery)}
+}
+
 // plan is the duty that places jobs and says why others wait.
 func (r *leaderTerm) plan(ctx context.Context) error {
-	p := &planning{r: r, refused: map[sched.JobID]int{}, explained: r.began.Add(-explainEvery)}
+	p := newPlanning(r)
 	p.mirror = r.c.standby.suspend(r.cfg.Replica.View())
 	defer r.c.standby.resume()
 	for ctx.Err() == nil {
@@ -98,10 +102,7 @@ func (p *planning) round(ctx context.Context) time.Duration {
 	if !v.Bootstrapped() {
 		return time.Minute
 	}
-	if p.mirror.Follow(v) {
-		p.last, p.suspects = nil, nil
-	}
-	p.suspect()
+	p.followState(v)
 	weigh := p.mirror.Reweigh(v, time.Now())
 	if p.r.isBlocked() {
 		return failedWait
@@ -110,8 +111,7 @@ func (p *planning) round(ctx context.Context) time.Duration {
 		return wait
 	}
 	at := now(v)
-	view := p.mirror.View()
-	if p.last == nil || !p.last.Complete || p.mirror.IsReading() || view.Dirty() || view.NextWake() <= sched.Time(at.UnixMilli()) || !p.last.Settled && time.Until(p.settle) <= 0 {
+	if p.needsPass(sched.Time(at.UnixMilli()), time.Now()) {
 		p.last = p.pass(ctx, sched.Time(at.UnixMilli()))
 		if len(p.last.Placements)+len(p.last.Releases)+len(p.last.Requests) > 0 || p.told {
 			p.last = nil // Look at what they left first.
@@ -135,8 +135,21 @@ func (p *planning) round(ctx context.Context) time.Duration {
 	return wait
 }
 
-// suspect keeps new work off the nodes that are silent.
-func (p *planning) suspect() {
+// needsPass reports whether the last decisions no longer hold at the planner's time. clock is the time by which settle was set.
+func (p *planning) needsPass(at sched.Time, clock time.Time) bool {
+	if p.last == nil || !p.last.Complete || p.mirror.IsReading() {
+		return true
+	}
+	view := p.mirror.View()
+	isRecheckDue := !p.last.Settled && !clock.Before(p.settle)
+	return view.Dirty() || view.NextWake() <= at || isRecheckDue
+}
+
+// followState brings the planner's view up to v, and keeps new work off the nodes that are silent.
+func (p *planning) followState(v *fsm.View) {
+	if p.mirror.Follow(v) {
+		p.last, p.suspects = nil, nil
+	}
 	silent, changes := p.r.nodes.SilentNodes()
 	if p.suspects != nil && changes == p.suspectsAt {
 		return
@@ -173,11 +186,7 @@ func (p *planning) pass(ctx context.Context, at sched.Time) *sched.Decisions {
 // carryOut proposes placements, requests for nodes and that nodes be given back, side by side, so that they share entries, and waits until what was accepted can
 // be seen.
 func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Time) (placed int) {
-	v := p.r.cfg.Replica.View()
-	commands, jobs := p.r.carrying(v, d)
-	told, by := p.telling(v, d)
-	commands, jobs = append(commands, told...), append(jobs, by...)
-	p.told = len(told) > 0
+	commands, jobs := p.makeCommands(p.r.cfg.Replica.View(), d)
 	results := make([]*logv1.Result, len(commands))
 	errs := make([]error, len(commands))
 	var wg sync.WaitGroup
@@ -215,12 +224,12 @@ func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Ti
 	return placed
 }
 
-// carrying returns the commands that carry decisions out, and the job of each.
-func (r *leaderTerm) carrying(v *fsm.View, d *sched.Decisions) (commands []*logv1.Command, jobs []sched.JobID) {
+// makeCommands returns the commands that carry decisions out, and the job of each. It notes in told whether victims get a notice.
+func (p *planning) makeCommands(v *fsm.View, d *sched.Decisions) (commands []*logv1.Command, jobs []sched.JobID) {
 	for i := range d.Placements {
 		w := &d.Placements[i]
 		commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)
-		if planted.Active(r.cfg.Faults.PlaceTwice) {
+		if planted.Active(p.r.cfg.Faults.PlaceTwice) {
 			commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)
 		}
 	}
@@ -232,7 +241,9 @@ func (r *leaderTerm) carrying(v *fsm.View, d *sched.Decisions) (commands []*logv
 	for i := range d.Requests {
 		commands, jobs = append(commands, requestCommand(&d.Requests[i])), append(jobs, d.Requests[i].Job)
 	}
-	return commands, jobs
+	notices, preemptors := p.telling(v, d)
+	p.told = len(notices) > 0
+	return append(commands, notices...), append(jobs, preemptors...)
 }
 
 // placing is the command that carries a placement out.
