@@ -145,10 +145,10 @@ bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); 
 profile: build ## record the CPU profile for profile-guided builds anew (about 3 minutes); commit the result
 	GO='$(GO)' ops/deploy/pgo/record.sh $(PROFILE)
 
-GENERATE = $(TOOL) buf generate && proto/internal/lazyproto/rewrite.sh proto/muster/api/v1
+GENERATE = $(TOOL) buf generate && proto/internal/lazyproto/rewrite.sh proto/muster/api/v1 && $(GO) run ./proto/internal/copygen fsm/state/copy.go
 
 .PHONY: generate
-generate: ## regenerate the protobuf and Connect code
+generate: ## regenerate the protobuf and Connect code, and the copies of stored records
 	$(GENERATE)
 
 .PHONY: lint
@@ -159,7 +159,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	$(TOOL) staticcheck -tags integration ./...
 	$(TOOL) buf lint
 	$(GENERATE)
-	@git diff --exit-code -- proto || { echo "generated code differs: run make generate and commit"; exit 1; }
+	@git diff --exit-code -- proto fsm/state/copy.go || { echo "generated code differs: run make generate and commit"; exit 1; }
 	$(GO) mod tidy -diff
 	@$(MAKE) --no-print-directory compatibility
 

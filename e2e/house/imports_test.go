@@ -67,6 +67,7 @@ type rule struct {
 // rules are the layering that CONTRIBUTING.md describes.
 var rules = []rule{
 	{"proto/internal/lazyproto", nil},
+	{"proto/internal/copygen", []string{"proto/muster"}}, // It must run while its output in fsm/state does not compile.
 	{"proto/notation", nil},
 	{"proto/wiring", nil},
 	{"proto/constraint", nil},

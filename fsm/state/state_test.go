@@ -3,11 +3,9 @@ package state
 import (
 	"testing"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // fill sets every field of a message.
@@ -49,27 +47,6 @@ func value(f protoreflect.FieldDescriptor) protoreflect.Value {
 	default:
 		panic("no value for " + f.Kind().String())
 	}
-}
-
-func TestCopiesForgetNoField(t *testing.T) {
-	check := func(m, c proto.Message) {
-		if !proto.Equal(m, c) {
-			t.Errorf("the copy of %s lacks a field", m.ProtoReflect().Descriptor().Name())
-		}
-	}
-	job, status, spec, attempt := &apiv1.Job{}, &apiv1.JobStatus{}, &apiv1.JobSpec{}, &apiv1.Attempt{}
-	step, node, blob, checkpoint := &apiv1.Step{}, &apiv1.Node{}, &logv1.BlobRecord{}, &apiv1.Checkpoint{}
-	for _, m := range []proto.Message{job, status, spec, attempt, step, node, blob, checkpoint} {
-		fill(m.ProtoReflect())
-	}
-	check(job, CopyJob(job))
-	check(status, CopyJobStatus(status))
-	check(spec, CopyJobSpec(spec))
-	check(attempt, CopyAttempt(attempt))
-	check(step, CopyStep(step))
-	check(node, CopyNode(node))
-	check(blob, CopyBlob(blob))
-	check(checkpoint, CopyCheckpoint(checkpoint))
 }
 
 func TestEveryJobStateIsCounted(t *testing.T) {
