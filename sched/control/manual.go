@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -26,8 +27,6 @@ type Manual struct {
 	waits map[sched.JobID]int // placements that were decided and whose outcome is not known: several for an array
 	// questions are those of Watch that AskWitnesses has yet to pass on.
 	questions []liveness.Question
-	last      *sched.Decisions
-	settle    time.Time // when promises are looked at again that may move forward
 	pruning   uint32
 	requests  openRequests
 }
@@ -37,10 +36,10 @@ func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
 	c := New(Config{Log: slog.New(slog.DiscardHandler), Faults: faults})
 	m := &Manual{at: began, waits: map[sched.JobID]int{}}
 	m.r = &leaderTerm{
-		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: newSignal(),
-		ready: newSignal(), found: newSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
+		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: wake.NewSignal(),
+		ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{},
 	}
-	m.plans = &planning{r: m.r, refused: map[sched.JobID]int{}, explained: began.Add(-explainEvery)}
+	m.plans = newPlanning(m.r)
 	m.gate = newLaunchBarrier(m.r, func() time.Time { return m.at })
 	return m
 }
@@ -63,22 +62,14 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		at = s
 	}
 	p := m.plans
-	if p.mirror.follow(v) {
-		m.last, p.suspects = nil, nil
+	p.followState(v)
+	p.mirror.ReweighAll(v, at)
+	now := sched.Time(at.UnixMilli())
+	if p.needsPass(now, at) {
+		p.last, p.settle = p.mirror.Plan(now, p.r.c.limits), at.Add(settleWait)
+		p.publishPlan(p.last, now)
 	}
-	p.suspect()
-	view, now := p.mirror.view, sched.Time(at.UnixMilli())
-	if w := &p.mirror.weights; w.scale != nil && view.Dirty() && at.Sub(w.weighed) >= weighWithin { // A leader has been round them all by now.
-		w.weighed = at
-		for j := range v.PendingJobsAfter(nil) {
-			p.mirror.job(v, j.Id)
-		}
-	}
-	if m.last == nil || !m.last.Complete || p.mirror.unread != 0 || view.Dirty() || view.NextWake() <= now || !m.last.Settled && !at.Before(m.settle) {
-		m.last, m.settle = p.mirror.plan(now, p.r.c.limits), at.Add(settleWait)
-		p.publishPlan(m.last, now)
-	}
-	commands, jobs := p.r.carrying(v, m.last)
+	commands, jobs := p.makeCommands(v, p.last)
 	for i, cmd := range commands {
 		m.decided(cmd)
 		switch {
@@ -86,20 +77,16 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 			m.waits[jobs[i]]++
 		case cmd.GetChangePower() != nil:
 			m.requests.add(v, cmd.GetChangePower(), at)
-		default:
-			view.Defer(jobs[i], now+sched.Time(refusedWait.Milliseconds()))
+		case cmd.GetReleaseNodes() != nil:
+			p.mirror.View().Defer(jobs[i], now+sched.Time(refusedWait.Milliseconds()))
 		}
 	}
-	told, _ := p.telling(v, m.last)
-	for _, cmd := range told {
-		commands = append(commands, m.decided(cmd))
-	}
 	if len(commands) > 0 {
-		m.last = nil
+		p.last = nil
 		return commands
 	}
-	if !p.mirror.partial && at.Sub(p.explained) >= explainEvery {
-		if reasons, _ := explanation(m.last); reasons != nil {
+	if !p.mirror.IsPartial() && at.Sub(p.explained) >= explainEvery {
+		if reasons, _ := explanation(p.last); reasons != nil {
 			p.explained = at
 			return []*logv1.Command{m.decided(&logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: reasons}})}
 		}
@@ -109,29 +96,29 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 
 // Preload takes in a state without planning, as Control.Standby does on a follower. It comes before the first Plan.
 func (m *Manual) Preload(v *fsm.View) {
-	mirror := &m.plans.mirror
-	mirror.follow(v)
-	for mirror.unread != 0 {
-		mirror.readOn(v)
+	m.plans.mirror.Follow(v)
+	for m.Reading() {
+		m.plans.mirror.ReadOn(v)
 	}
 }
 
 // Reading reports whether there are waiting jobs that the next Plan has yet to take in.
-func (m *Manual) Reading() bool { return m.plans.mirror.unread != 0 }
+func (m *Manual) Reading() bool { return m.plans.mirror.IsReading() }
 
 // Next returns when Plan has something to do though nothing changes: a job's time comes, or the last pass did not get to its end. It returns
 // false if there is no such time.
 func (m *Manual) Next() (time.Time, bool) {
-	view := m.plans.mirror.view
+	p := m.plans
+	view := p.mirror.View()
 	switch {
 	case view == nil:
 		return time.Time{}, false
 	case len(m.requests.before) > 0:
 		return m.requests.until, true
-	case m.last != nil && !m.last.Complete:
-		return m.settle.Add(resumeWait - settleWait), true
-	case m.last != nil && !m.last.Settled:
-		return m.settle, true
+	case p.last != nil && !p.last.Complete:
+		return p.settle.Add(resumeWait - settleWait), true
+	case p.last != nil && !p.last.Settled:
+		return p.settle, true
 	case view.NextWake() == sched.Never:
 		return time.Time{}, false
 	}
@@ -148,7 +135,7 @@ func (m *Manual) Placed(job uint32, refused, unwritten bool, at time.Time) {
 	case refused:
 		m.plans.refuse(id, now)
 	case unwritten:
-		m.plans.mirror.view.Defer(id, now+sched.Time(failedWait.Milliseconds()))
+		m.plans.mirror.View().Defer(id, now+sched.Time(failedWait.Milliseconds()))
 	default:
 		delete(m.plans.refused, id)
 	}

@@ -1,4 +1,4 @@
-package control
+package fit
 
 import (
 	"cmp"
@@ -7,23 +7,14 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
-// CheckFit answers "can this job ever run?" for a specification that fsm.ValidateSpec accepts. It returns nil if the planner could
-// place the job in one of its partitions with every node up and idle, and else the cause and a remedy. Any controller answers.
-//
-// Conditions that pass are no reason to refuse: nodes that are down, drained or busy, failed devices, a partition that is down or
-// whose MaxNodes is below --nodes, nodes of different profiles, and --switches. While a partition names nodes that have never
-// registered, their size is unknown, and only the number of nodes and the request itself are checked.
-func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
-	return c.fit.checkJob(v, spec, owner)
-}
-
-func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+// Check returns nil if the job could run in one of its partitions, and else the cause and a remedy. The caller may edit the result.
+func (f *Checker) Check(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
 	if v.NodeCount() == 0 {
 		return nil
 	}
@@ -31,7 +22,7 @@ func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Pri
 	if draft == nil {
 		return nil
 	}
-	job := waitingJob(v, draft)
+	job := mirror.PlainJob(v, draft)
 	if refusal := checkContainerRuntime(v, draft, job.Partitions); refusal != nil {
 		return refusal
 	}
@@ -40,9 +31,9 @@ func (f *fitChecker) checkJob(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Pri
 		for _, reservation := range usableReservations(v, spec) {
 			query := fitQuery{
 				resources: spec.Resources, request: job.Request, partition: partition, reservation: reservation,
-				limits: jobLimits(v, draft, partition),
+				limits: mirror.JobLimits(v, draft, partition),
 			}
-			why := f.check(v, &query)
+			why := f.checkQuery(v, &query)
 			if why == nil && len(job.Partitions) > 1 {
 				why = checkMaxTime(v.Partition(partition), job.TimeLimitS)
 			}
@@ -98,20 +89,6 @@ func usableReservations(v *fsm.View, spec *apiv1.JobSpec) []string {
 	return longEnough
 }
 
-// jobLimits returns the account, user and QOS limits on the size of one job in a partition.
-func jobLimits(v *fsm.View, job *apiv1.Job, partition string) []sched.Quota {
-	if !quota.Enforced(v) {
-		return nil
-	}
-	var limits []sched.Quota
-	for _, q := range quota.Of(v, v.Sums().SubjectIn(job, partition)) {
-		if each, bounded := q.Each(); bounded {
-			limits = append(limits, sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Each: useOf(each), BoundsEach: true})
-		}
-	}
-	return limits
-}
-
 // checkMaxTime rules out one of several partitions. A job has one time limit, which may come from another of its partitions.
 func checkMaxTime(p *apiv1.Partition, limitS uint32) *apiv1.ErrorDetail {
 	if p.MaxTimeS == 0 || limitS <= p.MaxTimeS {
@@ -131,4 +108,21 @@ func closerToRunning(first, second *apiv1.ErrorDetail) *apiv1.ErrorDetail {
 		return second
 	}
 	return cmp.Or(first, second)
+}
+
+// checkContainerRuntime refuses a job with a container if its partitions have nodes, and none of them can run one.
+func checkContainerRuntime(v *fsm.View, j *apiv1.Job, partitions []string) *apiv1.ErrorDetail {
+	for _, partition := range partitions {
+		nodes := v.PartitionNodes(partition)
+		if !fsm.NeedsContainers(v, j, 0, partition) || nodes.Len() == 0 {
+			return nil
+		}
+		for number := range nodes.All() {
+			if v.Node(number).GetSpec().GetRunsContainers() {
+				return nil
+			}
+		}
+	}
+	return &apiv1.ErrorDetail{Reason: "CONTAINERS_UNAVAILABLE", Subject: "partition " + partitions[0], Sentence: fmt.Sprintf(
+		"no node of partition %s can run containers; `muster doctor` on a node says what is missing", partitions[0])}
 }
