@@ -19,39 +19,17 @@ const (
 	maxAuditRecords = 60_000
 )
 
-// isAudited reports whether a command gets an audit record. Every operation of a user does, unless it is listed here.
-func isAudited(cmd *logv1.Command) bool {
-	isUser := cmd.Principal.GetKind() == userKind
-	switch op := cmd.Op.(type) {
-	case *logv1.Command_SubmitJobs, *logv1.Command_CreateStep, *logv1.Command_PutBlob, *logv1.Command_CommitCheckpoint,
-		*logv1.Command_PublishOutputs, *logv1.Command_RecallJobs:
-		return false // The job's own record has them.
-	case *logv1.Command_CancelJobs:
-		// Complete is the normal end of an allocation.
-		return isUser && !op.CancelJobs.Complete && len(op.CancelJobs.JobIds)+len(op.CancelJobs.Elements) > 0
-	case *logv1.Command_UpdateJobs:
-		request := op.UpdateJobs.GetRequest()
-		return isUser && len(request.GetJobIds())+len(request.GetElements()) > 0
-	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts, *logv1.Command_RegisterHost, *logv1.Command_RaiseLevel:
-		return true // Also with a controller's certificate, and for a host that joins.
-	case *logv1.Command_Bootstrap:
-		return op.Bootstrap.Incarnation > 1 // a restore, a recovery or a rollback
-	}
-	return isUser
-}
-
 // audit records a command that was dispatched. before is the configuration that the command found.
-func (m *Machine) audit(cmd *logv1.Command, before *apiv1.Configuration, result *logv1.Result) {
-	if m.s.Level() < level.Audit || !isAudited(cmd) {
+func (m *Machine) audit(action string, operation proto.Message, before *apiv1.Configuration, result *logv1.Result) {
+	if m.s.Level() < level.Audit {
 		return
 	}
-	action := operation(cmd)
+	cmd := m.cmd
 	var entry auditentry.Entry
 	if change := cmd.GetConfigure(); change != nil {
 		entry = auditentry.OfConfigure(before, change)
 	} else {
-		reflected := cmd.ProtoReflect()
-		entry = auditentry.Of(action, reflected.Get(reflected.WhichOneof(reflected.Descriptor().Oneofs().ByName("op"))).Message().Interface())
+		entry = auditentry.Of(action, operation)
 	}
 	if change := cmd.GetChangePower(); change != nil {
 		entry = entry.About("node", m.nodeNames(change.Nodes))

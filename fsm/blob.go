@@ -114,7 +114,8 @@ func (m *Machine) countBlobs(by int32, shas []string) {
 
 // putBlob stores a piece of a blob. Each user uploads for himself: knowing a hash gives nobody the contents. A piece that is
 // there already is acknowledged again.
-func (m *Machine) putBlob(p *apiv1.PutBlobRequest) *logv1.Result {
+func (m *Machine) putBlob(op *logv1.PutBlob) *logv1.Result {
+	p := op.GetPiece()
 	subject := "blob " + p.GetSha256()
 	switch {
 	case !validSHA(p.GetSha256()):

@@ -96,8 +96,8 @@ func HasAgent(v *View, name string) bool {
 	return joined || v.NodeByName(name) != nil || ReportedCertificate(v, name, false) != nil
 }
 
-func (m *Machine) changeCertificates(p *apiv1.Principal, c *logv1.ChangeCertificates) *logv1.Result {
-	if refusal := m.checkCertificateRights(p, c); refusal != nil {
+func (m *Machine) changeCertificates(c *logv1.ChangeCertificates) *logv1.Result {
+	if refusal := m.checkCertificateRights(m.cmd.Principal, c); refusal != nil {
 		return refused(refusal)
 	}
 	var refusal *apiv1.ErrorDetail

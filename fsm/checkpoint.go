@@ -160,7 +160,8 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 }
 
 // updateCheckpoint pins an entry or takes it out of the choice.
-func (m *Machine) updateCheckpoint(r *apiv1.UpdateCheckpointRequest) *logv1.Result {
+func (m *Machine) updateCheckpoint(op *logv1.UpdateCheckpoint) *logv1.Result {
+	r := op.GetRequest()
 	job, refusal := m.ownedJob(r.GetJobId())
 	if refusal == nil {
 		refusal = checkText("reason", r.Reason, maxNameBytes)

@@ -41,7 +41,8 @@ func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
 }
 
 // changeAccounts changes accounts, users and QOS: all of it or nothing.
-func (m *Machine) changeAccounts(r *apiv1.ChangeAccountsRequest) *logv1.Result {
+func (m *Machine) changeAccounts(op *logv1.ChangeAccounts) *logv1.Result {
+	r := op.GetRequest()
 	if r == nil {
 		r = &apiv1.ChangeAccountsRequest{}
 	}

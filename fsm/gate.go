@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 
 	"github.com/google/uuid"
@@ -11,6 +12,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -45,7 +47,8 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	if planted.Active(m.faults.UnknownIsNoOp) && cmd.Op == nil {
 		return &logv1.Result{Revision: m.rev}, nil
 	}
-	if refusal := m.gate(cmd, term, needs); refusal != nil {
+	op := callOf(cmd)
+	if refusal := m.gate(op, cmd, term, needs); refusal != nil {
 		if m.s.Bootstrapped() {
 			m.advance(m.proposed(cmd))
 		}
@@ -69,11 +72,13 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	}
 	standIns := m.putStandIns(cmd.ArchiveLookup)
 	configuration := m.s.Configuration()
-	result, err := m.dispatch(cmd)
+	result, err := m.dispatch(op, cmd)
 	if err != nil {
 		return nil, err
 	}
-	m.audit(cmd, configuration, result)
+	if op.isAudited(cmd) {
+		m.audit(op.name, op.message, configuration, result)
+	}
 	m.releaseWaiting()
 	m.removeStandIns(standIns)
 	m.releaseUnusableKept()
@@ -98,7 +103,7 @@ func (m *Machine) proposed(cmd *logv1.Command) *timestamppb.Timestamp {
 }
 
 // gate refuses what no operation needs to look at.
-func (m *Machine) gate(cmd *logv1.Command, term uint64, needs uint32) *apiv1.ErrorDetail {
+func (m *Machine) gate(op call, cmd *logv1.Command, term uint64, needs uint32) *apiv1.ErrorDetail {
 	if cmd.ProposedAt.CheckValid() != nil {
 		return refuse("COMMAND_MALFORMED", "command", "the command has no valid time of proposal")
 	}
@@ -116,7 +121,46 @@ func (m *Machine) gate(cmd *logv1.Command, term uint64, needs uint32) *apiv1.Err
 		return refuse("STALE_TERM", "command",
 			"this was decided in term %d and committed in term %d; the present leader decides again", cmd.DecidedInTerm, term)
 	}
-	return m.authorise(cmd)
+	return authorise(&m.s.View, op, cmd)
+}
+
+// authorise refuses operations to principals that may never ask for them.
+func authorise(v *View, op call, cmd *logv1.Command) *apiv1.ErrorDetail {
+	p := cmd.GetPrincipal()
+	if p.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_UNSPECIFIED {
+		return refuse("UNAUTHENTICATED", "principal", "nobody stands behind this command")
+	}
+	if isLogout(v, cmd) { // whatever its role and its host's trust
+		return nil
+	}
+	if refusal := checkCeiling(v, cmd); refusal != nil {
+		return refusal
+	}
+	if refusal := op.checkHost(v, cmd); refusal != nil {
+		return refusal
+	}
+	switch {
+	case op.callers != nil && op.callers(v, cmd):
+		return nil
+	case cmd.GetSubmitJobs() != nil:
+		return refuse("SUBMITTER_NOT_USER", "principal", "only a user can submit jobs; %s is a machine", p.Name)
+	case p.Kind == nodeKind:
+		return refuse("PERMISSION_DENIED", "node "+p.Name, "node %s may not do this (%s)", p.Name, op.name)
+	}
+	return refuse("PERMISSION_DENIED", "user "+p.Name, "user %s may not do this (%s); ask an operator", p.Name, op.name)
+}
+
+// dispatch applies a command that passed the gates. An error stops the replica.
+func (m *Machine) dispatch(op call, cmd *logv1.Command) (*logv1.Result, error) {
+	if op.apply == nil {
+		return nil, errors.New("it holds an operation that this program does not apply")
+	}
+	if m.s.Level() >= level.Roles {
+		if refusal := op.checkRole(&m.s.View, cmd); refusal != nil {
+			return refused(refusal), nil
+		}
+	}
+	return op.apply(m, op.message)
 }
 
 // findRepeatedRequest looks for the answer to a request that came before. At most one of answer and refusal is set.

@@ -289,7 +289,8 @@ func describeRole(role apiv1.HostRole) string {
 	}
 }
 
-func (m *Machine) changeHosts(r *apiv1.ChangeHostsRequest) *logv1.Result {
+func (m *Machine) changeHosts(op *logv1.ChangeHosts) *logv1.Result {
+	r := op.GetRequest()
 	var refusal *apiv1.ErrorDetail
 	switch change := r.GetChange().(type) {
 	case *apiv1.ChangeHostsRequest_RequireTrust:

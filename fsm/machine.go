@@ -157,7 +157,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 	results := make([]*logv1.Result, len(commands))
 	for i, cmd := range commands {
 		if results[i], err = m.command(index, term, uint32(i), cmd, needs[i]); err != nil {
-			m.stopped = &EntryError{index, i, operation(cmd), err}
+			m.stopped = &EntryError{index, i, callOf(cmd).name, err}
 			return nil, m.stopped
 		}
 		m.standardizeResult(results[i])
@@ -185,7 +185,7 @@ func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, []uint32
 	}
 	for i, cmd := range batch.Commands {
 		if err := m.known(cmd, needs[i]); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
-			return nil, nil, &EntryError{index, i, operation(cmd), err}
+			return nil, nil, &EntryError{index, i, callOf(cmd).name, err}
 		}
 	}
 	return batch.Commands, needs, nil
@@ -222,15 +222,6 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	m.s, m.stopped, m.book = restored, nil, nil
 	return nil
-}
-
-// operation returns the name of a command's operation for error messages.
-func operation(cmd *logv1.Command) string {
-	m := cmd.ProtoReflect()
-	if arm := m.WhichOneof(m.Descriptor().Oneofs().ByName("op")); arm != nil {
-		return string(arm.Name())
-	}
-	return ""
 }
 
 // now returns the state's time.

@@ -330,7 +330,8 @@ func (m *Machine) fenceEndedAttempts(n *apiv1.Node, epoch uint32, poweredOff boo
 }
 
 // updateNodes drains, resumes, or declares nodes dead, each by itself.
-func (m *Machine) updateNodes(r *apiv1.UpdateNodesRequest) *logv1.Result {
+func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
+	r := op.GetRequest()
 	result := &logv1.Result{}
 	var change func(*apiv1.Node)
 	needsReason, on := false, false

@@ -30,12 +30,6 @@ const (
 	causeEvicted       = apiv1.PowerCause_POWER_CAUSE_EVICTED
 )
 
-// mayChangePower allows controllers every step, and operators to request and release nodes in their own name.
-func mayChangePower(v *View, p *apiv1.Principal, c *logv1.ChangePower) bool {
-	isOperatorStep := c.GetRequest().GetCause() == causeOperator || c.GetRelease().GetCause() == causeOperator
-	return p.Kind == memberKind || (isOperatorStep && IsOperator(v, p))
-}
-
 func (m *Machine) changePower(c *logv1.ChangePower) *logv1.Result {
 	if refusal := checkPowerNodes(c); refusal != nil {
 		return refused(refusal)

@@ -3,11 +3,9 @@ package fsm
 import (
 	"strings"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/roles"
 )
 
@@ -23,43 +21,15 @@ func isOwner(p *apiv1.Principal, job *apiv1.Job) bool {
 	return p.GetKind() == userKind && p.Uid == job.Owner.Uid
 }
 
-// CheckRole refuses a command that an operator's rights do not cover: it needs an admin, or the job's owner. Servers call it at
-// every feature level, Apply from level.Roles.
-func CheckRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	p := cmd.Principal
-	if p.GetKind() != userKind {
-		return nil
+// checkAccountRights refuses a change of accounts that needs an admin, or that a coordinator may not make.
+func checkAccountRights(v *View, p *apiv1.Principal, r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
+	if changesAdminLevel(v, r) {
+		return requireAdmin(v, p, "grant or revoke the operator level")
 	}
-	switch op := cmd.Op.(type) {
-	case *logv1.Command_CreateStep:
-		return requireOwner(v, p, op.CreateStep.JobId, "start steps in it")
-	case *logv1.Command_PublishOutputs: // they become environment variables of the owner's other jobs
-		return requireOwner(v, p, op.PublishOutputs.JobId, "publish its outputs")
-	case *logv1.Command_CommitCheckpoint: // the job loads it when it restarts
-		return requireOwner(v, p, op.CommitCheckpoint.Checkpoint.GetJobId(), "commit its checkpoints")
-	case *logv1.Command_Configure:
-		return requireAdmin(v, p, "change the configuration")
-	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts:
-		return requireAdmin(v, p, "manage hosts and join tokens")
-	case *logv1.Command_RaiseLevel:
-		return requireAdmin(v, p, "raise the feature level")
-	case *logv1.Command_ChangeAccounts:
-		if changesAdminLevel(v, op.ChangeAccounts.GetRequest()) {
-			return requireAdmin(v, p, "grant or revoke the operator level")
-		}
-		if RoleOf(v, p) == roleCoordinator {
-			return checkCoordinator(v, p, op.ChangeAccounts.GetRequest())
-		}
+	if RoleOf(v, p) == roleCoordinator {
+		return checkCoordinator(v, p, r)
 	}
 	return nil
-}
-
-// checkRole is CheckRole from the level at which Apply makes the check.
-func (m *Machine) checkRole(cmd *logv1.Command) *apiv1.ErrorDetail {
-	if m.s.Level() < level.Roles {
-		return nil
-	}
-	return CheckRole(&m.s.View, cmd)
 }
 
 func requireOwner(v *View, p *apiv1.Principal, id uint32, action string) *apiv1.ErrorDetail {

@@ -79,20 +79,6 @@ func refuseUntrustedHost(p *apiv1.Principal, consequence string) *apiv1.ErrorDet
 		p.VouchedBy, consequence, p.VouchedBy)
 }
 
-// checkCommandHost refuses operations that the caller's host may not ask for. Those that act on one job pass here, and are
-// checked by checkJobCommandHost.
-func checkCommandHost(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	switch op := cmd.Op.(type) {
-	case *logv1.Command_JoinNode:
-		return checkNodeRole(v, op.JoinNode.Spec.GetName())
-	case *logv1.Command_CancelJobs, *logv1.Command_UpdateJobs, *logv1.Command_CreateStep, *logv1.Command_PutBlob,
-		*logv1.Command_CommitCheckpoint, *logv1.Command_UpdateCheckpoint, *logv1.Command_PublishOutputs:
-		return nil
-	default:
-		return CheckOperatorHost(v, cmd.Principal)
-	}
-}
-
 // checkJobCommandHost is CheckJobHost, and also keeps an untrusted host from reaching beyond the job that it runs.
 func checkJobCommandHost(v *View, cmd *logv1.Command, job *apiv1.Job) *apiv1.ErrorDetail {
 	p := cmd.Principal

@@ -15,7 +15,8 @@ import (
 )
 
 // updateJobs changes jobs, each by itself.
-func (m *Machine) updateJobs(r *apiv1.UpdateJobRequest) *logv1.Result {
+func (m *Machine) updateJobs(op *logv1.UpdateJobs) *logv1.Result {
+	r := op.GetRequest()
 	if r.GetChange() == nil {
 		return refused(refuse("CHANGE_MISSING", "change", "the request does not say what to change"))
 	}

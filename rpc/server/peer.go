@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -53,37 +54,9 @@ func (s peerService) Propose(ctx context.Context, request *peerv1.ProposeRequest
 
 // forwardable checks that a command is one that a follower may pass on, for the kind of principal that may ask for it.
 func forwardable(sender *apiv1.Principal, command *logv1.Command) error {
-	principal := command.GetPrincipal()
-	allowed := false
-	switch op := command.GetOp().(type) {
-	case *logv1.Command_SubmitJobs, *logv1.Command_CancelJobs, *logv1.Command_UpdateJobs, *logv1.Command_CreateStep,
-		*logv1.Command_PutBlob, *logv1.Command_AdministerNodes, *logv1.Command_Configure, *logv1.Command_CommitCheckpoint,
-		*logv1.Command_UpdateCheckpoint, *logv1.Command_PublishOutputs, *logv1.Command_ChangeReservation, *logv1.Command_ChangeAccounts:
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER
-	case *logv1.Command_ChangeWebhook, *logv1.Command_ChangeTokens, *logv1.Command_ChangePower:
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER
-	case *logv1.Command_UpdateNodes: // Apply checks that a node only drains itself
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER ||
-			principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_NODE
-	case *logv1.Command_RaiseLevel: // Apply checks that a user is an operator
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER ||
-			principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER
-	case *logv1.Command_ChangeJoinToken, *logv1.Command_ChangeHosts, *logv1.Command_RegisterHost: // Apply checks the rest
-		allowed = principal.GetKind() != apiv1.PrincipalKind_PRINCIPAL_KIND_NODE
-	case *logv1.Command_ChangeBackups, *logv1.Command_ChangeCertificates: // an admin's request, or the sender's own outcome
-		isSender := principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER && principal.GetName() == sender.Name
-		allowed = isSender || principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER
-	case *logv1.Command_ReportTasks, *logv1.Command_ReportHealth:
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_NODE
-	case *logv1.Command_RecordAudit, *logv1.Command_RecallJobs:
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER && principal.GetName() == sender.Name
-	case *logv1.Command_AnnounceMember:
-		allowed = principal.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER &&
-			principal.GetName() == sender.Name && op.AnnounceMember.GetMember().GetName() == sender.Name
-	}
-	if !allowed || command.DecidedInTerm != 0 {
+	if !fsm.IsForwardable(sender, command) || command.DecidedInTerm != 0 {
 		return rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, rpc.Caller(sender), fmt.Sprintf(
-			"controller %s may not forward a %T for %s", sender.Name, command.GetOp(), rpc.Caller(principal)))
+			"controller %s may not forward a %T for %s", sender.Name, command.GetOp(), rpc.Caller(command.GetPrincipal())))
 	}
 	return nil
 }

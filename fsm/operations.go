@@ -1,0 +1,153 @@
+package fsm
+
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// operation says how one kind of command is checked, applied, audited and forwarded. The rules that the rows name are in
+// operation_rules.go. The feature level of each operation is in level/level.go, because that package is used without this one.
+type operation struct {
+	apply handler
+	// callers says who may ever ask for the operation. The handler checks who owns a job or node.
+	callers func(*View, *logv1.Command) bool
+	// host replaces the default check of the caller's host, which refuses operators on untrusted hosts.
+	host commandCheck
+	// role refuses users whom callers admits, but who must also be an admin or the job's owner. It may be nil.
+	role commandCheck
+	// audited replaces the default, which gives every command of a user an audit record.
+	audited func(*logv1.Command) bool
+	// forward says for whom a follower may pass the command to the leader. If it is nil, only the leader proposes it.
+	forward forwardRule
+}
+
+// operations has a row for each field of the oneof Command.op.
+var operations = map[protoreflect.Name]operation{
+	// Users' commands on jobs. A job's own record shows those that are never audited.
+	"submit_jobs":       {apply: method((*Machine).submitJobs), callers: users, audited: never, forward: forUsers},
+	"cancel_jobs":       {apply: method((*Machine).cancelJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserCancels, forward: forUsers},
+	"update_jobs":       {apply: method((*Machine).updateJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserUpdates, forward: forUsers},
+	"put_blob":          {apply: method((*Machine).putBlob), callers: allButNodes, host: checkedPerJob, audited: never, forward: forUsers},
+	"create_step":       {apply: method((*Machine).createStep), callers: allButNodes, host: checkedPerJob, role: ownerOfStep, audited: never, forward: forUsers},
+	"publish_outputs":   {apply: method((*Machine).publishOutputs), callers: allButNodes, host: checkedPerJob, role: ownerOfOutputs, audited: never, forward: forUsers},
+	"commit_checkpoint": {apply: method((*Machine).commitCheckpoint), callers: allButNodes, host: checkedPerJob, role: ownerOfCheckpoint, audited: never, forward: forUsers},
+	"update_checkpoint": {apply: method((*Machine).updateCheckpoint), callers: allButNodes, host: checkedPerJob, forward: forUsers},
+
+	// The leader's decisions about jobs.
+	"place":          {apply: method((*Machine).place), callers: controllers},
+	"start_attempt":  {apply: method((*Machine).startAttempt), callers: controllers},
+	"notice_attempt": {apply: method((*Machine).noticeAttempt), callers: controllers},
+	"end_attempt":    {apply: method((*Machine).endAttempt), callers: controllers},
+	"release_nodes":  {apply: method((*Machine).releaseNodes), callers: controllers},
+	"start_step":     {apply: method((*Machine).startStep), callers: controllers},
+	"end_step":       {apply: method((*Machine).endStep), callers: controllers},
+	"explain_jobs":   {apply: method((*Machine).explainJobs), callers: controllers},
+
+	// Nodes.
+	"join_node":        {apply: method((*Machine).joinNode), callers: controllersAndJoiningNode, host: checkJoiningHost},
+	"report_tasks":     {apply: method((*Machine).reportTasks), callers: controllersAndReportingNode, forward: forNodes},
+	"report_health":    {apply: method((*Machine).reportHealth), callers: controllersAndReportingNode, forward: forNodes},
+	"assign_witnesses": {apply: method((*Machine).assignWitnesses), callers: controllers},
+	"suspect_node":     {apply: method((*Machine).suspectNode), callers: controllers},
+	"lose_node":        {apply: method((*Machine).loseNode), callers: controllers},
+	"fence_node":       {apply: method((*Machine).fenceNode), callers: operators},
+	"update_nodes":     {apply: method((*Machine).updateNodes), callers: operatorsAndEvictedNode, forward: forUsersAndNodes},
+	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operators, forward: forUsers},
+	"change_power":     {apply: method((*Machine).changePower), callers: powerChangers, forward: forUsers},
+
+	// Configuration.
+	"configure":          {apply: method((*Machine).configure), callers: operators, role: adminTo("change the configuration"), forward: forUsers},
+	"change_accounts":    {apply: method((*Machine).changeAccounts), callers: coordinators, role: managerOfAccounts, forward: forUsers},
+	"change_reservation": {apply: method((*Machine).changeReservation), callers: operators, forward: forUsers},
+	"change_backups":     {apply: method((*Machine).changeBackups), callers: operators, forward: forUsersAndSender},
+
+	// Identities. Hosts and join tokens are audited also when a controller asks, as it does for a host that joins.
+	"change_tokens":       {apply: method((*Machine).changeTokens), callers: users, forward: forUsers},
+	"change_join_token":   {apply: method((*Machine).changeJoinToken), callers: operators, role: adminOfHosts, audited: always, forward: forAllButNodes},
+	"change_hosts":        {apply: method((*Machine).changeHosts), callers: operators, role: adminOfHosts, audited: always, forward: forAllButNodes},
+	"register_host":       {apply: method((*Machine).registerHost), callers: controllers, audited: always, forward: forAllButNodes},
+	"change_certificates": {apply: method((*Machine).changeCertificates), callers: operators, forward: forUsersAndSender},
+
+	// Notifications.
+	"change_webhook":      {apply: method((*Machine).changeWebhook), callers: operators, forward: forUsers},
+	"acknowledge_webhook": {apply: method((*Machine).acknowledgeWebhook), callers: controllers},
+	"report_mail":         {apply: method((*Machine).reportMail), callers: controllers},
+
+	// History.
+	"prune":         {apply: method((*Machine).prune), callers: controllers},
+	"open_batch":    {apply: method((*Machine).openBatch), callers: controllers},
+	"release_batch": {apply: method((*Machine).releaseBatch), callers: controllers},
+	"recall_jobs":   {apply: method((*Machine).recallJobs), callers: controllers, audited: never, forward: forSender},
+	"record_audit":  {apply: method((*Machine).recordAudit), callers: controllers, forward: forSender},
+
+	// The cluster.
+	"bootstrap":       {apply: method((*Machine).bootstrap), callers: controllers, audited: ifNewIncarnation},
+	"settle_restore":  {apply: method((*Machine).settleRestore), callers: controllers},
+	"announce_member": {apply: method((*Machine).announceMember), callers: controllers, forward: forOwnAnnouncement},
+	"raise_level":     {apply: mayStop((*Machine).raiseLevel), callers: operators, role: adminTo("raise the feature level"), audited: always, forward: forUsersAndControllers},
+	"tick":            {apply: method((*Machine).tick), callers: controllers},
+}
+
+// A handler applies the message in Command.op. An error stops the replica.
+type handler func(*Machine, proto.Message) (*logv1.Result, error)
+
+// method makes a handler of a method that cannot stop the replica.
+func method[M proto.Message](apply func(*Machine, M) *logv1.Result) handler {
+	return func(m *Machine, message proto.Message) (*logv1.Result, error) { return apply(m, message.(M)), nil }
+}
+
+// mayStop makes a handler of a method that can stop the replica.
+func mayStop[M proto.Message](apply func(*Machine, M) (*logv1.Result, error)) handler {
+	return func(m *Machine, message proto.Message) (*logv1.Result, error) { return apply(m, message.(M)) }
+}
+
+// call is a command's operation: its row, and the name and value of the field in Command.op.
+type call struct {
+	operation
+	name    string
+	message proto.Message
+}
+
+// callOf returns the zero call, which nobody may make, for a command without operation.
+func callOf(cmd *logv1.Command) call {
+	reflected := cmd.ProtoReflect()
+	field := reflected.WhichOneof(reflected.Descriptor().Oneofs().ByName("op"))
+	if field == nil {
+		return call{}
+	}
+	return call{operations[field.Name()], string(field.Name()), reflected.Get(field).Message().Interface()}
+}
+
+// IsForwardable reports whether the controller sender may pass a command to the leader for the command's principal.
+func IsForwardable(sender *apiv1.Principal, cmd *logv1.Command) bool {
+	forward := callOf(cmd).forward
+	return forward != nil && forward(sender, cmd)
+}
+
+// CheckRole refuses a command that an operator's rights do not cover: it needs an admin, or the job's owner. Servers call it at
+// every feature level, Apply from level.Roles.
+func CheckRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail { return callOf(cmd).checkRole(v, cmd) }
+
+func (o operation) checkRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
+	if o.role == nil || !isByUser(cmd) {
+		return nil
+	}
+	return o.role(v, cmd)
+}
+
+func (o operation) checkHost(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
+	if o.host == nil {
+		return CheckOperatorHost(v, cmd.Principal)
+	}
+	return o.host(v, cmd)
+}
+
+func (o operation) isAudited(cmd *logv1.Command) bool {
+	if o.audited == nil {
+		return isByUser(cmd)
+	}
+	return o.audited(cmd)
+}
