@@ -10,6 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
@@ -294,7 +295,7 @@ func charged(v *View) error {
 			}
 			ms := tally.Charged(a) * 1000
 			if a.EndTime != nil {
-				ms = uint64(max(0, ns(a.EndTime)-ns(a.StartTime)) / 1e6)
+				ms = uint64(max(0, records.Nanos(a.EndTime)-records.Nanos(a.StartTime)) / 1e6)
 			}
 			for _, g := range a.Placement.Groups {
 				n := uint64(len(g.Nodes)) * ((ms + 999) / 1000)

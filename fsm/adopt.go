@@ -7,6 +7,11 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
@@ -22,7 +27,7 @@ import (
 const maxLostAttempts = 1000
 
 func refuseAdoption(job uint32, why string, args ...any) *apiv1.ErrorDetail {
-	return refuse("NOT_ADOPTED", jobSubject(job), "job %d cannot be adopted: %s", job, fmt.Sprintf(why, args...))
+	return txn.Refuse("NOT_ADOPTED", txn.JobSubject(job), "job %d cannot be adopted: %s", job, fmt.Sprintf(why, args...))
 }
 
 // adoptAttempt enters a running attempt and its steps. It changes nothing if it refuses.
@@ -107,14 +112,14 @@ func checkReportedJob(job *apiv1.Job) *apiv1.ErrorDetail {
 		return refuseAdoption(job.Id, "its description names nothing to run")
 	}
 	if status.ArrayJobId == 0 && spec.Array == "" && status.ArrayIndexes == "" {
-		return checkRequest(spec.Resources)
+		return admission.CheckRequest(spec.Resources)
 	}
 	all, allErr := indexes.Read(spec.Array)
 	own, ownErr := indexes.Read(status.ArrayIndexes)
 	if status.ArrayJobId == 0 || allErr != nil || ownErr != nil || own.Count() != 1 || !all.Contains(own.First()) {
 		return refuseAdoption(job.Id, "it is not one element of its array")
 	}
-	return checkRequest(spec.Resources)
+	return admission.CheckRequest(spec.Resources)
 }
 
 // checkRecordMayRun checks that a record is the reported job's, and that nothing of its earlier attempts is left.
@@ -124,7 +129,7 @@ func (m *Machine) checkRecordMayRun(restore *logv1.Restore, record *apiv1.Job, c
 	switch {
 	case record.Owner.Uid != c.Job.Owner.Uid || !proto.Equal(status.SubmitTime, c.Job.Status.SubmitTime):
 		return refuseAdoption(id, "its id belongs to another job")
-	case status.State == jobCancelled && later(status.EndTime, restore.Time):
+	case status.State == jobCancelled && records.Later(status.EndTime, restore.Time):
 		return refuseAdoption(id, "it was cancelled after the restore")
 	case status.State != jobPending && !state.Ended(status.State):
 		return refuseAdoption(id, "cleanup of attempt %d is not confirmed on every node", status.Attempt)
@@ -173,7 +178,7 @@ func (m *Machine) checkAdoptedPlacement(c *logv1.AdoptAttempt, spec *apiv1.JobSp
 			}
 		}
 	}
-	return m.checkPrepared(jobSubject(id), c.Placement, c.Prepared)
+	return m.checkPrepared(txn.JobSubject(id), c.Placement, c.Prepared)
 }
 
 // enterLostJob stores a job that was submitted after the restored state. It can be requeued only if its script and environment
@@ -189,8 +194,8 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 	}}
 	spec := job.Spec // decoded from the entry a moment ago, and shared with nothing
 	for _, data := range c.Blobs {
-		if sha := hashOf(data); (sha == spec.ScriptBlob || sha == spec.EnvironmentBlob) && len(data) <= MaxBlobBytes {
-			m.completeBlob(sha, data)
+		if sha := blobs.HashContents(data); (sha == spec.ScriptBlob || sha == spec.EnvironmentBlob) && len(data) <= blobs.MaxBlobBytes {
+			blobs.CompleteBlob(m.tx(), sha, data)
 		}
 	}
 	script, environment := m.storedBlob(spec.ScriptBlob), m.storedBlob(spec.EnvironmentBlob)
@@ -199,7 +204,7 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 		spec.Requeue, spec.Recovery = false, nil
 	}
 	spec.ScriptBlob, spec.EnvironmentBlob = script, environment
-	m.holdBlobs(script, environment)
+	blobs.Hold(m.tx(), script, environment)
 	m.s.PutJob(job)
 	return job
 }
@@ -207,7 +212,7 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 // lostElementsInRestore reports whether an array from before the last restore has fewer elements than it was submitted with.
 // They may have been lost in an earlier restore.
 func lostElementsInRestore(v *View, array uint32) bool {
-	if LastRestore(v) == nil || array >= v.Rollback().NextJobId {
+	if records.LastRestore(v) == nil || array >= v.Rollback().NextJobId {
 		return false
 	}
 	var known uint32
@@ -219,15 +224,15 @@ func lostElementsInRestore(v *View, array uint32) bool {
 
 // couldSubmit reports whether the job would be accepted from its owner on a node's host.
 func (m *Machine) couldSubmit(job *apiv1.Job, n *apiv1.Node) bool {
-	owner := submitter(job)
-	isPrivileged := IsOperator(&m.s.View, owner)
+	owner := records.OwnerOf(job)
+	isPrivileged := access.IsOperator(&m.s.View, owner)
 	owner.VouchedBy = n.Spec.Name
-	if isPrivileged && !IsOperator(&m.s.View, owner) {
+	if isPrivileged && !access.IsOperator(&m.s.View, owner) {
 		return false
 	}
 	spec := state.CopyJobSpec(job.Spec)
 	spec.Dependencies = nil // they were met, possibly by jobs that are lost
-	refusal, _ := ValidateSpec(&m.s.View, spec, owner)
+	refusal, _ := admission.ValidateSpec(&m.s.View, spec, owner)
 	return refusal == nil
 }
 
@@ -315,7 +320,7 @@ func (m *Machine) adoptSteps(a *apiv1.Attempt, steps []*apiv1.Step) {
 		start := m.notInFuture(reported.CreateTime)
 		step := &apiv1.Step{
 			JobId: a.JobId, Id: reported.Id, Attempt: a.Number, Revision: m.rev, Spec: reported.Spec, State: apiv1.StepState_STEP_STATE_RUNNING,
-			Placement: m.withEpochs(reported.Placement), Unreported: nodesOf(reported.Placement), CreateTime: start, StartTime: start,
+			Placement: m.withEpochs(reported.Placement), Unreported: records.NodesOf(reported.Placement), CreateTime: start, StartTime: start,
 			NumTasks: reported.NumTasks, PartRanks: reported.PartRanks, Prepared: stepPrepared(reported.Placement, a.Prepared),
 		}
 		var names []string
@@ -327,7 +332,7 @@ func (m *Machine) adoptSteps(a *apiv1.Attempt, steps []*apiv1.Step) {
 			step.Spec = known.Spec
 		} else {
 			step.Spec.EnvironmentBlob = m.storedBlob(step.Spec.EnvironmentBlob)
-			m.holdBlobs(step.Spec.EnvironmentBlob)
+			blobs.Hold(m.tx(), step.Spec.EnvironmentBlob)
 		}
 		m.s.PutStep(step)
 		m.touchPlacement(step.Placement)
@@ -341,7 +346,7 @@ func IsStepAdoptable(known *apiv1.Step) bool {
 
 // stepFitsAttempt reports whether a reported step is well formed and uses only the attempt's devices.
 func stepFitsAttempt(step *apiv1.Step, a *apiv1.Attempt) bool {
-	if step.Id >= maxSteps || checkStepSpec(step.Spec) != nil || step.CreateTime.CheckValid() != nil || len(step.Placement.GetGroups()) == 0 {
+	if step.Id >= maxSteps || admission.CheckStepSpec(step.Spec) != nil || step.CreateTime.CheckValid() != nil || len(step.Placement.GetGroups()) == 0 {
 		return false
 	}
 	tasks := shape.Tasks(step.Placement)
@@ -359,13 +364,13 @@ func stepFitsAttempt(step *apiv1.Step, a *apiv1.Attempt) bool {
 			}
 		}
 	}
-	return len(nodesOf(step.Placement)) > 0
+	return len(records.NodesOf(step.Placement)) > 0
 }
 
 // withEpochs returns a placement with the present epochs of its nodes.
 func (m *Machine) withEpochs(p *apiv1.Placement) *apiv1.Placement {
 	current := &apiv1.Placement{Groups: p.Groups}
-	for _, number := range nodesOf(p) {
+	for _, number := range records.NodesOf(p) {
 		current.Epochs = append(current.Epochs, m.s.Node(number).Epoch)
 	}
 	return current
@@ -373,7 +378,7 @@ func (m *Machine) withEpochs(p *apiv1.Placement) *apiv1.Placement {
 
 // notInFuture caps a time from a node's clock at the state's.
 func (m *Machine) notInFuture(t *timestamppb.Timestamp) *timestamppb.Timestamp {
-	if later(t, m.now()) {
+	if records.Later(t, m.now()) {
 		return m.now()
 	}
 	return t

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -16,7 +18,7 @@ import (
 
 // NodesAwaitingAdoption returns the nodes that run work from before the last restore which the state lacks.
 func NodesAwaitingAdoption(v *View) []*apiv1.Node {
-	if LastRestore(v) == nil {
+	if records.LastRestore(v) == nil {
 		return nil
 	}
 	var nodes []*apiv1.Node
@@ -31,7 +33,7 @@ func NodesAwaitingAdoption(v *View) []*apiv1.Node {
 
 // LateAdoptionObstacle says why a running attempt can never be adopted after the last restore was settled; empty if it may be.
 func LateAdoptionObstacle(v *View, attempt *logv1.PastAttempt) string {
-	restore, fence := LastRestore(v), attempt.GetFence()
+	restore, fence := records.LastRestore(v), attempt.GetFence()
 	record := recordOf(v, attempt)
 	switch {
 	case fence.GetIncarnation() >= restore.GetIncarnation():
@@ -44,7 +46,7 @@ func LateAdoptionObstacle(v *View, attempt *logv1.PastAttempt) string {
 	status := record.Status
 	last := v.Attempt(record.Id, status.Attempt)
 	switch {
-	case status.State == jobCancelled && later(status.EndTime, restore.Time):
+	case status.State == jobCancelled && records.Later(status.EndTime, restore.Time):
 		return "it was cancelled after the restore"
 	case last.GetFence().GetIncarnation() >= restore.Incarnation:
 		return "it was started again after the restore"
@@ -71,7 +73,7 @@ func (m *Machine) adoptLate(restore *logv1.Restore, c *logv1.AdoptAttempt) *apiv
 
 // takeBackLaunches requeues what was placed on a node between its join and its report of work that awaits adoption.
 func (m *Machine) takeBackLaunches(n *apiv1.Node) {
-	if LastRestore(&m.s.View) == nil || adoption.Find(n) == nil {
+	if records.LastRestore(&m.s.View) == nil || adoption.Find(n) == nil {
 		return
 	}
 	for _, owner := range slices.Clone(m.s.Node(n.Number).Owners) {
@@ -90,6 +92,6 @@ func (m *Machine) checkNotAwaitingAdoption(job *apiv1.Job) *apiv1.ErrorDetail {
 	if len(nodes) == 0 {
 		return nil
 	}
-	return refuse("RESTORE_OPEN", jobSubject(job.Id), "job %d may still run: node %s keeps jobs from before the restore until they are adopted, "+
+	return txn.Refuse("RESTORE_OPEN", txn.JobSubject(job.Id), "job %d may still run: node %s keeps jobs from before the restore until they are adopted, "+
 		"or until %s; wait, or cancel the job", job.Id, nodes[0].Spec.Name, adoption.Find(nodes[0]).Expires.AsTime().Format(time.RFC3339))
 }

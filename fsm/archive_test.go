@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -103,7 +104,7 @@ func TestRecalledJobIsAsItWasAndCanBeRequeued(t *testing.T) {
 	r := archiveRig(t)
 	id := r.finishedJob(1)
 	record := r.m.s.ArchivedJob(id)
-	r.ms += 1000 * (blobGraceS + 1)
+	r.ms += 1000 * (blobs.BlobGraceS + 1)
 	r.archiveJobs(id)
 	if r.m.s.Blob(record.Job.Spec.ScriptBlob) != nil {
 		t.Error("the script stayed in the state")

@@ -1,6 +1,11 @@
 package fsm
 
 import (
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/outputs"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -13,39 +18,10 @@ import (
 // An array is one record until its elements differ: then some get a record and an id of their own, and the others keep what they have. So a million
 // elements that wait cost what one job does.
 
-const (
-	// maxRuns bounds the index ranges of one record, which is rewritten whenever an element leaves it, to about 30 KiB. More get another record.
-	maxRuns = 2000
-)
-
-// checkArray says what is wrong with the array of a specification.
-func checkArray(v *View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
-	if spec.Array == "" {
-		if spec.ArrayThrottle != 0 {
-			return refuse("ARRAY_INVALID", "array", "%d elements may run at a time, but the job is no array", spec.ArrayThrottle)
-		}
-		return nil
-	}
-	if spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
-		return refuse("ARRAY_INVALID", "array", "only batch jobs can be arrays")
-	}
-	set, err := indexes.Read(spec.Array)
-	if err != nil {
-		return refuse("ARRAY_INVALID", "array", "the array %.100q can't be read: %s", spec.Array, err)
-	}
-	if most := v.Settings().MaxArraySize; set.Last() >= most {
-		return refuse("ARRAY_INVALID", "array", "the array has the index %d; the highest that this cluster allows is %d (max_array_size)", set.Last(), most-1)
-	}
-	if set.Runs() > maxRuns {
-		return refuse("ARRAY_INVALID", "array", "the array has %d separate ranges of indexes; at most %d are possible: number the elements from 0 on", set.Runs(), maxRuns)
-	}
-	return nil
-}
-
 // part is a record for some elements of another one, not stored yet: whatever changes it first stores it.
 func (m *Machine) part(job *apiv1.Job, some indexes.Set) (*apiv1.Job, *apiv1.ErrorDetail) {
 	if m.s.NextJobID() == ^uint32(0) {
-		return nil, refuse("JOB_IDS_EXHAUSTED", "jobs", "all job ids have been used")
+		return nil, txn.Refuse("JOB_IDS_EXHAUSTED", "jobs", "all job ids have been used")
 	}
 	next := state.CopyJob(job)
 	next.Status = state.CopyJobStatus(job.Status)
@@ -57,13 +33,13 @@ func (m *Machine) part(job *apiv1.Job, some indexes.Set) (*apiv1.Job, *apiv1.Err
 func (m *Machine) parted(from uint32, rest indexes.Set) {
 	m.s.TakeJobID()
 	job := m.s.Job(from)
-	m.holdBlobs(job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
-	m.holdBlobs(ownOutputs(job)...)
+	blobs.Hold(m.tx(), job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
+	blobs.Hold(m.tx(), outputs.OfStatus(job)...)
 	if planted.Active(m.faults.KeepPlacedElements) {
 		return
 	}
 	var high indexes.Set
-	if rest.Runs() > maxRuns {
+	if rest.Runs() > admission.MaxRuns {
 		rest, high = rest.Halve()
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) { s.ArrayIndexes = rest.String() })
@@ -72,8 +48,8 @@ func (m *Machine) parted(from uint32, rest indexes.Set) {
 	}
 	if more, refusal := m.part(job, high); refusal == nil {
 		m.s.TakeJobID()
-		m.holdBlobs(job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
-		m.holdBlobs(ownOutputs(job)...)
+		blobs.Hold(m.tx(), job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
+		blobs.Hold(m.tx(), outputs.OfStatus(job)...)
 		m.s.PutJob(more)
 	}
 }
@@ -86,7 +62,7 @@ func (m *Machine) onElements(job *apiv1.Job, named indexes.Set, change func(*api
 		return change(job)
 	}
 	if addsActiveJob := m.cmd.GetUpdateJobs() != nil && !state.Ended(job.Status.State); addsActiveJob {
-		if refusal := m.checkUserJobs(job.Owner); refusal != nil {
+		if refusal := admission.CheckUserJobs(m.tx(), job.Owner); refusal != nil {
 			return refusal
 		}
 	}
@@ -102,22 +78,22 @@ func (m *Machine) onElements(job *apiv1.Job, named indexes.Set, change func(*api
 
 // checkElement checks what a placement says of arrays, and what the job must wait for besides nodes.
 func (m *Machine) checkElement(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail {
-	subject := jobSubject(job.Id)
+	subject := txn.JobSubject(job.Id)
 	elements := state.Elements(job)
 	switch {
 	case p.ArrayIndex == nil && elements.Count() > 1:
-		return refuse("PLACEMENT_INVALID", subject, "job %d stands for %d elements of an array; the placement names none", job.Id, elements.Count())
+		return txn.Refuse("PLACEMENT_INVALID", subject, "job %d stands for %d elements of an array; the placement names none", job.Id, elements.Count())
 	case p.ArrayIndex != nil && !elements.Contains(*p.ArrayIndex):
-		return refuse("ELEMENT_STALE", subject, "job %d does not stand for element %d of the array any more", job.Id, *p.ArrayIndex)
+		return txn.Refuse("ELEMENT_STALE", subject, "job %d does not stand for element %d of the array any more", job.Id, *p.ArrayIndex)
 	case job.Status.Dependency != "":
-		return refuse("JOB_DEPENDS", subject, "job %d waits for %s", job.Id, job.Status.Dependency)
+		return txn.Refuse("JOB_DEPENDS", subject, "job %d waits for %s", job.Id, job.Status.Dependency)
 	}
 	if by, has := state.StartBy(job); has && m.now().Seconds > by {
-		return refuse("DEADLINE_MISSED", subject, "job %d can't end before its deadline any more", job.Id)
+		return txn.Refuse("DEADLINE_MISSED", subject, "job %d can't end before its deadline any more", job.Id)
 	}
 	array, most := job.Status.ArrayJobId, job.Spec.ArrayThrottle
 	if placed := m.s.ArrayUse(array).Placed; array != 0 && most != 0 && job.Status.State == jobPending && placed >= most && !planted.Active(m.faults.IgnoreThrottle) {
-		return refuse("ARRAY_LIMIT", subject, "%d elements of array %d have nodes; %d may at a time", placed, array, most)
+		return txn.Refuse("ARRAY_LIMIT", subject, "%d elements of array %d have nodes; %d may at a time", placed, array, most)
 	}
 	return nil
 }
@@ -129,7 +105,7 @@ func (m *Machine) placeElement(p *logv1.Place, job *apiv1.Job) *logv1.Result {
 		return nil
 	})
 	if refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	if rest := m.s.Job(job.Id); rest.Status.State == jobPending && rest.Status.PreemptedGpuS > 0 { // The element takes with it what was ended for it.
 		m.changeJob(rest, func(s *apiv1.JobStatus) { s.PreemptedGpuS = 0 })
@@ -155,7 +131,7 @@ func (m *Machine) targets(ids []uint32, elements []*apiv1.ArrayElements, active 
 		t := target{id: id, records: []uint32{id}}
 		use := m.s.ArrayUse(id)
 		isArray := use.Active > 0 || (use.Ended > 0 && !active)
-		if isArray && !isHiddenID(&m.s.View, m.cmd.Principal, id) {
+		if isArray && !access.IsHiddenID(&m.s.View, m.cmd.Principal, id) {
 			t.records, t.many = t.records[:0], true
 			for job := range m.s.ArrayRecords(id, active) {
 				t.records = append(t.records, job.Id)
@@ -166,14 +142,14 @@ func (m *Machine) targets(ids []uint32, elements []*apiv1.ArrayElements, active 
 	for _, e := range elements {
 		set, err := indexes.Read(e.Indexes)
 		if err != nil {
-			refusals = append(refusals, refuse("ARRAY_INVALID", jobSubject(e.JobId), "the elements %.100q of job %d can't be read: %s", e.Indexes, e.JobId, err))
+			refusals = append(refusals, txn.Refuse("ARRAY_INVALID", txn.JobSubject(e.JobId), "the elements %.100q of job %d can't be read: %s", e.Indexes, e.JobId, err))
 			continue
 		}
 		t := target{id: e.JobId, some: set, many: set.First() != set.Last()}
 		for _, job := range m.s.ElementRecords(e.JobId, set, active) {
 			t.records = append(t.records, job.Id)
 		}
-		if len(t.records) == 0 || isHiddenID(&m.s.View, m.cmd.Principal, e.JobId) {
+		if len(t.records) == 0 || access.IsHiddenID(&m.s.View, m.cmd.Principal, e.JobId) {
 			refusals = append(refusals, m.noElement(e.JobId, set))
 			continue
 		}
@@ -185,18 +161,18 @@ func (m *Machine) targets(ids []uint32, elements []*apiv1.ArrayElements, active 
 // noElement says why nothing can be done with elements.
 func (m *Machine) noElement(array uint32, set indexes.Set) *apiv1.ErrorDetail {
 	subject := "job " + elementName(array, set)
-	if len(m.s.ElementRecords(array, set, false)) > 0 && !isHiddenID(&m.s.View, m.cmd.Principal, array) {
-		return refuse("JOB_ENDED", subject, "job %s has ended already", elementName(array, set))
+	if len(m.s.ElementRecords(array, set, false)) > 0 && !access.IsHiddenID(&m.s.View, m.cmd.Principal, array) {
+		return txn.Refuse("JOB_ENDED", subject, "job %s has ended already", elementName(array, set))
 	}
-	return refuse("JOB_UNKNOWN", subject, "job %s does not exist", elementName(array, set))
+	return txn.Refuse("JOB_UNKNOWN", subject, "job %s does not exist", elementName(array, set))
 }
 
 // elementName writes elements as Slurm does: "17_3", "17_[2-5]".
 func elementName(array uint32, set indexes.Set) string {
 	if set.First() == set.Last() {
-		return jobSubject(array)[len("job "):] + "_" + set.String()
+		return txn.JobSubject(array)[len("job "):] + "_" + set.String()
 	}
-	return jobSubject(array)[len("job "):] + "_[" + set.List(shownElements) + "]"
+	return txn.JobSubject(array)[len("job "):] + "_[" + set.List(shownElements) + "]"
 }
 
 // shownElements is how long a list of elements in a sentence may be.
@@ -208,7 +184,7 @@ func (m *Machine) each(targets []target, change func(*apiv1.Job) *apiv1.ErrorDet
 		done, limited := false, false
 		var failed []*apiv1.ErrorDetail
 		for _, id := range t.records {
-			job, refusal := m.ownedJob(id)
+			job, refusal := access.OwnedJob(m.tx(), id)
 			if refusal == nil && t.some.Empty() {
 				refusal = change(job)
 			} else if refusal == nil {

@@ -9,6 +9,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/outputs"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/totals"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/recovery"
@@ -40,23 +44,23 @@ func (m *Machine) attemptOf(job uint32, f *apiv1.Fence) *apiv1.Attempt {
 }
 
 func staleFence(job uint32, f *apiv1.Fence) *apiv1.ErrorDetail {
-	return refuse("FENCE_STALE", jobSubject(job), "attempt %d, placement %d of job %d is not the present one", f.GetAttempt(), f.GetPlacement(), job)
+	return txn.Refuse("FENCE_STALE", txn.JobSubject(job), "attempt %d, placement %d of job %d is not the present one", f.GetAttempt(), f.GetPlacement(), job)
 }
 
 // checkPrepared checks that exactly the nodes of a placement are prepared.
 func (m *Machine) checkPrepared(subject string, p *apiv1.Placement, prepared []*apiv1.PreparedNode) *apiv1.ErrorDetail {
-	nodes := nodesOf(p)
+	nodes := records.NodesOf(p)
 	ready := make(map[uint32]bool, len(prepared))
 	for _, n := range prepared {
 		ready[n.Node] = true
 	}
 	for _, n := range nodes {
 		if !ready[n] {
-			return refuse("NOT_PREPARED", subject, "node %s has not prepared; nothing starts before every node has", m.s.Node(n).Spec.Name)
+			return txn.Refuse("NOT_PREPARED", subject, "node %s has not prepared; nothing starts before every node has", m.s.Node(n).Spec.Name)
 		}
 	}
 	if len(prepared) != len(nodes) {
-		return refuse("NOT_PREPARED", subject, "%d nodes are said to be prepared; there are %d", len(prepared), len(nodes))
+		return txn.Refuse("NOT_PREPARED", subject, "%d nodes are said to be prepared; there are %d", len(prepared), len(nodes))
 	}
 	return nil
 }
@@ -65,23 +69,23 @@ func (m *Machine) checkPrepared(subject string, p *apiv1.Placement, prepared []*
 func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	a := m.attemptOf(c.JobId, c.Fence)
 	if a == nil {
-		return refused(staleFence(c.JobId, c.Fence))
+		return txn.Refused(staleFence(c.JobId, c.Fence))
 	}
 	if a.State != attemptPreparing {
-		return refused(refuse("ATTEMPT_NOT_PREPARING", jobSubject(c.JobId), "attempt %d of job %d is not preparing any more", a.Number, c.JobId))
+		return txn.Refused(txn.Refuse("ATTEMPT_NOT_PREPARING", txn.JobSubject(c.JobId), "attempt %d of job %d is not preparing any more", a.Number, c.JobId))
 	}
 	for before := range m.s.Unconcluded(c.JobId) {
 		if before.Number < a.Number && !planted.Active(m.faults.StartUnaccounted) {
-			return refused(refuse("ATTEMPT_UNACCOUNTED", jobSubject(c.JobId),
+			return txn.Refused(txn.Refuse("ATTEMPT_UNACCOUNTED", txn.JobSubject(c.JobId),
 				"attempt %d of job %d is not accounted for on every node", before.Number, c.JobId))
 		}
 	}
-	if refusal := m.checkPrepared(jobSubject(c.JobId), a.Placement, c.Prepared); refusal != nil {
-		return refused(refusal)
+	if refusal := m.checkPrepared(txn.JobSubject(c.JobId), a.Placement, c.Prepared); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	for _, u := range a.Unprepared {
 		if _, index := holding(a, u.Node); index >= 0 {
-			return refused(refuse("NOT_PREPARED", jobSubject(c.JobId), "a node could not prepare: %s", u.Sentence))
+			return txn.Refused(txn.Refuse("NOT_PREPARED", txn.JobSubject(c.JobId), "a node could not prepare: %s", u.Sentence))
 		}
 	}
 	if m.failUncontainedAttempt(a) {
@@ -91,7 +95,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	if m.s.Level() >= level.Recovery {
 		var refusal *apiv1.ErrorDetail
 		if next.Resume, refusal = m.resumePoint(m.s.Job(c.JobId), c.Resume); refusal != nil {
-			return refused(refusal)
+			return txn.Refused(refusal)
 		}
 	}
 	next.State, next.Prepared, next.StartTime, next.Revision = attemptRunning, c.Prepared, m.now(), m.rev
@@ -112,15 +116,15 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 			m.runStep(step, stepPrepared(step.Placement, c.Prepared))
 		}
 	}
-	m.clearLaunchFailures(nodesOf(a.Placement))
-	m.countRecovery(next)
+	m.clearLaunchFailures(records.NodesOf(a.Placement))
+	totals.CountRecovery(m.tx(), next)
 	m.touchPlacement(a.Placement)
 	return &logv1.Result{Attempt: a.Number}
 }
 
 // stepPrepared picks the reports of a step's nodes, in the order given.
 func stepPrepared(p *apiv1.Placement, prepared []*apiv1.PreparedNode) []*apiv1.PreparedNode {
-	nodes := nodesOf(p)
+	nodes := records.NodesOf(p)
 	if len(nodes) == len(prepared) {
 		return prepared
 	}
@@ -138,20 +142,20 @@ func stepPrepared(p *apiv1.Placement, prepared []*apiv1.PreparedNode) []*apiv1.P
 func (m *Machine) endAttempt(c *logv1.EndAttempt) *logv1.Result {
 	a := m.attemptOf(c.JobId, c.Fence)
 	if a == nil {
-		return refused(staleFence(c.JobId, c.Fence))
+		return txn.Refused(staleFence(c.JobId, c.Fence))
 	}
 	if a.State != attemptPreparing && a.State != attemptRunning {
-		return refused(refuse("ATTEMPT_ENDED", jobSubject(c.JobId), "attempt %d of job %d has ended already", a.Number, c.JobId))
+		return txn.Refused(txn.Refuse("ATTEMPT_ENDED", txn.JobSubject(c.JobId), "attempt %d of job %d has ended already", a.Number, c.JobId))
 	}
 	if c.Failure == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
-		return refused(refuse("FAILURE_MISSING", jobSubject(c.JobId), "an attempt is ended for a reason; none is given"))
+		return txn.Refused(txn.Refuse("FAILURE_MISSING", txn.JobSubject(c.JobId), "an attempt is ended for a reason; none is given"))
 	}
 	if c.FaultNode != 0 && m.s.Node(c.FaultNode) == nil {
-		return refused(refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", c.FaultNode), "there is no node with the number %d", c.FaultNode))
+		return txn.Refused(txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", c.FaultNode), "there is no node with the number %d", c.FaultNode))
 	}
 	if c.PreemptedBy != 0 {
 		if refusal := m.checkMadeWay(a, c); refusal != nil {
-			return refused(refusal)
+			return txn.Refused(refusal)
 		}
 	}
 	storage := c.Failure == classLaunch && lacksStorage(a, c.FaultNode)
@@ -270,7 +274,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		m.forgetOutputs(next)
 	}
 	m.s.PutAttempt(next)
-	m.countFailure(e.class)
+	totals.CountFailure(m.tx(), e.class)
 	if next.KeepUntil == nil {
 		m.dropKept(next, allKept)
 	}
@@ -305,10 +309,10 @@ func (m *Machine) faultTime(a *apiv1.Attempt, e ending) *timestamppb.Timestamp {
 	if e.failed == nil || e.failed.CheckValid() != nil {
 		return nil
 	}
-	if later(a.PlaceTime, e.failed) {
+	if records.Later(a.PlaceTime, e.failed) {
 		e.failed = a.PlaceTime
 	}
-	if !later(e.at, e.failed) {
+	if !records.Later(e.at, e.failed) {
 		return nil
 	}
 	return e.failed
@@ -412,7 +416,7 @@ func (m *Machine) concludeAttempt(a *apiv1.Attempt) {
 	job = m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.State, s.Completing = last.FinalState, false
 		if last.FinalState != jobPending {
-			m.settleOutputs(s, last)
+			outputs.Settle(m.tx(), s, last)
 			return
 		}
 		m.countRestart(s, last)
@@ -429,7 +433,7 @@ func (m *Machine) markRequeued(s *apiv1.JobStatus) {
 		s.Reason, s.EligibleTime = apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN, nil
 	case s.Held == heldByUser:
 		s.Reason, s.EligibleTime = apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER, nil
-	case later(s.NotBefore, m.now()):
+	case records.Later(s.NotBefore, m.now()):
 		s.Reason, s.EligibleTime = apiv1.WaitReason_WAIT_REASON_LAUNCH_BACKOFF, s.NotBefore
 	default:
 		if s.Reason = standing(s); s.Dependency != "" {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/audit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -80,14 +81,14 @@ func TestAUsersFloodDisplacesNoAuditRecord(t *testing.T) {
 	}
 	isKept := func(number uint64) bool { return r.m.s.AuditRecordBefore(number+1).GetNumber() == number }
 
-	fill(maxUserAuditRecords)
+	fill(audit.MaxUserAuditRecords)
 	r.do(alice, &logv1.CancelJobs{JobIds: []uint32{1}})
 	if isKept(r.m.s.LastAuditNumber()) || !isKept(1) {
 		t.Error("a user's record was stored in a full log")
 	}
-	fill(maxAuditRecords)
+	fill(audit.MaxAuditRecords)
 	r.must(root, drainOf("n2"))
-	if !isKept(r.m.s.LastAuditNumber()) || isKept(1) || r.m.s.AuditRecordCount() != maxAuditRecords {
+	if !isKept(r.m.s.LastAuditNumber()) || isKept(1) || r.m.s.AuditRecordCount() != audit.MaxAuditRecords {
 		t.Errorf("an operator's record did not displace the oldest; the state has %d", r.m.s.AuditRecordCount())
 	}
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -17,8 +20,6 @@ import (
 const (
 	// maxSignals bounds the signals of one attempt, because the list is sent to every node.
 	maxSignals = 1000
-	// maxSignal is the highest signal number of Linux.
-	maxSignal = 64
 	// maxExitCode is the highest exit code of a process.
 	maxExitCode = 255
 	sigkill     = 9
@@ -37,40 +38,19 @@ func (m *Machine) overTime(a *apiv1.Attempt) string {
 	return fmt.Sprintf("reached its time limit of %v", limit)
 }
 
-func jobSubject(id uint32) string { return fmt.Sprintf("job %d", id) }
-
-// ownedJob returns a job that the principal may change, or the refusal.
-func (m *Machine) ownedJob(id uint32) (*apiv1.Job, *apiv1.ErrorDetail) {
-	job := m.s.Job(id)
-	if job == nil || !MaySeeJob(&m.s.View, m.cmd.Principal, job) {
-		return nil, refuse("JOB_UNKNOWN", jobSubject(id), "job %d does not exist", id)
-	}
-	if refusal := checkJobCommandHost(&m.s.View, m.cmd, job); refusal != nil {
-		return nil, refusal
-	}
-	if !mayChange(&m.s.View, m.cmd.Principal, job) {
-		return nil, refuse("PERMISSION_DENIED", jobSubject(id), "job %d belongs to %s; only %s and operators may change it",
-			id, job.Owner.User, job.Owner.User)
-	}
-	if refusal := checkJobScope(&m.s.View, m.cmd, job); refusal != nil {
-		return nil, refusal
-	}
-	return job, nil
-}
-
 // cancelJobs ends or signals jobs, each by itself.
 func (m *Machine) cancelJobs(c *logv1.CancelJobs) *logv1.Result {
-	if c.Signal > maxSignal {
-		return refused(refuse("SIGNAL_INVALID", "signal", "there is no signal %d", c.Signal))
+	if c.Signal > bounds.MaxSignal {
+		return txn.Refused(txn.Refuse("SIGNAL_INVALID", "signal", "there is no signal %d", c.Signal))
 	}
 	if c.BatchOnly && c.Full {
-		return refused(refuse("SIGNAL_INVALID", "signal", "only the batch shell and all steps exclude each other"))
+		return txn.Refused(txn.Refuse("SIGNAL_INVALID", "signal", "only the batch shell and all steps exclude each other"))
 	}
-	if c.Complete && (c.Signal != 0 || c.Step != nil || c.ExitCode > maxExitCode || c.ExitSignal > maxSignal) {
-		return refused(refuse("SIGNAL_INVALID", "complete", "an allocation is given back as a whole, with an exit code up to %d and a signal up to %d", maxExitCode, maxSignal))
+	if c.Complete && (c.Signal != 0 || c.Step != nil || c.ExitCode > maxExitCode || c.ExitSignal > bounds.MaxSignal) {
+		return txn.Refused(txn.Refuse("SIGNAL_INVALID", "complete", "an allocation is given back as a whole, with an exit code up to %d and a signal up to %d", maxExitCode, bounds.MaxSignal))
 	}
 	if c.MissedDeadline && m.cmd.Principal.Kind != memberKind {
-		return refused(refuse("PERMISSION_DENIED", "missed_deadline", "only controllers find out that deadlines are missed"))
+		return txn.Refused(txn.Refuse("PERMISSION_DENIED", "missed_deadline", "only controllers find out that deadlines are missed"))
 	}
 	all, refusals := m.targets(c.JobIds, c.Elements, true)
 	if c.Step != nil && m.s.Level() >= level.ElementSteps {
@@ -81,7 +61,7 @@ func (m *Machine) cancelJobs(c *logv1.CancelJobs) *logv1.Result {
 	changed, more := m.each(all, func(job *apiv1.Job) *apiv1.ErrorDetail {
 		switch {
 		case state.Ended(job.Status.State):
-			return refuse("JOB_ENDED", jobSubject(job.Id), "job %d has ended already", job.Id)
+			return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
 		case c.MissedDeadline:
 			return m.missDeadline(job)
 		default:
@@ -108,7 +88,7 @@ func (m *Machine) cancel(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail
 // giveBack ends an allocation whose user is done with it. One that does not run was not used: it is cancelled.
 func (m *Machine) giveBack(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail {
 	if job.Spec.Kind != apiv1.JobKind_JOB_KIND_ALLOCATION {
-		return refuse("SPEC_INVALID", jobSubject(job.Id), "job %d ends with its program; only allocations (salloc) are given back: cancel it", job.Id)
+		return txn.Refuse("SPEC_INVALID", txn.JobSubject(job.Id), "job %d ends with its program; only allocations (salloc) are given back: cancel it", job.Id)
 	}
 	attempt := m.s.Attempt(job.Id, job.Status.Attempt)
 	if attempt == nil || attempt.State != attemptRunning {
@@ -141,7 +121,7 @@ func (m *Machine) cancelJob(job *apiv1.Job) {
 		})
 		return
 	}
-	if isLive(attempt) {
+	if records.IsLive(attempt) {
 		end := ending{class: apiv1.FailureClass_FAILURE_CLASS_CANCELLED, sentence: sentence}
 		if attempt.State == attemptRunning {
 			end.exit.signal = sigterm // What is ordered for its processes, as Slurm shows it.
@@ -173,10 +153,10 @@ func stepSubject(job, step uint32) string {
 func (m *Machine) currentStep(job *apiv1.Job, id uint32) (*apiv1.Step, *apiv1.ErrorDetail) {
 	step := m.s.Step(job.Id, job.Status.Attempt, id)
 	if step == nil {
-		return nil, refuse("STEP_UNKNOWN", stepSubject(job.Id, id), "job %d has no %s now", job.Id, stepSubject(job.Id, id))
+		return nil, txn.Refuse("STEP_UNKNOWN", stepSubject(job.Id, id), "job %d has no %s now", job.Id, stepSubject(job.Id, id))
 	}
 	if state.StepEnded(step.State) {
-		return nil, refuse("STEP_ENDED", stepSubject(job.Id, id), "%s has ended already", stepSubject(job.Id, id))
+		return nil, txn.Refuse("STEP_ENDED", stepSubject(job.Id, id), "%s has ended already", stepSubject(job.Id, id))
 	}
 	return step, nil
 }
@@ -194,13 +174,13 @@ func (m *Machine) cancelStep(job *apiv1.Job, id uint32) *apiv1.ErrorDetail {
 func (m *Machine) signal(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail {
 	attempt := m.s.Attempt(job.Id, job.Status.Attempt)
 	if attempt == nil || attempt.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING {
-		return refuse("JOB_NOT_RUNNING", jobSubject(job.Id), "job %d does not run; only running jobs can be signalled", job.Id)
+		return txn.Refuse("JOB_NOT_RUNNING", txn.JobSubject(job.Id), "job %d does not run; only running jobs can be signalled", job.Id)
 	}
 	if suspension.Holds(attempt.Suspension) && c.Signal == sigcont {
-		return refuse("JOB_NOT_RUNNING", jobSubject(job.Id), "job %d is %s; no signal lets it go on sooner", job.Id, job.Status.Sentence)
+		return txn.Refuse("JOB_NOT_RUNNING", txn.JobSubject(job.Id), "job %d is %s; no signal lets it go on sooner", job.Id, job.Status.Sentence)
 	}
 	if c.BatchOnly && job.Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
-		return refuse("JOB_NOT_BATCH", jobSubject(job.Id), "job %d has no batch script to signal", job.Id)
+		return txn.Refuse("JOB_NOT_BATCH", txn.JobSubject(job.Id), "job %d has no batch script to signal", job.Id)
 	}
 	if c.Step != nil {
 		if _, refusal := m.currentStep(job, *c.Step); refusal != nil {
@@ -208,7 +188,7 @@ func (m *Machine) signal(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail
 		}
 	}
 	if len(attempt.Signals) >= maxSignals {
-		return refuse("SIGNALS_TOO_MANY", jobSubject(job.Id), "job %d has been sent %d signals in this attempt; no more are kept", job.Id, maxSignals)
+		return txn.Refuse("SIGNALS_TOO_MANY", txn.JobSubject(job.Id), "job %d has been sent %d signals in this attempt; no more are kept", job.Id, maxSignals)
 	}
 	next := state.CopyAttempt(attempt)
 	next.Revision = m.rev

@@ -4,7 +4,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/jobedit"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -44,11 +49,11 @@ func ChangedElements(v *View, r *apiv1.UpdateJobRequest, elements *apiv1.ArrayEl
 }
 
 // Owner returns the job's owner, in whose name the changed job is checked.
-func (c JobChange) Owner() *apiv1.Principal { return submitter(c.Job) }
+func (c JobChange) Owner() *apiv1.Principal { return records.OwnerOf(c.Job) }
 
 // Permitted reports whether the caller may change the job at all.
 func (c JobChange) Permitted() bool {
-	return mayChange(c.View, c.Caller, c.Job) && IsInScope(c.View, c.Caller, c.Job.Spec.Account) && CheckJobHost(c.View, c.Caller, c.Job) == nil
+	return access.MayChangeJob(c.View, c.Caller, c.Job) && access.IsInScope(c.View, c.Caller, c.Job.Spec.Account) && access.CheckJobHost(c.View, c.Caller, c.Job) == nil
 }
 
 // Before returns a copy of the job's specification that names the job's partition.
@@ -134,7 +139,7 @@ func (c JobChange) Resubmission() *apiv1.JobSpec {
 
 func (c JobChange) affectsPlacement() bool {
 	pending := c.Job.Status.State == jobPending
-	operator := IsOperator(c.View, c.Caller)
+	operator := access.IsOperator(c.View, c.Caller)
 	switch change := c.Request.Change.(type) {
 	case *apiv1.UpdateJobRequest_Hold:
 		return pending && !change.Hold && c.Job.Status.Held == heldByUser && !operator
@@ -156,18 +161,18 @@ func (c JobChange) affectsPlacement() bool {
 // its time limit.
 func (c JobChange) returnsToReservation(spec *apiv1.JobSpec) bool {
 	last := c.View.Attempt(c.Job.Id, c.Job.Status.Attempt)
-	return last.GetReservation() != "" && slices.Contains(WantedReservations(spec), last.Reservation)
+	return last.GetReservation() != "" && slices.Contains(reservations.WantedReservations(spec), last.Reservation)
 }
 
 // CheckRename refuses a new name from anybody but the owner if the name is part of a file name of the job: the caller would choose
 // which file the owner's uid reads or overwrites.
 func (c JobChange) CheckRename() *apiv1.ErrorDetail {
-	if _, renames := c.Request.Change.(*apiv1.UpdateJobRequest_Name); !renames || isOwner(c.Caller, c.Job) {
+	if _, renames := c.Request.Change.(*apiv1.UpdateJobRequest_Name); !renames || access.IsOwner(c.Caller, c.Job) {
 		return nil
 	}
 	spec := c.Job.Spec
 	if slices.ContainsFunc([]string{spec.StdinPath, spec.StdoutPath, spec.StderrPath}, usesJobName) {
-		return refuse("PERMISSION_DENIED", jobSubject(c.Job.Id), "job %d uses its name in a file name (%%x): only its owner %s may rename it",
+		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(c.Job.Id), "job %d uses its name in a file name (%%x): only its owner %s may rename it",
 			c.Job.Id, c.Job.Owner.User)
 	}
 	return nil
@@ -195,12 +200,12 @@ func (m *Machine) guardedUpdate(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv
 	}
 	hookSaw := m.cmd.GetUpdateJobs().GetHookSaw()
 	approved := job.Status.HookApproved
-	changedSince := CompareRevisions(approved, hookSaw) > 0 && CompareRevisions(approved, m.rev) != 0
+	changedSince := records.CompareRevisions(approved, hookSaw) > 0 && records.CompareRevisions(approved, m.rev) != 0
 	if hookSaw != nil && changedSince {
-		return refuse("JOB_CHANGED", jobSubject(job.Id), "job %d was changed while this update was being checked; repeat the update", job.Id)
+		return txn.Refuse("JOB_CHANGED", txn.JobSubject(job.Id), "job %d was changed while this update was being checked; repeat the update", job.Id)
 	}
 	if spec := change.Resubmission(); spec != nil {
-		if refusal, _ := ValidateSpec(&m.s.View, spec, change.Owner()); refusal != nil {
+		if refusal, _ := admission.ValidateSpec(&m.s.View, spec, change.Owner()); refusal != nil {
 			return refusal
 		}
 	}

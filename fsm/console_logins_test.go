@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -28,7 +31,7 @@ func (r *rig) callerByHash(hash []byte) *apiv1.Principal {
 func (r *rig) linkRequest(origin apiv1.CredentialOrigin) *logv1.ChangeTokens {
 	return &logv1.ChangeTokens{
 		Change: &logv1.ChangeTokens_CreateLink{CreateLink: &apiv1.CreateConsoleLinkRequest{SecretSha256: r.newSecretHash()}},
-		Origin: origin, CredentialExpireTime: r.m.secondsFromNow(600),
+		Origin: origin, CredentialExpireTime: &timestamppb.Timestamp{Seconds: r.m.now().Seconds + 600, Nanos: r.m.now().Nanos},
 	}
 }
 
@@ -88,7 +91,7 @@ func TestALoginEndsWithItsCredential(t *testing.T) {
 	r.ms += 601_000
 	r.wantSubmission("an expired agent token's login", ofAgent, "", "TOKEN_EXPIRED")
 	r.wantSubmission("a lasting token's login", ofLasting, "", "")
-	r.ms += maxConsoleLoginS * 1000
+	r.ms += identity.MaxConsoleLoginS * 1000
 	r.wantSubmission("a login of yesterday", ofLasting, "", "TOKEN_EXPIRED")
 
 	beforeRestore := r.logIn(alice)
@@ -144,7 +147,7 @@ func TestANewLoginDisplacesAUsersOldest(t *testing.T) {
 	r := newTrustRig(t)
 	other, oldest := r.logIn(bob), r.logIn(alice)
 	r.ms += 1000
-	for range maxConsoleGrantsPerUser {
+	for range identity.MaxConsoleGrantsPerUser {
 		r.logIn(alice)
 	}
 	r.wantSubmission("the oldest login", oldest, "", "TOKEN_REVOKED")
@@ -153,7 +156,7 @@ func TestANewLoginDisplacesAUsersOldest(t *testing.T) {
 	for range r.m.s.Entries(state.EntryToken) {
 		stored++
 	}
-	if stored != maxConsoleGrantsPerUser+1 {
+	if stored != identity.MaxConsoleGrantsPerUser+1 {
 		t.Errorf("%d logins are stored", stored)
 	}
 }

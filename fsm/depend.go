@@ -3,10 +3,14 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/outputs"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/proto/dependency"
 	"github.com/muster-hpc/muster/proto/indexes"
@@ -20,52 +24,12 @@ import (
 // fulfilled stays so, whatever becomes of the other job. One that never can be is open again when the other job is queued again: so pipelines are repaired.
 
 const (
-	// maxDependencies bounds the conditions of a job: they are looked at whenever one of them changes.
-	maxDependencies = 1000
 	// maxCycle bounds the jobs that are searched for a dependency cycle. A longer cycle shows as a chain that never starts.
 	maxCycle = 10_000
 
 	reasonDepends = apiv1.WaitReason_WAIT_REASON_DEPENDENCY
 	reasonNever   = apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED
 )
-
-// checkDependencies says what is wrong with what a job depends on, and what its user should know.
-func checkDependencies(v *View, all []*apiv1.Dependency) (*apiv1.ErrorDetail, []string) {
-	if len(all) > maxDependencies {
-		return refuse("DEPENDENCY_INVALID", "dependency", "depends on %d jobs; at most %d are possible: submit those as an array and depend on that",
-			len(all), maxDependencies), nil
-	}
-	var gone []string
-	for _, d := range all {
-		c := dependency.Of(d)
-		singleton := c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON
-		switch {
-		case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_UNSPECIFIED, singleton != (c.Job == 0),
-			c.DelayS != 0 && c.Kind != apiv1.DependencyKind_DEPENDENCY_KIND_AFTER, c.One && (singleton || c.Element > indexes.Most):
-			return refuse("DEPENDENCY_INVALID", "dependency", "%q is no dependency: a kind and a job are needed, and only \"after\" has a time", c), nil
-		}
-		if singleton {
-			continue
-		}
-		other := v.Job(c.Job)
-		if c.One && other != nil && !everHad(other, c.Element) {
-			return refuse("DEPENDENCY_INVALID", jobSubject(c.Job), "job %d has no element %d", c.Job, c.Element), nil
-		}
-		if other == nil && v.ArrayUse(c.Job) == (state.ArrayUse{}) {
-			gone = append(gone, fmt.Sprint(c.Job))
-		}
-	}
-	if len(gone) == 0 {
-		return nil, nil
-	}
-	return nil, []string{fmt.Sprintf("nothing is known of job %s (any more): it is not waited for", strings.Join(gone[:min(len(gone), 10)], ", "))}
-}
-
-// everHad reports whether the array that a record belongs to was submitted with an element.
-func everHad(job *apiv1.Job, element uint32) bool {
-	set, err := indexes.Read(job.Spec.Array)
-	return err == nil && set.Contains(element)
-}
 
 // conditions writes dependencies as JobStatus has them.
 func conditions(all []*apiv1.Dependency, anyOf bool) string {
@@ -385,9 +349,9 @@ func (m *Machine) reassess(job *apiv1.Job) {
 		if !c.Never {
 			result, from := verdictOn(&m.s.View, job, &c)
 			if result == fulfilled || planted.Active(m.faults.IgnoreDependencies) {
-				producers = append(producers, m.producers(job, c)...)
+				producers = append(producers, outputs.FindProducers(&m.s.View, job, c)...)
 				done++
-				if later(from, begin) {
+				if records.Later(from, begin) {
 					begin = from
 				}
 				continue
@@ -400,7 +364,7 @@ func (m *Machine) reassess(job *apiv1.Job) {
 		remain = append(remain, c)
 	}
 	if len(producers) > 0 {
-		job = m.changeJob(job, func(s *apiv1.JobStatus) { m.giveInputs(s, producers) })
+		job = m.changeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.tx(), s, producers) })
 	}
 	switch {
 	case anyOf && done > 0, len(remain) == 0:
@@ -408,10 +372,10 @@ func (m *Machine) reassess(job *apiv1.Job) {
 	case anyOf && never == len(remain), !anyOf && never > 0:
 		m.neverStarts(job, dependency.Write(remain, anyOf))
 	default:
-		if text := dependency.Write(remain, anyOf); text != job.Status.Dependency || job.Status.Reason != standing(job.Status) || later(begin, job.Spec.BeginTime) {
+		if text := dependency.Write(remain, anyOf); text != job.Status.Dependency || job.Status.Reason != standing(job.Status) || records.Later(begin, job.Spec.BeginTime) {
 			m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 				s.Dependency, s.Sentence = text, ""
-				if later(begin, spec.BeginTime) {
+				if records.Later(begin, spec.BeginTime) {
 					spec.BeginTime = begin
 				}
 				s.Reason = standing(s)
@@ -429,10 +393,10 @@ func (m *Machine) letGo(job *apiv1.Job, begin *timestamppb.Timestamp) {
 			s.EligibleTime = nil
 		}
 	}
-	if begin == nil || !later(begin, job.Spec.BeginTime) {
+	if begin == nil || !records.Later(begin, job.Spec.BeginTime) {
 		begin = job.Spec.BeginTime
 	}
-	if !later(begin, m.now()) {
+	if !records.Later(begin, m.now()) {
 		m.changeJob(job, change)
 		return
 	}
@@ -499,22 +463,22 @@ func (m *Machine) setDependency(job *apiv1.Job, c *apiv1.DependencyChange) *apiv
 	if refusal := m.stillWaits(job, "its dependencies mean nothing"); refusal != nil {
 		return refusal
 	}
-	if refusal := CheckDependencyAccess(&m.s.View, m.cmd.Principal, c.GetDependencies()); refusal != nil {
+	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, c.GetDependencies()); refusal != nil {
 		return refusal
 	}
-	if refusal, _ := checkDependencies(&m.s.View, c.GetDependencies()); refusal != nil {
+	if refusal, _ := admission.CheckDependencies(&m.s.View, c.GetDependencies()); refusal != nil {
 		return refusal
 	}
 	if refusal := checkOutcomesKnown(&m.s.View, c.GetDependencies()); refusal != nil {
 		return refusal
 	}
 	if m.cyclic(job, c.GetDependencies()) {
-		return refuse("DEPENDENCY_CIRCULAR", jobSubject(job.Id), "job %d would wait for jobs that wait for it", job.Id)
+		return txn.Refuse("DEPENDENCY_CIRCULAR", txn.JobSubject(job.Id), "job %d would wait for jobs that wait for it", job.Id)
 	}
 	m.stopKeeping(m.lastAttempt(job))
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		spec.Dependencies, spec.AnyDependency = c.GetDependencies(), c.GetAnyDependency()
-		m.forgetInputs(s)
+		outputs.ForgetInputs(m.tx(), s)
 		s.Dependency, s.Sentence = conditions(spec.Dependencies, spec.AnyDependency), ""
 		if s.Reason = standing(s); s.Reason == apiv1.WaitReason_WAIT_REASON_UNSPECIFIED {
 			s.EligibleTime = m.now()
@@ -527,7 +491,7 @@ func (m *Machine) setDependency(job *apiv1.Job, c *apiv1.DependencyChange) *apiv
 // stillWaits refuses what can only be changed while a job waits.
 func (m *Machine) stillWaits(job *apiv1.Job, why string) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait any more; %s", job.Id, why)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; %s", job.Id, why)
 	}
 	return nil
 }
@@ -556,4 +520,21 @@ func (m *Machine) cyclic(job *apiv1.Job, all []*apiv1.Dependency) bool {
 		}
 	}
 	return false
+}
+
+// needsSuccess reports whether a condition must not be taken as fulfilled when the other job's outcome is unknown.
+func needsSuccess(v *View, c dependency.Condition) bool {
+	asksForSuccess := c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK || c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING
+	return asksForSuccess && v.Level() >= level.Archive
+}
+
+// checkOutcomesKnown refuses a dependency on the success of a job that the view does not have.
+func checkOutcomesKnown(v *View, dependencies []*apiv1.Dependency) *apiv1.ErrorDetail {
+	for _, d := range dependencies {
+		if c := dependency.Of(d); needsSuccess(v, c) && !standOf(v, c).known {
+			return txn.Refuse("DEPENDENCY_INVALID", txn.JobSubject(c.Job),
+				"%s cannot be judged: job %d never existed, or is older than the cluster's history. Remove the dependency, or use afterany", c, c.Job)
+		}
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -41,13 +42,11 @@ func holding(a *apiv1.Attempt, node uint32) (*held, int) {
 	return nil, -1
 }
 
-// nodesOf returns the node numbers of a placement in rank order, in a new list.
-func nodesOf(p *apiv1.Placement) []uint32 {
-	var nodes []uint32
-	for _, g := range p.GetGroups() {
-		nodes = append(nodes, g.Nodes...)
-	}
-	return nodes
+// putNode stores a node and emits the events of its change.
+func (m *Machine) putNode(n *apiv1.Node) {
+	old := m.s.Node(n.Number)
+	m.s.PutNode(n)
+	notify.NodeChanged(m.tx(), old, n)
 }
 
 // changeNode stores a changed node.

@@ -1,9 +1,15 @@
 // Package fsm is the replicated state machine: Apply is the only thing that changes the state, and gives the same state and the
 // same answers on every replica.
 //
-// What commands mean is written in README.md and beside the messages in proto/muster/log/v1. The state itself,
-// with its tables, indexes and snapshots, is fsm/state; reads go through View. fsm/recovery decides what follows on failures. fsm/level is the ladder of features, fsm/shape
-// the arithmetic of resource requests, fsm/snapshot the container of snapshots, fsm/table the tables.
+// What commands mean is written in README.md and beside the messages in proto/muster/log/v1. Read in this order:
+//
+//	machine.go     Machine, Apply, Publish and Restore
+//	gate.go        the steps that every command passes
+//	operations.go  a row for each operation: its handler, callers, audit and forwarding
+//
+// This package has the handlers for jobs, attempts, steps, nodes, pools and restores, which change each other within one command.
+// Every other subject is a package below internal/ that gets a txn.Tx or a View, and never the Machine; README.md lists them.
+// compat.go exports what other programs use of those. The state itself, with its tables, indexes and snapshots, is fsm/state.
 //
 // Invariants, checked by CheckInvariants:
 //   - a device of a node belongs to at most one attempt, and stays with it until the node has accounted for the attempt;

@@ -9,6 +9,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -50,13 +53,13 @@ func (m *Machine) takeExits(step *apiv1.Step, node uint32, reported []*apiv1.Tas
 	name, subject := m.s.Node(node).Spec.Name, stepSubject(step.JobId, step.Id)
 	switch {
 	case said > known:
-		return own, refuse("REPORT_MALFORMED", subject, "node %s reports %d exits for the %d tasks of the step that it has; the others are not its own",
+		return own, txn.Refuse("REPORT_MALFORMED", subject, "node %s reports %d exits for the %d tasks of the step that it has; the others are not its own",
 			name, said, len(ranks))
 	case known < uint64(len(ranks)) && !step.Ending:
 		if step.EndSentence == "" {
 			step.EndSentence = "node " + name + " did not report how all of its tasks ended"
 		}
-		return own, refuse("REPORT_MALFORMED", subject, "node %s reports %d exits and has %d tasks of the step", name, known, len(ranks))
+		return own, txn.Refuse("REPORT_MALFORMED", subject, "node %s reports %d exits and has %d tasks of the step", name, known, len(ranks))
 	default:
 		return own, nil
 	}
@@ -70,10 +73,10 @@ func (m *Machine) measure(step *apiv1.Step, node uint32, e *logv1.StepEnded) {
 		m.unmeasured(step)
 	}
 	if t := e.ExecTime; t != nil && t.CheckValid() == nil {
-		if step.FirstExecTime == nil || later(step.FirstExecTime, t) {
+		if step.FirstExecTime == nil || records.Later(step.FirstExecTime, t) {
 			step.FirstExecTime = t
 		}
-		if step.LastExecTime == nil || later(t, step.LastExecTime) {
+		if step.LastExecTime == nil || records.Later(t, step.LastExecTime) {
 			step.LastExecTime = t
 		}
 		first, last := step.FirstExecTime, step.LastExecTime
@@ -89,7 +92,7 @@ func (m *Machine) unmeasured(step *apiv1.Step) {
 	if m.s.Level() < level.Launch || step.StartTime == nil {
 		return
 	}
-	if ms := (m.nowNs() - ns(step.StartTime)) / 1e6; ms > 0 {
+	if ms := (m.nowNs() - records.Nanos(step.StartTime)) / 1e6; ms > 0 {
 		step.ElapsedMs = max(step.ElapsedMs, uint64(ms))
 	}
 }
@@ -100,23 +103,20 @@ func (m *Machine) endOf(step *apiv1.Step) *timestamppb.Timestamp {
 	if m.s.Level() < level.Launch || step.StartTime == nil {
 		return m.now()
 	}
-	left := m.nowNs() - ns(step.StartTime)
+	left := m.nowNs() - records.Nanos(step.StartTime)
 	if left <= 0 || step.ElapsedMs >= uint64(left)/1e6 {
 		return m.now()
 	}
-	end := ns(step.StartTime) + int64(step.ElapsedMs)*1e6
+	end := records.Nanos(step.StartTime) + int64(step.ElapsedMs)*1e6
 	return &timestamppb.Timestamp{Seconds: end / 1e9, Nanos: int32(end % 1e9)}
 }
 
-// ns returns a time in nanoseconds since 1970. State times are within the range in which that fits.
-func ns(t *timestamppb.Timestamp) int64 { return t.GetSeconds()*1e9 + int64(t.GetNanos()) }
-
-// addUsage adds what tasks of one node used: times and memory are sums over tasks, the highest memory is that of the task with most (of several,
+// addToEntry adds what tasks of one node used: times and memory are sums over tasks, the highest memory is that of the task with most (of several,
 // the first that was reported). Who had it is the reporting node, whatever it says.
 func addUsage(sum, u *apiv1.StepUsage, node uint32, ranks []uint32) *apiv1.StepUsage {
 	total := &apiv1.StepUsage{
-		Tasks: uint32(min(uint64(sum.GetTasks())+uint64(min(u.Tasks, uint32(len(ranks)))), shape.MaxTasks)), UserMs: add(sum.GetUserMs(), u.UserMs),
-		SystemMs: add(sum.GetSystemMs(), u.SystemMs), TotalRssKb: add(sum.GetTotalRssKb(), u.TotalRssKb),
+		Tasks: uint32(min(uint64(sum.GetTasks())+uint64(min(u.Tasks, uint32(len(ranks)))), shape.MaxTasks)), UserMs: bounds.SaturatingAdd(sum.GetUserMs(), u.UserMs),
+		SystemMs: bounds.SaturatingAdd(sum.GetSystemMs(), u.SystemMs), TotalRssKb: bounds.SaturatingAdd(sum.GetTotalRssKb(), u.TotalRssKb),
 		MaxRssKb: sum.GetMaxRssKb(), MaxRssRank: sum.GetMaxRssRank(), MaxRssNode: sum.GetMaxRssNode(),
 	}
 	if u.MaxRssKb > total.MaxRssKb && len(ranks) > 0 {
@@ -126,14 +126,6 @@ func addUsage(sum, u *apiv1.StepUsage, node uint32, ranks []uint32) *apiv1.StepU
 		}
 	}
 	return total
-}
-
-// add adds without overflow.
-func add(a, b uint64) uint64 {
-	if a > ^uint64(0)-b {
-		return ^uint64(0)
-	}
-	return a + b
 }
 
 // loseFrom takes in that nothing is left of a live attempt on a node. That ends the attempt, unless its job goes on without lost nodes: then only
@@ -181,5 +173,5 @@ func (m *Machine) goesOnWithout(a *apiv1.Attempt, node uint32) bool {
 		return false
 	}
 	left := setOf(a.Unaccounted)
-	return slices.ContainsFunc(nodesOf(a.Placement), func(n uint32) bool { return n != node && left[n] })
+	return slices.ContainsFunc(records.NodesOf(a.Placement), func(n uint32) bool { return n != node && left[n] })
 }

@@ -7,6 +7,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/recovery"
 )
 
@@ -21,14 +24,14 @@ const (
 func (m *Machine) suspectNode(c *logv1.SuspectNode) *logv1.Result {
 	n := m.s.Node(c.Node)
 	if n == nil {
-		return refused(refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", c.Node), "there is no node with the number %d", c.Node))
+		return txn.Refused(txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", c.Node), "there is no node with the number %d", c.Node))
 	}
 	subject := "node " + n.Spec.Name
 	switch {
 	case n.Epoch != c.Epoch:
-		return refused(refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", n.Spec.Name, n.Epoch, c.Epoch))
+		return txn.Refused(txn.Refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", n.Spec.Name, n.Epoch, c.Epoch))
 	case n.State != nodeUp:
-		return refused(refuse("NODE_DOWN", subject, "node %s is lost already", n.Spec.Name))
+		return txn.Refused(txn.Refuse("NODE_DOWN", subject, "node %s is lost already", n.Spec.Name))
 	case n.Suspect != c.Suspect:
 		m.changeNode(n, func(n *apiv1.Node) { n.Suspect = c.Suspect })
 	}
@@ -71,7 +74,7 @@ func (m *Machine) markTested(n *apiv1.Node) *apiv1.Node {
 
 // takeFirstFailure keeps the first task of a step that ended with an error, by the nodes' clocks; of two at the same time the lower rank.
 func (m *Machine) takeFirstFailure(step *apiv1.Step, node uint32, ranks []uint32, f *apiv1.FailedTask) {
-	if f == nil || len(f.LastLines) > maxNameBytes {
+	if f == nil || len(f.LastLines) > bounds.MaxNameBytes {
 		return
 	}
 	if _, own := slices.BinarySearch(ranks, f.Rank); !own {
@@ -82,7 +85,7 @@ func (m *Machine) takeFirstFailure(step *apiv1.Step, node uint32, ranks []uint32
 	if f.Time == nil || f.Time.CheckValid() != nil {
 		f.Time = m.now()
 	}
-	if first := step.FirstFailure; first == nil || later(first.Time, f.Time) || !later(f.Time, first.Time) && f.Rank < first.Rank {
+	if first := step.FirstFailure; first == nil || records.Later(first.Time, f.Time) || !records.Later(f.Time, first.Time) && f.Rank < first.Rank {
 		step.FirstFailure = f
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -16,7 +17,7 @@ func topSkips(v *View, job *apiv1.Job) bool {
 }
 
 func refuseTop(job *apiv1.Job) *apiv1.ErrorDetail {
-	return refuse("PERMISSION_DENIED", jobSubject(job.Id), "an operator set the priority of job %d, and top does not change that; ask an operator", job.Id)
+	return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "an operator set the priority of job %d, and top does not change that; ask an operator", job.Id)
 }
 
 // TopNice returns the nice value that top gives a job at best: the lowest in the job's queue. Below the level from which Apply
@@ -28,7 +29,7 @@ func TopNice(v *View, job *apiv1.Job) (int32, *apiv1.ErrorDetail) {
 			continue
 		}
 		if priorityIsFixed(other) {
-			return 0, refuse("PERMISSION_DENIED", jobSubject(job.Id),
+			return 0, txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id),
 				"an operator set the priority of job %d in the same queue; top cannot spare it below feature level %d", other.Id, level.TopSparesOperators)
 		}
 		nice = min(nice, other.Spec.Nice)

@@ -5,6 +5,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -87,7 +88,7 @@ func recordRequeue(s *apiv1.JobStatus, class apiv1.FailureClass, f followUp) {
 // reconsiderRecovery decides once more what follows on an attempt that has ended, when a checkpoint of it came to light that shows that it got further.
 func (m *Machine) reconsiderRecovery(a *apiv1.Attempt) {
 	job := m.s.Job(a.JobId)
-	if isLive(a) || a.FinalState != jobPending || job.Status.StalledRestarts == 0 {
+	if records.IsLive(a) || a.FinalState != jobPending || job.Status.StalledRestarts == 0 {
 		return
 	}
 	switch a.Failure {

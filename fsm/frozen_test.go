@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,10 +20,14 @@ import (
 
 // compiledSources are embedded so that the test sees what was compiled, also under go test -overlay.
 //
-//go:embed *.go */*.go
+//go:embed *.go */*.go internal/*/*.go
 var compiledSources embed.FS
 
-// countLiterals counts the string literals in a package's sources, tests left out. pkg is a path from the module's root.
+// withoutFrozenTexts are packages whose literals must not stand in for a frozen one. wording repeats many of them.
+var withoutFrozenTexts = []string{"internal/auditentry", "internal/jobedit", "internal/msgtext", "internal/wording"}
+
+// countLiterals counts the string literals in a package's sources, tests left out. pkg is a path from the module's root, and
+// "fsm" includes the packages below fsm/internal.
 func countLiterals(t *testing.T, pkg string) map[string]int {
 	t.Helper()
 	sources, dir := os.DirFS(".."), pkg
@@ -33,9 +38,16 @@ func countLiterals(t *testing.T, pkg string) map[string]int {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if pkg == "fsm" {
+		parts, err := fs.Glob(sources, "internal/*/*.go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, parts...)
+	}
 	counts := make(map[string]int)
 	for _, name := range files {
-		if strings.HasSuffix(name, "_test.go") {
+		if strings.HasSuffix(name, "_test.go") || slices.Contains(withoutFrozenTexts, path.Dir(name)) {
 			continue
 		}
 		source, err := fs.ReadFile(sources, name)

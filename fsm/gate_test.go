@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
@@ -209,7 +210,7 @@ func TestAnswersAreForgottenALittleAtATime(t *testing.T) {
 		r.entry(cmd)
 	}
 	r.ms += 16 * 60_000
-	for want := 100 - expirePerCommand; want > 0; want -= expirePerCommand {
+	for want := 100 - requests.ExpirePerCommand; want > 0; want -= requests.ExpirePerCommand {
 		r.do(member, &logv1.Tick{})
 		if got := r.check().RequestCount(); got != want {
 			t.Fatalf("%d answers are remembered, want %d", got, want)

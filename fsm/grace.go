@@ -6,6 +6,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
 )
@@ -24,13 +25,13 @@ func (m *Machine) graceS(n *apiv1.Notice) uint32 {
 }
 
 // noticeEndNs is when a notice's attempt is to be ended.
-func noticeEndNs(n *apiv1.Notice) int64 { return ns(n.Time) + int64(n.LeadS)*1e9 }
+func noticeEndNs(n *apiv1.Notice) int64 { return records.Nanos(n.Time) + int64(n.LeadS)*1e9 }
 
 // reachedLead reports whether a notice held when its end was at most leadS seconds away.
 func (m *Machine) reachedLead(n *apiv1.Notice, leadS uint32) bool {
 	heldUntil := m.nowNs()
 	if n.WithdrawTime != nil {
-		heldUntil = ns(n.WithdrawTime)
+		heldUntil = records.Nanos(n.WithdrawTime)
 	}
 	return heldUntil >= noticeEndNs(n)-int64(leadS)*1e9
 }
@@ -42,12 +43,12 @@ func (m *Machine) mayBeLeaving(a *apiv1.Attempt) bool {
 	if n == nil {
 		return false
 	}
-	return m.left(a) || m.nowNs() < ns(n.WithdrawTime)+int64(n.GraceS)*1e9
+	return m.left(a) || m.nowNs() < records.Nanos(n.WithdrawTime)+int64(n.GraceS)*1e9
 }
 
 // noteInterrupted records that a step has ended after the SIGTERM of a grace period.
 func (m *Machine) noteInterrupted(a *apiv1.Attempt) {
-	if m.s.Level() < level.GracePeriods || !isLive(a) || !m.mayBeLeaving(a) {
+	if m.s.Level() < level.GracePeriods || !records.IsLive(a) || !m.mayBeLeaving(a) {
 		return
 	}
 	if a.Notice.Interrupted || !m.reachedLead(a.Notice, a.Notice.GraceS) {
@@ -90,7 +91,7 @@ func (m *Machine) awaitsStepFromGrace(a *apiv1.Attempt) bool {
 		return false
 	}
 	for step := range m.s.LiveSteps(a.JobId, a.Number) {
-		if ns(step.CreateTime) <= noticeEndNs(n)-int64(n.GraceS)*1e9 {
+		if records.Nanos(step.CreateTime) <= noticeEndNs(n)-int64(n.GraceS)*1e9 {
 			return true
 		}
 	}
@@ -103,7 +104,7 @@ func (m *Machine) preemptionAtStart(a *apiv1.Attempt) *apiv1.PreemptionTimes {
 		return nil
 	}
 	var times *apiv1.PreemptionTimes
-	if rules := preempt.Of(&m.s.View, m.reservations()); rules.Any() {
+	if rules := preempt.Of(&m.s.View, m.reservations.Book(&m.s.View)); rules.Any() {
 		if y := rules.Yield(a); y != nil {
 			times = &apiv1.PreemptionTimes{EligibleTime: &timestamppb.Timestamp{Seconds: y.From}}
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -108,7 +109,7 @@ func TestApplysGuardsBeginAtLevel8(t *testing.T) {
 			return r.do(alice, updateOf(job, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}))
 		}},
 		"upload beyond the user's share": {at8: "UPLOADS_TOO_MANY", act: func(r *rig) (last *logv1.Result) {
-			for i := range maxUploadsPerUser + 1 {
+			for i := range blobs.MaxUploadsPerUser + 1 {
 				last = r.do(alice, &logv1.PutBlob{Piece: &apiv1.PutBlobRequest{Sha256: hashOf(fmt.Append(nil, i)), Size: 9, Data: []byte("x")}})
 			}
 			return last

@@ -12,8 +12,19 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+const (
+	roleNode     = apiv1.HostRole_HOST_ROLE_NODE
+	roleReadOnly = apiv1.Role_ROLE_READ_ONLY
+	roleUser     = apiv1.Role_ROLE_USER
+	roleOperator = apiv1.Role_ROLE_OPERATOR
+	roleAdmin    = apiv1.Role_ROLE_ADMIN
+	distributing = apiv1.RotationPhase_ROTATION_PHASE_DISTRIBUTING
+	reissuing    = apiv1.RotationPhase_ROTATION_PHASE_REISSUING
 )
 
 var (
@@ -48,6 +59,8 @@ func newRig(t testing.TB, options ...Option) *rig {
 func (r *rig) stamp() *timestamppb.Timestamp {
 	return &timestamppb.Timestamp{Seconds: r.ms / 1000, Nanos: int32(r.ms%1000) * 1e6}
 }
+
+func hashOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
 // command wraps an operation: op is any of the messages in Command's oneof.
 func command(op proto.Message) *logv1.Command {
@@ -212,7 +225,7 @@ func (r *rig) placement(cpus, gpus uint64, nodes ...uint32) *apiv1.Placement {
 
 func prepared(p *apiv1.Placement) []*apiv1.PreparedNode {
 	var all []*apiv1.PreparedNode
-	for _, n := range nodesOf(p) {
+	for _, n := range records.NodesOf(p) {
 		all = append(all, &apiv1.PreparedNode{Node: n, Address: "10.0.0.1", Port: 1000})
 	}
 	return all

@@ -11,6 +11,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/pools"
@@ -36,7 +39,7 @@ func (m *Machine) reportHealth(r *logv1.ReportHealth) *logv1.Result {
 		return &logv1.Result{}
 	}
 	if refusal := checkConditions(n, r.Conditions); refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	found := slices.Clone(r.Conditions)
 	slices.SortFunc(found, compareConditions)
@@ -74,7 +77,7 @@ func knownCondition(n *apiv1.Node, c *apiv1.Condition) *apiv1.Condition {
 
 func checkConditions(n *apiv1.Node, conditions []*apiv1.Condition) *apiv1.ErrorDetail {
 	bad := func(sentence string, args ...any) *apiv1.ErrorDetail {
-		return refuse("HEALTH_INVALID", "node "+n.Spec.Name, "node %s reports %s", n.Spec.Name, fmt.Sprintf(sentence, args...))
+		return txn.Refuse("HEALTH_INVALID", "node "+n.Spec.Name, "node %s reports %s", n.Spec.Name, fmt.Sprintf(sentence, args...))
 	}
 	if len(conditions) > maxConditions {
 		return bad("%d conditions; at most %d are kept", len(conditions), maxConditions)
@@ -83,20 +86,20 @@ func checkConditions(n *apiv1.Node, conditions []*apiv1.Condition) *apiv1.ErrorD
 	for _, c := range conditions {
 		key := [2]string{c.Owner, c.Code}
 		switch {
-		case !validName(c.Owner) || !validCode(c.Code):
+		case !bounds.IsName(c.Owner) || !validCode(c.Code):
 			return bad("a condition of the owner %q with the code %q; an owner is a name, a code has A to Z, 0 to 9 and '_'", c.Owner, c.Code)
 		case seen[key]:
 			return bad("the condition %s of %s twice; each is reported once, for all its devices", c.Code, c.Owner)
 		case c.Severity == apiv1.ConditionSeverity_CONDITION_SEVERITY_UNSPECIFIED:
 			return bad("the condition %s of %s without a severity", c.Code, c.Owner)
-		case shape.Beyond(c.GpuMask, maxGPUs) || shape.Beyond(c.CpuMask, maxCPUs):
+		case shape.Beyond(c.GpuMask, bounds.MaxGPUs) || shape.Beyond(c.CpuMask, bounds.MaxCPUs):
 			return bad("the condition %s of %s for a device whose number is too high", c.Code, c.Owner)
 		case c.Since != nil && c.Since.CheckValid() != nil, c.Expires != nil && c.Expires.CheckValid() != nil:
 			return bad("the condition %s of %s with a time that is none", c.Code, c.Owner)
 		}
 		seen[key] = true
 		for _, text := range []string{c.Reason, c.Clears} {
-			if refusal := checkText("condition", text, maxNameBytes); refusal != nil {
+			if refusal := bounds.CheckText("condition", text, bounds.MaxNameBytes); refusal != nil {
 				return refusal
 			}
 		}
@@ -126,7 +129,7 @@ func conditionSentence(c *apiv1.Condition) string {
 
 // isOver reports whether a condition is forgotten by itself.
 func (m *Machine) isOver(c *apiv1.Condition) bool {
-	return c.Expires != nil && !later(c.Expires, m.now())
+	return c.Expires != nil && !records.Later(c.Expires, m.now())
 }
 
 // ofNode reports whether a condition is about the whole node.
@@ -173,7 +176,7 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 			drains = c
 		}
 	}
-	if next.ResumeTime != nil && !later(next.ResumeTime, m.now()) {
+	if next.ResumeTime != nil && !records.Later(next.ResumeTime, m.now()) {
 		undrain(next)
 	}
 	m.applyDrainCause(next)
@@ -216,14 +219,14 @@ func (m *Machine) drainForFailures(n *apiv1.Node, reason string) {
 		m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
 	default:
 		n.ResumeTime = &timestamppb.Timestamp{Seconds: m.now().Seconds + restS, Nanos: m.now().Nanos}
-		n.Reason += fmt.Sprintf("; it is tried again after %s, because automatic drains stop at %d%% of the nodes an hour", duration(restS), m.s.Settings().HealthDrainPercent)
+		n.Reason += fmt.Sprintf("; it is tried again after %s, because automatic drains stop at %d%% of the nodes an hour", txn.FormatDuration(restS), m.s.Settings().HealthDrainPercent)
 	}
 }
 
 // recentHealthDrains returns the automatic drains within the last hour of state time, in a new list.
 func (m *Machine) recentHealthDrains() []*timestamppb.Timestamp {
 	since := &timestamppb.Timestamp{Seconds: m.now().Seconds - healthDrainWindowS, Nanos: m.now().Nanos}
-	return slices.DeleteFunc(slices.Clone(m.s.HealthDrains()), func(t *timestamppb.Timestamp) bool { return !later(t, since) })
+	return slices.DeleteFunc(slices.Clone(m.s.HealthDrains()), func(t *timestamppb.Timestamp) bool { return !records.Later(t, since) })
 }
 
 // mayDrainByHealth reports whether checks may drain one more node within this hour: a check that goes mad must not empty the cluster.
@@ -273,7 +276,7 @@ func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
 	for _, n := range slices.Collect(m.s.AilingNodes()) {
 		m.judge(m.tickReboot(n))
 	}
-	m.turnReservations()
+	m.reservations.Advance(m.tx())
 	if t.GetCharge() {
 		m.chargeRunning()
 	}

@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
@@ -23,7 +24,7 @@ const (
 func PositionOf(v *View) *logv1.Position {
 	position := &logv1.Position{
 		ClusterId: v.ClusterID(), Revision: v.Revision(), LastJobId: v.NextJobID() - 1,
-		RestoredIncarnation: LastRestore(v).GetIncarnation(), LastNodeNumber: v.NextNodeNumber() - 1,
+		RestoredIncarnation: records.LastRestore(v).GetIncarnation(), LastNodeNumber: v.NextNodeNumber() - 1,
 	}
 	if terms := v.Terms(); len(terms) > 0 {
 		position.Term = terms[len(terms)-1]
@@ -39,7 +40,7 @@ func HasReached(v *View, p *logv1.Position) bool {
 	if p.GetRevision().GetIncarnation() < v.Incarnation() {
 		return true
 	}
-	if CompareRevisions(v.Revision(), p.GetRevision()) < 0 || p.GetLastJobId() >= v.NextJobID() {
+	if records.CompareRevisions(v.Revision(), p.GetRevision()) < 0 || p.GetLastJobId() >= v.NextJobID() {
 		return false
 	}
 	if p.GetTerm() == nil {
@@ -72,7 +73,7 @@ func (m *Machine) noteRollback(rollback *logv1.Rollback) {
 		m.beginRestore()
 		return
 	}
-	rollback.Restore = LastRestore(&m.s.View) // replaced controllers stay refused
+	rollback.Restore = records.LastRestore(&m.s.View) // replaced controllers stay refused
 	m.s.SetRollback(rollback)
 	for _, a := range slices.Collect(m.s.LiveAttempts()) {
 		if a.State == attemptPreparing {
@@ -105,7 +106,7 @@ func (m *Machine) skipLostSteps(id uint32, a *apiv1.Attempt, last *apiv1.Step) u
 	if rollback == nil || a.Fence.Incarnation == m.s.Incarnation() || id >= maxSteps {
 		return id
 	}
-	if last != nil && !later(rollback.Time, last.CreateTime) {
+	if last != nil && !records.Later(rollback.Time, last.CreateTime) {
 		return id // skipped already
 	}
 	return id + min(rollbackStepGap, (maxSteps-id)/2)

@@ -10,6 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -122,7 +123,7 @@ func TestIdempotencyKeyHoldsUntilSevenDaysAfterTheEnd(t *testing.T) {
 func TestIdempotencyKeysAreBoundedPerUser(t *testing.T) {
 	r := newKeyRig(t)
 	first := r.submitKeyed(alice, "first", "train", runSpec())
-	for i := range uint32(maxKeysPerUser - 1) {
+	for i := range uint32(requests.MaxKeysPerUser - 1) {
 		r.m.s.PutIdempotencyKey(state.IdempotencyEntryKey(alice.Uid, fmt.Sprint(i)), &logv1.IdempotencyRecord{JobId: 1000 + i}, r.ms/1000+60)
 	}
 	if result := r.submitKeyed(alice, "one more", "train", runSpec()); result.Refusal.GetReason() != "IDEMPOTENCY_KEYS_TOO_MANY" {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -51,7 +52,7 @@ func checkJob(v *View, job *apiv1.Job) error {
 		if open != nil && (a.StartTime != nil || v.Level() < level.Recovery) {
 			return fmt.Errorf("attempt %d started before cleanup of attempt %d was confirmed on nodes %v", a.Number, open.Number, open.Unaccounted)
 		}
-		if open != nil && slices.ContainsFunc(nodesOf(a.Placement), func(n uint32) bool { return isLive(a) && slices.Contains(open.Unaccounted, n) }) {
+		if open != nil && slices.ContainsFunc(records.NodesOf(a.Placement), func(n uint32) bool { return records.IsLive(a) && slices.Contains(open.Unaccounted, n) }) {
 			return fmt.Errorf("attempt %d has a node that has not confirmed cleanup of attempt %d", a.Number, open.Number)
 		}
 		if err := checkAttempt(v, a); err != nil {
@@ -86,7 +87,7 @@ func checkJob(v *View, job *apiv1.Job) error {
 }
 
 func checkAttempt(v *View, a *apiv1.Attempt) error {
-	inPlace := nodesOf(a.Placement)
+	inPlace := records.NodesOf(a.Placement)
 	live := a.State == attemptPreparing || a.State == attemptRunning
 	if live {
 		// Only what runs and does not stop itself outlives the silence of its node, and with it the epoch.

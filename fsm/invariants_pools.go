@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -21,7 +22,7 @@ func checkPoolInvariants(v *View) error {
 		}
 		inPools++
 		if err := checkPoolNode(v, n); err != nil {
-			return fmt.Errorf("node %s (%s): %w", n.Spec.Name, describePower(n), err)
+			return fmt.Errorf("node %s (%s): %w", n.Spec.Name, records.DescribePower(n), err)
 		}
 	}
 	for _, config := range v.Configuration().GetNodePools() {
@@ -55,7 +56,7 @@ func checkPoolNode(v *View, n *apiv1.Node) error {
 		return fmt.Errorf("it has the owners %v", n.Owners)
 	case n.Power.JoinTokenId != "" && n.Power.State != pools.Starting:
 		return fmt.Errorf("it has the join token %s", n.Power.JoinTokenId)
-	case isDueForRelease(n) && OpenRestore(v) == nil:
+	case isDueForRelease(n) && records.OpenRestore(v) == nil:
 		return fmt.Errorf("it waits for its release with the owners %v", n.Owners)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -13,11 +14,11 @@ import (
 // checkRecovering checks what an attempt has for the recovery of its job: nodes are kept only for a job that can use them, and it began from a
 // checkpoint of an attempt before it.
 func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
-	waits := a.Number == job.Status.Attempt && !isLive(a) && a.FinalState == jobPending && job.Status.Held == 0
+	waits := a.Number == job.Status.Attempt && !records.IsLive(a) && a.FinalState == jobPending && job.Status.Held == 0
 	switch {
 	case a.KeepUntil != nil && !waits:
 		return fmt.Errorf("it is %s and keeps nodes until %v for a job that is not waiting to restart", a.State, a.KeepUntil.AsTime())
-	case len(a.Kept) > 0 && a.KeepUntil == nil && !isLive(a):
+	case len(a.Kept) > 0 && a.KeepUntil == nil && !records.IsLive(a):
 		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
 	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):
 		return fmt.Errorf("it resumes from %s, which attempt %d wrote", a.Resume.Path, a.Resume.Attempt)
@@ -26,7 +27,7 @@ func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
 		if slices.Contains(a.Unaccounted, l.Node) {
 			return fmt.Errorf("node %d is kept, and has not confirmed its cleanup", l.Node)
 		}
-		if n := v.Node(l.Node); isLive(a) && slices.Contains(nodesOf(a.Placement), l.Node) {
+		if n := v.Node(l.Node); records.IsLive(a) && slices.Contains(records.NodesOf(a.Placement), l.Node) {
 			return fmt.Errorf("it runs on its spare node %s", n.Spec.Name)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -87,9 +89,9 @@ func (m *Machine) releaseNodes(c *logv1.ReleaseNodes) *logv1.Result {
 	a := m.s.Attempt(c.JobId, c.Attempt)
 	switch {
 	case a == nil:
-		return refused(refuse("ATTEMPT_UNKNOWN", jobSubject(c.JobId), "job %d has no attempt %d", c.JobId, c.Attempt))
-	case isLive(a):
-		return refused(refuse("ATTEMPT_LIVE", jobSubject(c.JobId), "attempt %d of job %d has not ended; it has its spare nodes to its end", c.Attempt, c.JobId))
+		return txn.Refused(txn.Refuse("ATTEMPT_UNKNOWN", txn.JobSubject(c.JobId), "job %d has no attempt %d", c.JobId, c.Attempt))
+	case records.IsLive(a):
+		return txn.Refused(txn.Refuse("ATTEMPT_LIVE", txn.JobSubject(c.JobId), "attempt %d of job %d has not ended; it has its spare nodes to its end", c.Attempt, c.JobId))
 	}
 	m.stopKeeping(a)
 	return &logv1.Result{Attempt: a.Number}

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -211,18 +210,5 @@ func TestConditionsAreBoundedAndOrdered(t *testing.T) {
 	report(past, waived)
 	if got := r.check().Node(1); len(got.Conditions) != 1 || got.Conditions[0].Waived {
 		t.Errorf("node is %s", text(got))
-	}
-}
-
-func TestPMIxNeedsItsFeatureLevel(t *testing.T) {
-	spec := runSpec()
-	spec.TaskOptions = &apiv1.TaskOptions{Mpi: "pmix"}
-	for featureLevel, wantReason := range map[uint32]string{level.PMIx - 1: "OPTION_INVALID", level.PMIx: ""} {
-		if refusal := checkJobLaunch(spec, false, featureLevel); refusal.GetReason() != wantReason {
-			t.Errorf("level %d: %v", featureLevel, refusal)
-		}
-	}
-	if checkSiteSettings(&apiv1.Settings{MpiDefault: "pmix"}) != nil || checkSiteSettings(&apiv1.Settings{MpiDefault: "mpich"}) == nil {
-		t.Error("mpi_default does not accept exactly the MPI types")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -297,7 +298,7 @@ func (w *walk) stepping() *logv1.Command {
 	}
 	if len(steps) == 0 || w.chance(40) {
 		r := &apiv1.ResourceRequest{
-			NodesMin: 1, NodeList: []string{w.m.s.Node(pick(w, nodesOf(a.Placement))).Spec.Name}, Ntasks: uint32(1 + w.rng.Intn(3)),
+			NodesMin: 1, NodeList: []string{w.m.s.Node(pick(w, records.NodesOf(a.Placement))).Spec.Name}, Ntasks: uint32(1 + w.rng.Intn(3)),
 			Exact: w.chance(70), Overlap: w.chance(15),
 		}
 		if w.chance(70) {
@@ -387,7 +388,7 @@ func (c launchCounts) note(w *walk, cmd *logv1.Command, r *logv1.Result) {
 		}
 	}
 	for a := range w.m.s.LiveAttempts() {
-		if a.State == attemptRunning && len(a.Unaccounted)-len(a.Leftovers) < len(nodesOf(a.Placement)) {
+		if a.State == attemptRunning && len(a.Unaccounted)-len(a.Leftovers) < len(records.NodesOf(a.Placement)) {
 			c["attempt goes on without a node"]++
 		}
 		for step := range w.m.s.LiveSteps(a.JobId, a.Number) {

@@ -11,9 +11,12 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/requests"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
-	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -51,9 +54,6 @@ const (
 	// ChangeLedger is a change of a job's ledger of checkpoints.
 	ChangeLedger = state.ChangeLedger
 )
-
-// CompareRevisions orders revisions: negative if a comes before b. nil is the lowest.
-func CompareRevisions(a, b *apiv1.Revision) int { return state.RevOf(a).Compare(state.RevOf(b)) }
 
 // LevelOf returns the feature level that a command is proposed with: what it needs, or MaxLevel for the bootstrap that begins a cluster's
 // first incarnation, because no older controller can be part of a cluster that does not exist yet. 0 for a command without operation.
@@ -108,15 +108,14 @@ type Machine struct {
 	s      *state.State
 	ladder *level.Ladder
 	faults Faults
-	// principals makes remembered requests share their principals. It is a cache and no part of the state.
-	principals map[principalKey]*apiv1.Principal
-	stopped    error
+	// requests and reservations have only caches, which are no part of the state.
+	requests     requests.Memory
+	reservations reservations.Table
+	stopped      error
 
 	// The command being applied.
 	cmd *logv1.Command
 	rev *apiv1.Revision
-	// book has the reservations; nil if one changed since it was made. It is a cache.
-	book *reserve.Book
 	// keptToCheck has the nodes that it may have made unusable for the jobs that keep them.
 	keptToCheck []uint32
 	// dueForReboot has the nodes that it may have left idle while they wait for a reboot.
@@ -134,7 +133,7 @@ type Option func(*Machine)
 
 // New returns a machine with the empty state before Bootstrap.
 func New(options ...Option) *Machine {
-	m := &Machine{s: state.New(), ladder: level.Current(), principals: make(map[principalKey]*apiv1.Principal)}
+	m := &Machine{s: state.New(), ladder: level.Current()}
 	for _, option := range options {
 		option(m)
 	}
@@ -220,12 +219,15 @@ func (m *Machine) Restore(r io.Reader) error {
 		return fmt.Errorf("restore: the snapshot's state has feature level %d; this program knows levels up to %d",
 			restored.Level(), m.ladder.Max())
 	}
-	m.s, m.stopped, m.book = restored, nil, nil
+	m.s, m.stopped, m.reservations = restored, nil, reservations.Table{}
 	return nil
 }
+
+// tx returns the command being applied, for the packages below internal/.
+func (m *Machine) tx() txn.Tx { return txn.Tx{State: m.s, Command: m.cmd, Revision: m.rev} }
 
 // now returns the state's time.
 func (m *Machine) now() *timestamppb.Timestamp { return m.s.Now() }
 
 // nowNs returns the state's time in nanoseconds since 1970.
-func (m *Machine) nowNs() int64 { return m.now().Seconds*1e9 + int64(m.now().Nanos) }
+func (m *Machine) nowNs() int64 { return records.Nanos(m.now()) }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/jobmail"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -146,7 +147,7 @@ func TestOneUsersMailCannotFillTheQueue(t *testing.T) {
 		}
 		r.must(who, &logv1.CancelJobs{JobIds: ids})
 	}
-	mail(alice, maxUserMail+5)
+	mail(alice, notify.MaxUserMail+5)
 	mail(root, 1)
 	v := r.check()
 	if queue := v.MailQueue(); queue.Dropped != 5 || v.OldestMail(root.Uid) == nil {

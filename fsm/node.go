@@ -9,18 +9,14 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 )
 
 const (
-	// maxNodes bounds the nodes of a cluster, removed ones included, to ten times the largest planned cluster.
-	maxNodes = 100_000
-	// maxCPUs and maxGPUs bound the devices of a node: a mask must stay small.
-	maxCPUs = 65_536
-	maxGPUs = 1_024
-	// maxMemoryMB bounds a node's memory so that sums cannot overflow: 2^40 MiB.
-	maxMemoryMB = 1 << 40
 	// maxFormerBoots bounds the boot ids that are remembered of a node. A join is late by minutes, a boot takes one at least.
 	maxFormerBoots = 16
 	// maxJobIDJump bounds how far one node moves the job ids: more than are used between a backup and its restore, too few to exhaust them.
@@ -29,37 +25,37 @@ const (
 
 // joinNode lets a node join, or an agent return.
 func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
-	if refusal := checkNodeSpec(j.Spec); refusal != nil {
-		return refused(refusal)
+	if refusal := bounds.CheckNodeSpec(j.Spec); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	subject := "node " + j.Spec.Name
 	if j.Instance.GetBootId() == "" || j.Instance.GetNonce() == "" {
-		return refused(refuse("NODE_INVALID", subject, "the agent of node %s does not say which instance it is", j.Spec.Name))
+		return txn.Refused(txn.Refuse("NODE_INVALID", subject, "the agent of node %s does not say which instance it is", j.Spec.Name))
 	}
 	n := m.s.NodeByName(j.Spec.Name)
 	if n != nil && !sameInstance(n.Instance, j.Instance) && !j.TakesOver {
-		return refused(refuse("NODE_NAME_TAKEN", subject,
+		return txn.Refused(txn.Refuse("NODE_NAME_TAKEN", subject,
 			"another agent with the name %s is alive or has not been silent for long enough; stop it, or give this one another name", j.Spec.Name))
 	}
 	isNewName := n == nil && m.s.RemovedNode(j.Spec.Name) == nil
-	if isNewName && m.s.NextNodeNumber() > maxNodes {
-		return refused(refuse("NODES_TOO_MANY", subject, "the cluster has %d nodes, which is the most it can have", maxNodes))
+	if isNewName && m.s.NextNodeNumber() > bounds.MaxNodes {
+		return txn.Refused(txn.Refuse("NODES_TOO_MANY", subject, "the cluster has %d nodes, which is the most it can have", bounds.MaxNodes))
 	}
 	if m.s.Level() >= level.Launch {
 		if refusal := m.refuseJoin(n, j); refusal != nil {
-			return refused(refusal)
+			return txn.Refused(refusal)
 		}
 	}
 	if MustReboot(n, j) {
-		return refused(alreadyRebooting(n))
+		return txn.Refused(alreadyRebooting(n))
 	}
-	if refusal := checkText("reboot failure", j.RebootFailureMessage, maxNameBytes); refusal != nil {
-		return refused(refusal)
+	if refusal := bounds.CheckText("reboot failure", j.RebootFailureMessage, bounds.MaxNameBytes); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	if n.GetPower() != nil {
 		var refusal *apiv1.ErrorDetail
 		if n, refusal = m.admitPoolMachine(n, j); refusal != nil {
-			return refused(refusal)
+			return txn.Refused(refusal)
 		}
 	}
 	if j.HighestJobId < maxJobID {
@@ -83,44 +79,17 @@ func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
 func (m *Machine) refuseJoin(n *apiv1.Node, j *logv1.JoinNode) *apiv1.ErrorDetail {
 	subject := "node " + j.Spec.Name
 	if boot := j.Instance.BootId; n != nil && boot != n.Instance.BootId && slices.Contains(n.FormerBootIds, boot) {
-		return refuse("NODE_BOOT_OVER", subject, "boot %s of node %s is over: it has joined with boot %s since; start its agent with the boot id that "+
+		return txn.Refuse("NODE_BOOT_OVER", subject, "boot %s of node %s is over: it has joined with boot %s since; start its agent with the boot id that "+
 			"the machine has now", boot, j.Spec.Name, n.Instance.BootId)
 	}
 	if n != nil && j.AfterEpoch != nil && *j.AfterEpoch != n.Epoch && !sameInstance(n.Instance, j.Instance) {
-		return refuse("NODE_JOINED_SINCE", subject, "node %s has joined since: the agent follows on epoch %d, and the node's is %d; it asks again by itself",
+		return txn.Refuse("NODE_JOINED_SINCE", subject, "node %s has joined since: the agent follows on epoch %d, and the node's is %d; it asks again by itself",
 			j.Spec.Name, *j.AfterEpoch, n.Epoch)
 	}
 	if next := m.s.NextJobID(); uint64(j.HighestJobId) >= uint64(next)+maxJobIDJump {
-		return refuse("JOB_IDS_JUMP", subject, "node %s says that it has work of job %d, and the next job here is %d; at most %d ids are skipped on the "+
+		return txn.Refuse("JOB_IDS_JUMP", subject, "node %s says that it has work of job %d, and the next job here is %d; at most %d ids are skipped on the "+
 			"word of one node. If this cluster was restored from an older state, restore it again with job ids above %d; otherwise its records are wrong: when nothing runs there, remove its directory",
 			j.Spec.Name, j.HighestJobId, next, maxJobIDJump, j.HighestJobId)
-	}
-	return nil
-}
-
-func checkNodeSpec(s *apiv1.NodeSpec) *apiv1.ErrorDetail {
-	bad := func(sentence string, args ...any) *apiv1.ErrorDetail {
-		return refuse("NODE_INVALID", "node "+s.GetName(), sentence, args...)
-	}
-	switch {
-	case !validName(s.GetName()):
-		return bad("the node's name %q is not a name: letters, digits, '_', '-' and '.' are allowed", s.GetName())
-	case s.Cpus == 0 || s.Cpus > maxCPUs:
-		return bad("node %s has %d CPUs; 1 to %d are possible", s.Name, s.Cpus, maxCPUs)
-	case len(s.Gpus) > maxGPUs:
-		return bad("node %s has %d GPUs; at most %d are possible", s.Name, len(s.Gpus), maxGPUs)
-	case s.MemoryMb > maxMemoryMB:
-		return bad("node %s has %d MiB of memory; at most %d are possible", s.Name, s.MemoryMb, uint64(maxMemoryMB))
-	case proto.Size(s) > 64<<10: // The description is in every record of the node.
-		return bad("the description of node %s has %d bytes; at most %d are allowed", s.Name, proto.Size(s), 64<<10)
-	}
-	if refusal := checkNodeDevices(s); refusal != nil {
-		return refusal
-	}
-	for i, g := range s.Gpus {
-		if g.Index != uint32(i) {
-			return bad("the GPUs of node %s are not numbered from 0 in order", s.Name)
-		}
 	}
 	return nil
 }
@@ -229,14 +198,14 @@ func (m *Machine) endOnSilence(n *apiv1.Node, sentence string) {
 func (m *Machine) loseNode(l *logv1.LoseNode) *logv1.Result {
 	n := m.s.Node(l.Node)
 	if n == nil {
-		return refused(refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", l.Node), "there is no node with the number %d", l.Node))
+		return txn.Refused(txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", l.Node), "there is no node with the number %d", l.Node))
 	}
 	subject := "node " + n.Spec.Name
 	switch {
 	case n.Epoch != l.Epoch:
-		return refused(refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", n.Spec.Name, n.Epoch, l.Epoch))
+		return txn.Refused(txn.Refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", n.Spec.Name, n.Epoch, l.Epoch))
 	case n.State != nodeUp:
-		return refused(refuse("NODE_DOWN", subject, "node %s is lost already", n.Spec.Name))
+		return txn.Refused(txn.Refuse("NODE_DOWN", subject, "node %s is lost already", n.Spec.Name))
 	}
 	n = m.markDown(n, l.Sentence, "muster", true)
 	m.endOnSilence(n, lostSentence(n, l.Sentence))
@@ -262,7 +231,7 @@ func lostSentence(n *apiv1.Node, why string) string {
 func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 	n := m.s.Node(f.Node)
 	if n == nil {
-		return refused(refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", f.Node), "there is no node with the number %d", f.Node))
+		return txn.Refused(txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", f.Node), "there is no node with the number %d", f.Node))
 	}
 	subject := "node " + n.Spec.Name
 	if f.JobId != 0 {
@@ -270,9 +239,9 @@ func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 	}
 	switch {
 	case f.Epoch == 0 || f.Epoch > n.Epoch:
-		return refused(refuse("NODE_EPOCH", subject, "node %s is in epoch %d; %d cannot be fenced", n.Spec.Name, n.Epoch, f.Epoch))
+		return txn.Refused(txn.Refuse("NODE_EPOCH", subject, "node %s is in epoch %d; %d cannot be fenced", n.Spec.Name, n.Epoch, f.Epoch))
 	case f.Epoch == n.Epoch && n.State == nodeUp:
-		return refused(refuse("NODE_NOT_LOST", subject, "node %s is up in epoch %d; declare it lost first", n.Spec.Name, n.Epoch))
+		return txn.Refused(txn.Refuse("NODE_NOT_LOST", subject, "node %s is up in epoch %d; declare it lost first", n.Spec.Name, n.Epoch))
 	}
 	if f.PoweredOff && n.State == nodeDown { // Also what went on through its silence is over.
 		n = m.markConfirmedDead(n)
@@ -285,25 +254,25 @@ func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 // NeverStartsOn reports whether an attempt left a node, or ended, before it started. The node never gets a launch order for it, so its
 // cleanup needs no confirmation.
 func NeverStartsOn(v *View, a *apiv1.Attempt, node uint32) bool {
-	return v.Level() >= level.UnstartedNeedsNoCleanup && (a.StartTime == nil && !isLive(a) || slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node }))
+	return v.Level() >= level.UnstartedNeedsNoCleanup && (a.StartTime == nil && !records.IsLive(a) || slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node }))
 }
 
 // fenceAttempt confirms the cleanup of one attempt on a node where it has self-fenced or never started, whatever the node's state.
 func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result {
-	subject := jobSubject(f.JobId)
+	subject := txn.JobSubject(f.JobId)
 	a := m.s.Attempt(f.JobId, f.Attempt)
 	if a == nil {
-		return refused(refuse("ATTEMPT_UNKNOWN", subject, "job %d has no attempt %d", f.JobId, f.Attempt))
+		return txn.Refused(txn.Refuse("ATTEMPT_UNKNOWN", subject, "job %d has no attempt %d", f.JobId, f.Attempt))
 	}
 	if slices.Contains(a.Unaccounted, n.Number) {
 		h, index := holding(a, n.Number)
 		switch {
 		case f.PoweredOff || !m.s.Job(f.JobId).Spec.AutomaticRecovery && !NeverStartsOn(&m.s.View, a, n.Number):
-			return refused(refuse("ATTEMPT_GOES_ON", subject, "job %d does not stop itself without a lease: node %s must account for it", f.JobId, n.Spec.Name))
+			return txn.Refused(txn.Refuse("ATTEMPT_GOES_ON", subject, "job %d does not stop itself without a lease: node %s must account for it", f.JobId, n.Spec.Name))
 		case index >= 0 && (a.State == attemptPreparing || a.State == attemptRunning):
-			return refused(refuse("ATTEMPT_LIVE", subject, "attempt %d of job %d has not ended; it is ended before it is accounted for", a.Number, f.JobId))
+			return txn.Refused(txn.Refuse("ATTEMPT_LIVE", subject, "attempt %d of job %d has not ended; it is ended before it is accounted for", a.Number, f.JobId))
 		case h.epoch > f.Epoch:
-			return refused(refuse("NODE_EPOCH", subject, "attempt %d of job %d was placed on node %s in epoch %d, not by %d", a.Number, f.JobId,
+			return txn.Refused(txn.Refuse("NODE_EPOCH", subject, "attempt %d of job %d was placed on node %s in epoch %d, not by %d", a.Number, f.JobId,
 				n.Spec.Name, h.epoch, f.Epoch))
 		}
 		m.confirmCleanup(a, n.Number)
@@ -363,24 +332,24 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 		change, on = func(n *apiv1.Node) { m.changeNode(n, func(n *apiv1.Node) { n.Extra = c.Extra }) }, true
 	}
 	if !on {
-		return refused(refuse("CHANGE_MISSING", "change", "the request does not say what to do with the nodes"))
+		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to do with the nodes"))
 	}
 	if needsReason && r.Reason == "" {
-		return refused(refuse("REASON_MISSING", "reason", "say why: a reason is shown to everybody who asks about the node"))
+		return txn.Refused(txn.Refuse("REASON_MISSING", "reason", "say why: a reason is shown to everybody who asks about the node"))
 	}
-	if refusal := checkText("reason", r.Reason, maxNameBytes); refusal != nil {
-		return refused(refusal)
+	if refusal := bounds.CheckText("reason", r.Reason, bounds.MaxNameBytes); refusal != nil {
+		return txn.Refused(refusal)
 	}
-	if refusal := checkText("comment or extra text", r.GetComment()+r.GetExtra(), maxNameBytes); refusal != nil {
-		return refused(refusal)
+	if refusal := bounds.CheckText("comment or extra text", r.GetComment()+r.GetExtra(), bounds.MaxNameBytes); refusal != nil {
+		return txn.Refused(refusal)
 	}
-	if _, drains := r.Change.(*apiv1.UpdateNodesRequest_Drain); r.EndWorkAfterS > 0 && (!drains || r.EndWorkAfterS > maxLeadS) {
-		return refused(refuse("NOTICE_INVALID", "end_work_after_s", "only a drain gives the work a last time, and at most %d s", maxLeadS))
+	if _, drains := r.Change.(*apiv1.UpdateNodesRequest_Drain); r.EndWorkAfterS > 0 && (!drains || r.EndWorkAfterS > bounds.MaxLeadS) {
+		return txn.Refused(txn.Refuse("NOTICE_INVALID", "end_work_after_s", "only a drain gives the work a last time, and at most %d s", bounds.MaxLeadS))
 	}
 	for _, name := range r.Names {
 		n := m.s.NodeByName(name)
 		if n == nil {
-			result.Refusals = append(result.Refusals, refuse("NODE_UNKNOWN", "node "+name, "node %s does not exist", name))
+			result.Refusals = append(result.Refusals, txn.Refuse("NODE_UNKNOWN", "node "+name, "node %s does not exist", name))
 			continue
 		}
 		change(n)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -19,7 +20,7 @@ func (m *Machine) administerNodes(c *logv1.AdministerNodes) *logv1.Result {
 	case *logv1.AdministerNodes_AcceptHardware:
 		return m.forEachNode(r.AcceptHardware.GetNames(), false, m.acceptHardware)
 	}
-	return refused(refuse("CHANGE_MISSING", "request", "the request specifies no change to the nodes"))
+	return txn.Refused(txn.Refuse("CHANGE_MISSING", "request", "the request specifies no change to the nodes"))
 }
 
 // maxNodeRefusals bounds the refusals of one command, whose result is remembered. A request for all nodes may fail on each.
@@ -42,7 +43,7 @@ func (m *Machine) forEachNode(names []string, all bool, change func(*apiv1.Node)
 		seen[name] = true
 		n := m.s.NodeByName(name)
 		if n == nil {
-			refusals = append(refusals, refuse("NODE_UNKNOWN", "node "+name, "there is no node %s; `sinfo -N` lists the nodes", name))
+			refusals = append(refusals, txn.Refuse("NODE_UNKNOWN", "node "+name, "there is no node %s; `sinfo -N` lists the nodes", name))
 		} else if refusal := change(n); refusal != nil {
 			refusals = append(refusals, refusal)
 		}
@@ -52,7 +53,7 @@ func (m *Machine) forEachNode(names []string, all bool, change func(*apiv1.Node)
 
 func boundNodeRefusals(refusals []*apiv1.ErrorDetail) []*apiv1.ErrorDetail {
 	if more := len(refusals) - maxNodeRefusals; more > 0 {
-		return append(slices.Clip(refusals[:maxNodeRefusals]), refuse("NODES_REFUSED", "nodes", "%d more nodes were refused", more))
+		return append(slices.Clip(refusals[:maxNodeRefusals]), txn.Refuse("NODES_REFUSED", "nodes", "%d more nodes were refused", more))
 	}
 	return refusals
 }
@@ -103,5 +104,5 @@ func (m *Machine) resumeByOperator(n *apiv1.Node) *apiv1.ErrorDetail {
 	if n.Shortfall == nil {
 		return nil
 	}
-	return refuse("HARDWARE_MISSING", "node "+n.Spec.Name, "node %s stays drained: %s", n.Spec.Name, shortfallReason(n))
+	return txn.Refuse("HARDWARE_MISSING", "node "+n.Spec.Name, "node %s stays drained: %s", n.Spec.Name, shortfallReason(n))
 }

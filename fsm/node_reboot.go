@@ -7,6 +7,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -26,15 +29,15 @@ const (
 )
 
 func (m *Machine) rebootNodes(r *apiv1.RebootNodesRequest) *logv1.Result {
-	if refusal := checkText("reason", r.GetReason(), maxNameBytes); refusal != nil {
-		return refused(refusal)
+	if refusal := bounds.CheckText("reason", r.GetReason(), bounds.MaxNameBytes); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	return m.forEachNode(r.GetNames(), r.GetAll(), func(n *apiv1.Node) *apiv1.ErrorDetail {
 		if pools.IsOff(n) && r.All {
 			return nil
 		}
 		if pools.IsOff(n) {
-			return refuse("NODE_POWER_STATE", nodeSubject(n), "node %s is %s; only a node that is up can reboot", n.Spec.Name, describePower(n))
+			return txn.Refuse("NODE_POWER_STATE", nodeSubject(n), "node %s is %s; only a node that is up can reboot", n.Spec.Name, records.DescribePower(n))
 		}
 		if refusal := checkCanReboot(n); refusal != nil {
 			return refusal
@@ -56,17 +59,17 @@ func checkCanReboot(n *apiv1.Node) *apiv1.ErrorDetail {
 	name := n.Spec.Name
 	switch {
 	case n.Spec.CanReboot == nil:
-		return refuse("AGENT_TOO_OLD", "node "+name, "the agent of node %s (version %s) is too old to reboot it; upgrade the agent",
+		return txn.Refuse("AGENT_TOO_OLD", "node "+name, "the agent of node %s (version %s) is too old to reboot it; upgrade the agent",
 			name, n.Spec.AgentVersion)
 	case !n.Spec.GetCanReboot():
-		return refuse("NO_REBOOT_PROGRAM", "node "+name,
+		return txn.Refuse("NO_REBOOT_PROGRAM", "node "+name,
 			"the agent of node %s has no reboot program; set reboot-program in its configuration and restart it", name)
 	}
 	return nil
 }
 
 func alreadyRebooting(n *apiv1.Node) *apiv1.ErrorDetail {
-	return refuse("NODE_REBOOTING", "node "+n.Spec.Name, "the reboot of node %s is already issued; wait until the node is back", n.Spec.Name)
+	return txn.Refuse("NODE_REBOOTING", "node "+n.Spec.Name, "the reboot of node %s is already issued; wait until the node is back", n.Spec.Name)
 }
 
 func (m *Machine) cancelReboots(r *apiv1.CancelRebootRequest) *logv1.Result {
@@ -77,7 +80,7 @@ func (m *Machine) cancelReboots(r *apiv1.CancelRebootRequest) *logv1.Result {
 		case n.Reboot != nil:
 			m.dropReboot(n)
 		case !r.All:
-			return refuse("NO_REBOOT_PENDING", "node "+n.Spec.Name, "node %s is not waiting for a reboot", n.Spec.Name)
+			return txn.Refuse("NO_REBOOT_PENDING", "node "+n.Spec.Name, "node %s is not waiting for a reboot", n.Spec.Name)
 		}
 		return nil
 	})
@@ -116,7 +119,7 @@ func (m *Machine) issueReboots() {
 	due := m.dueForReboot
 	for _, number := range due {
 		n := m.s.Node(number)
-		if !isDueForReboot(n) || OpenRestore(&m.s.View) != nil { // After a restore the node may run jobs that are yet to be adopted.
+		if !isDueForReboot(n) || records.OpenRestore(&m.s.View) != nil { // After a restore the node may run jobs that are yet to be adopted.
 			continue
 		}
 		if refusal := checkCanReboot(n); refusal != nil { // The agent has changed since the request.
@@ -156,7 +159,7 @@ func (m *Machine) tickReboot(n *apiv1.Node) *apiv1.Node {
 	}
 	issued := n.Reboot.IssueTime
 	deadline := &timestamppb.Timestamp{Seconds: issued.Seconds + int64(m.rebootTimeoutS()), Nanos: issued.Nanos}
-	if later(deadline, m.now()) {
+	if records.Later(deadline, m.now()) {
 		return n
 	}
 	return m.advanceReboot(n, rebootTimedOut)
@@ -177,7 +180,7 @@ func (m *Machine) concludeReboot(before *apiv1.Node, j *logv1.JoinNode) *apiv1.N
 	hasNewBoot := before.Instance.BootId != j.Instance.BootId
 	if n.Reboot.State == rebootRequested {
 		// A boot that began before the request may lack what the operator installed for it.
-		bootedSinceRequest := hasNewBoot && j.Spec.BootTime != nil && later(j.Spec.BootTime, n.Reboot.RequestTime)
+		bootedSinceRequest := hasNewBoot && j.Spec.BootTime != nil && records.Later(j.Spec.BootTime, n.Reboot.RequestTime)
 		if bootedSinceRequest {
 			return m.completeReboot(n)
 		}
@@ -191,7 +194,7 @@ func (m *Machine) concludeReboot(before *apiv1.Node, j *logv1.JoinNode) *apiv1.N
 	case refusal != nil:
 		return m.failReboot(n, refusal.Sentence)
 	default:
-		return m.failReboot(n, fmt.Sprintf("the machine did not restart within %s; check its reboot program", duration(m.rebootTimeoutS())))
+		return m.failReboot(n, fmt.Sprintf("the machine did not restart within %s; check its reboot program", txn.FormatDuration(m.rebootTimeoutS())))
 	}
 }
 
@@ -203,7 +206,7 @@ func (m *Machine) completeReboot(n *apiv1.Node) *apiv1.Node {
 		case apiv1.RebootNextState_REBOOT_NEXT_STATE_RESUME:
 			// Unlike an operator's resume this waives no condition, and leaves a drain that is newer than the request.
 			n.LaunchFailures = 0
-			if hasLastingDrain(n) && !later(n.ReasonTime, r.RequestTime) {
+			if hasLastingDrain(n) && !records.Later(n.ReasonTime, r.RequestTime) {
 				n.Resumes++
 				undrain(n)
 			}

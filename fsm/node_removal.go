@@ -9,6 +9,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -19,21 +22,21 @@ const maxNamedJobs = 10
 
 // removeNodes retires nodes and revokes their certificates.
 func (m *Machine) removeNodes(names []string) *logv1.Result {
-	if refusal := requireAdmin(&m.s.View, m.cmd.Principal, "remove nodes"); refusal != nil {
-		return refused(refusal)
+	if refusal := access.RequireAdmin(&m.s.View, m.cmd.Principal, "remove nodes"); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	return m.forEachNode(names, false, m.removeNode)
 }
 
 func (m *Machine) removeNode(n *apiv1.Node) *apiv1.ErrorDetail {
 	if n.Power != nil {
-		return refuse("NODE_IN_POOL", nodeSubject(n), "node %s belongs to pool %s; release its machine with `muster pools down %[1]s`, "+
+		return txn.Refuse("NODE_IN_POOL", nodeSubject(n), "node %s belongs to pool %s; release its machine with `muster pools down %[1]s`, "+
 			"or take its name out of the pool", n.Spec.Name, n.Power.Pool)
 	}
-	if refusal := cmp.Or(m.checkNodeRevocation([]string{n.Spec.Name}), checkNodeIsEmpty(n)); refusal != nil {
+	if refusal := cmp.Or(identity.CheckNodeRevocation(m.tx(), []string{n.Spec.Name}), checkNodeIsEmpty(n)); refusal != nil {
 		return refusal
 	}
-	m.revokeNode(n.Spec.Name)
+	identity.RevokeNode(m.tx(), n.Spec.Name)
 	m.putNode(removedRecord(n, m.rev, m.now()))
 	m.s.Touch(n.Number)
 	return nil
@@ -55,10 +58,10 @@ func checkNodeIsEmpty(n *apiv1.Node) *apiv1.ErrorDetail {
 	}
 	name := n.Spec.Name
 	if n.State == nodeUp && !n.Suspect {
-		return refuse("NODE_BUSY", "node "+name, "node %s is allocated to %s; drain it (`muster nodes drain %s --reason retiring`) and wait, "+
+		return txn.Refuse("NODE_BUSY", "node "+name, "node %s is allocated to %s; drain it (`muster nodes drain %s --reason retiring`) and wait, "+
 			"or add --within to stop the work", name, nameOwnerJobs(n), name)
 	}
-	return refuse("NODE_BUSY", "node "+name, "node %s is not responding, and %s may still run there; start its agent, or power it off "+
+	return txn.Refuse("NODE_BUSY", "node "+name, "node %s is not responding, and %s may still run there; start its agent, or power it off "+
 		"and run `muster nodes fenced %s`", name, nameOwnerJobs(n), name)
 }
 

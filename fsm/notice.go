@@ -10,35 +10,31 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
-const (
-	// maxLeadS bounds the time between a notice and the end in seconds: who waits longer drains the node and lets the work end by itself.
-	maxLeadS = 7 * 86_400
-	// progressEveryS is the least time between two records of an attempt's progress in seconds. Every node of a job reports progress.
-	progressEveryS = 60
-)
-
-// isLive reports whether an attempt has not ended.
-func isLive(a *apiv1.Attempt) bool { return a.State == attemptPreparing || a.State == attemptRunning }
+// progressEveryS is the least time between two records of an attempt's progress in seconds. Every node of a job reports progress.
+const progressEveryS = 60
 
 // noticeAttempt tells an attempt that it is about to be ended.
 func (m *Machine) noticeAttempt(c *logv1.NoticeAttempt) *logv1.Result {
 	a := m.attemptOf(c.JobId, c.Fence)
 	switch {
 	case a == nil:
-		return refused(staleFence(c.JobId, c.Fence))
-	case !isLive(a):
-		return refused(refuse("ATTEMPT_ENDED", jobSubject(c.JobId), "attempt %d of job %d has ended already", a.Number, c.JobId))
+		return txn.Refused(staleFence(c.JobId, c.Fence))
+	case !records.IsLive(a):
+		return txn.Refused(txn.Refuse("ATTEMPT_ENDED", txn.JobSubject(c.JobId), "attempt %d of job %d has ended already", a.Number, c.JobId))
 	case c.Withdraw:
 		return m.withdrawNotice(a, c)
-	case c.Cause == apiv1.NoticeCause_NOTICE_CAUSE_UNSPECIFIED || c.LeadS > maxLeadS:
-		return refused(refuse("NOTICE_INVALID", jobSubject(c.JobId), "a notice has a cause and comes at most %d s before the end", maxLeadS))
+	case c.Cause == apiv1.NoticeCause_NOTICE_CAUSE_UNSPECIFIED || c.LeadS > bounds.MaxLeadS:
+		return txn.Refused(txn.Refuse("NOTICE_INVALID", txn.JobSubject(c.JobId), "a notice has a cause and comes at most %d s before the end", bounds.MaxLeadS))
 	}
 	if c.PreemptedBy != 0 {
 		if refusal := m.checkVictim(a, c.PreemptedBy, false); refusal != nil {
-			return refused(refusal)
+			return txn.Refused(refusal)
 		}
 	}
 	m.notice(a, &apiv1.Notice{Cause: c.Cause, Sentence: c.Sentence, Time: m.now(), LeadS: c.LeadS, ForJob: c.PreemptedBy})
@@ -47,7 +43,7 @@ func (m *Machine) noticeAttempt(c *logv1.NoticeAttempt) *logv1.Result {
 
 // notice stores a notice. A second one can only bring the end forward: the job counts on the time that it was given.
 func (m *Machine) notice(a *apiv1.Attempt, n *apiv1.Notice) {
-	if old := NoticeOf(a); old != nil && ns(old.Time)+int64(old.LeadS)*1e9 <= ns(n.Time)+int64(n.LeadS)*1e9 {
+	if old := NoticeOf(a); old != nil && records.Nanos(old.Time)+int64(old.LeadS)*1e9 <= records.Nanos(n.Time)+int64(n.LeadS)*1e9 {
 		return
 	}
 	n.Saved, n.Interrupted, n.GraceS = NoticeOf(a).GetSaved(), a.Notice.GetInterrupted(), m.graceS(n)
@@ -64,7 +60,7 @@ func (m *Machine) changeNotice(a *apiv1.Attempt, n *apiv1.Notice) {
 
 // answerNotice takes in that an attempt has saved everything.
 func (m *Machine) answerNotice(a *apiv1.Attempt) {
-	if n := NoticeOf(a); n != nil && !n.Saved && isLive(a) {
+	if n := NoticeOf(a); n != nil && !n.Saved && records.IsLive(a) {
 		n = copyNotice(n)
 		n.Saved = true
 		m.changeNotice(a, n)
@@ -83,7 +79,7 @@ func (m *Machine) endWorkAfter(n *apiv1.Node, reason string, leadS uint32) {
 func (m *Machine) withdrawNotices(n *apiv1.Node) {
 	for _, a := range m.liveAttemptsOn(n.Number) {
 		drained := func(other uint32) bool { return other != n.Number && m.s.Node(other).Drain }
-		if NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !slices.ContainsFunc(nodesOf(a.Placement), drained) {
+		if NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !slices.ContainsFunc(records.NodesOf(a.Placement), drained) {
 			m.takeBack(a)
 		}
 	}
@@ -96,13 +92,13 @@ func (m *Machine) hung(node uint32, line *logv1.TaskReport, h *logv1.Hung) *apiv
 		return nil
 	}
 	if m.s.Job(line.JobId).Spec.Recovery.GetHang() == nil {
-		return refuse("HANG_NOT_ASKED", jobSubject(line.JobId), "job %d did not ask to be ended when it shows no progress", line.JobId)
+		return txn.Refuse("HANG_NOT_ASKED", txn.JobSubject(line.JobId), "job %d did not ask to be ended when it shows no progress", line.JobId)
 	}
 	if suspension.Holds(a.Suspension) {
 		return nil // Its node says so again if it still hangs when it goes on.
 	}
 	sentence := h.Sentence
-	if sentence == "" || len(sentence) > maxNameBytes {
+	if sentence == "" || len(sentence) > bounds.MaxNameBytes {
 		sentence = fmt.Sprintf("no sign of progress for %d s", h.SilentS)
 	}
 	last := &timestamppb.Timestamp{Seconds: m.now().Seconds - int64(h.SilentS), Nanos: m.now().Nanos}

@@ -4,19 +4,24 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // The values of operation.callers. A controller counts as an operator and as a coordinator.
 
-func users(_ *View, cmd *logv1.Command) bool       { return isByUser(cmd) }
+func users(_ *View, cmd *logv1.Command) bool { return isByUser(cmd) }
+
 func controllers(_ *View, cmd *logv1.Command) bool { return cmd.Principal.Kind == memberKind }
+
 func allButNodes(_ *View, cmd *logv1.Command) bool { return cmd.Principal.Kind != nodeKind }
-func operators(v *View, cmd *logv1.Command) bool   { return IsOperator(v, cmd.Principal) }
+
+func operators(v *View, cmd *logv1.Command) bool { return access.IsOperator(v, cmd.Principal) }
 
 func coordinators(v *View, cmd *logv1.Command) bool {
-	return RoleOf(v, cmd.Principal) >= roleCoordinator
+	return access.RoleOf(v, cmd.Principal) >= apiv1.Role_ROLE_COORDINATOR
 }
 
 func operatorsAndEvictedNode(v *View, cmd *logv1.Command) bool {
@@ -47,37 +52,41 @@ type commandCheck func(*View, *logv1.Command) *apiv1.ErrorDetail
 func checkedPerJob(*View, *logv1.Command) *apiv1.ErrorDetail { return nil }
 
 func checkJoiningHost(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	return checkNodeRole(v, cmd.GetJoinNode().Spec.GetName())
+	return identity.CheckNodeRole(v, cmd.GetJoinNode().Spec.GetName())
 }
 
 func ownerOfStep(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	return requireOwner(v, cmd.Principal, cmd.GetCreateStep().JobId, "start steps in it")
+	return access.RequireOwner(v, cmd.Principal, cmd.GetCreateStep().JobId, "start steps in it")
 }
 
 // ownerOfOutputs excludes operators, because outputs become environment variables of the owner's other jobs.
 func ownerOfOutputs(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	return requireOwner(v, cmd.Principal, cmd.GetPublishOutputs().JobId, "publish its outputs")
+	return access.RequireOwner(v, cmd.Principal, cmd.GetPublishOutputs().JobId, "publish its outputs")
 }
 
 // ownerOfCheckpoint excludes operators, because the job loads the checkpoint when it restarts.
 func ownerOfCheckpoint(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	return requireOwner(v, cmd.Principal, cmd.GetCommitCheckpoint().Checkpoint.GetJobId(), "commit its checkpoints")
+	return access.RequireOwner(v, cmd.Principal, cmd.GetCommitCheckpoint().Checkpoint.GetJobId(), "commit its checkpoints")
 }
 
 func managerOfAccounts(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	return checkAccountRights(v, cmd.Principal, cmd.GetChangeAccounts().GetRequest())
+	return access.CheckAccountRights(v, cmd.Principal, cmd.GetChangeAccounts().GetRequest())
 }
 
 func adminTo(action string) commandCheck {
-	return func(v *View, cmd *logv1.Command) *apiv1.ErrorDetail { return requireAdmin(v, cmd.Principal, action) }
+	return func(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
+		return access.RequireAdmin(v, cmd.Principal, action)
+	}
 }
 
 var adminOfHosts = adminTo("manage hosts and join tokens")
 
 // The values of operation.audited.
 
-func always(*logv1.Command) bool       { return true }
-func never(*logv1.Command) bool        { return false }
+func always(*logv1.Command) bool { return true }
+
+func never(*logv1.Command) bool { return false }
+
 func isByUser(cmd *logv1.Command) bool { return cmd.Principal.GetKind() == userKind }
 
 // ifUserCancels leaves out Complete, which is the normal end of an allocation.

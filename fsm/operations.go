@@ -4,6 +4,16 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/archive"
+	"github.com/muster-hpc/muster/fsm/internal/audit"
+	"github.com/muster-hpc/muster/fsm/internal/backups"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -30,11 +40,11 @@ var operations = map[protoreflect.Name]operation{
 	"submit_jobs":       {apply: method((*Machine).submitJobs), callers: users, audited: never, forward: forUsers},
 	"cancel_jobs":       {apply: method((*Machine).cancelJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserCancels, forward: forUsers},
 	"update_jobs":       {apply: method((*Machine).updateJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserUpdates, forward: forUsers},
-	"put_blob":          {apply: method((*Machine).putBlob), callers: allButNodes, host: checkedPerJob, audited: never, forward: forUsers},
+	"put_blob":          {apply: function(blobs.PutPiece), callers: allButNodes, host: checkedPerJob, audited: never, forward: forUsers},
 	"create_step":       {apply: method((*Machine).createStep), callers: allButNodes, host: checkedPerJob, role: ownerOfStep, audited: never, forward: forUsers},
 	"publish_outputs":   {apply: method((*Machine).publishOutputs), callers: allButNodes, host: checkedPerJob, role: ownerOfOutputs, audited: never, forward: forUsers},
 	"commit_checkpoint": {apply: method((*Machine).commitCheckpoint), callers: allButNodes, host: checkedPerJob, role: ownerOfCheckpoint, audited: never, forward: forUsers},
-	"update_checkpoint": {apply: method((*Machine).updateCheckpoint), callers: allButNodes, host: checkedPerJob, forward: forUsers},
+	"update_checkpoint": {apply: function(ledger.Update), callers: allButNodes, host: checkedPerJob, forward: forUsers},
 
 	// The leader's decisions about jobs.
 	"place":          {apply: method((*Machine).place), callers: controllers},
@@ -60,28 +70,28 @@ var operations = map[protoreflect.Name]operation{
 
 	// Configuration.
 	"configure":          {apply: method((*Machine).configure), callers: operators, role: adminTo("change the configuration"), forward: forUsers},
-	"change_accounts":    {apply: method((*Machine).changeAccounts), callers: coordinators, role: managerOfAccounts, forward: forUsers},
+	"change_accounts":    {apply: function(clusterconfig.ChangeAccounts), callers: coordinators, role: managerOfAccounts, forward: forUsers},
 	"change_reservation": {apply: method((*Machine).changeReservation), callers: operators, forward: forUsers},
-	"change_backups":     {apply: method((*Machine).changeBackups), callers: operators, forward: forUsersAndSender},
+	"change_backups":     {apply: function(backups.Change), callers: operators, forward: forUsersAndSender},
 
 	// Identities. Hosts and join tokens are audited also when a controller asks, as it does for a host that joins.
-	"change_tokens":       {apply: method((*Machine).changeTokens), callers: users, forward: forUsers},
-	"change_join_token":   {apply: method((*Machine).changeJoinToken), callers: operators, role: adminOfHosts, audited: always, forward: forAllButNodes},
-	"change_hosts":        {apply: method((*Machine).changeHosts), callers: operators, role: adminOfHosts, audited: always, forward: forAllButNodes},
-	"register_host":       {apply: method((*Machine).registerHost), callers: controllers, audited: always, forward: forAllButNodes},
-	"change_certificates": {apply: method((*Machine).changeCertificates), callers: operators, forward: forUsersAndSender},
+	"change_tokens":       {apply: function(identity.ChangeTokens), callers: users, forward: forUsers},
+	"change_join_token":   {apply: function(identity.ChangeJoinToken), callers: operators, role: adminOfHosts, audited: always, forward: forAllButNodes},
+	"change_hosts":        {apply: function(identity.ChangeHosts), callers: operators, role: adminOfHosts, audited: always, forward: forAllButNodes},
+	"register_host":       {apply: function(identity.RegisterHost), callers: controllers, audited: always, forward: forAllButNodes},
+	"change_certificates": {apply: function(identity.ChangeCertificates), callers: operators, forward: forUsersAndSender},
 
 	// Notifications.
-	"change_webhook":      {apply: method((*Machine).changeWebhook), callers: operators, forward: forUsers},
-	"acknowledge_webhook": {apply: method((*Machine).acknowledgeWebhook), callers: controllers},
-	"report_mail":         {apply: method((*Machine).reportMail), callers: controllers},
+	"change_webhook":      {apply: function(notify.ChangeWebhook), callers: operators, forward: forUsers},
+	"acknowledge_webhook": {apply: function(notify.AcknowledgeWebhook), callers: controllers},
+	"report_mail":         {apply: function(notify.ReportMail), callers: controllers},
 
 	// History.
 	"prune":         {apply: method((*Machine).prune), callers: controllers},
-	"open_batch":    {apply: method((*Machine).openBatch), callers: controllers},
-	"release_batch": {apply: method((*Machine).releaseBatch), callers: controllers},
-	"recall_jobs":   {apply: method((*Machine).recallJobs), callers: controllers, audited: never, forward: forSender},
-	"record_audit":  {apply: method((*Machine).recordAudit), callers: controllers, forward: forSender},
+	"open_batch":    {apply: function(archive.OpenBatch), callers: controllers},
+	"release_batch": {apply: function(archive.ReleaseBatch), callers: controllers},
+	"recall_jobs":   {apply: function(archive.RecallJobs), callers: controllers, audited: never, forward: forSender},
+	"record_audit":  {apply: function(audit.RecordCall), callers: controllers, forward: forSender},
 
 	// The cluster.
 	"bootstrap":       {apply: method((*Machine).bootstrap), callers: controllers, audited: ifNewIncarnation},
@@ -97,6 +107,11 @@ type handler func(*Machine, proto.Message) (*logv1.Result, error)
 // method makes a handler of a method that cannot stop the replica.
 func method[M proto.Message](apply func(*Machine, M) *logv1.Result) handler {
 	return func(m *Machine, message proto.Message) (*logv1.Result, error) { return apply(m, message.(M)), nil }
+}
+
+// function makes a handler of a function that needs nothing of the Machine but the transaction.
+func function[M proto.Message](apply func(txn.Tx, M) *logv1.Result) handler {
+	return func(m *Machine, message proto.Message) (*logv1.Result, error) { return apply(m.tx(), message.(M)), nil }
 }
 
 // mayStop makes a handler of a method that can stop the replica.
@@ -140,7 +155,7 @@ func (o operation) checkRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
 
 func (o operation) checkHost(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
 	if o.host == nil {
-		return CheckOperatorHost(v, cmd.Principal)
+		return access.CheckOperatorHost(v, cmd.Principal)
 	}
 	return o.host(v, cmd)
 }

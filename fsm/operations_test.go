@@ -14,7 +14,6 @@ func TestEveryOperationHasARow(t *testing.T) {
 	for i := range fields.Len() {
 		cmd := command(&logv1.Tick{})
 		cmd.ProtoReflect().Mutable(fields.Get(i))
-		cmd.Principal = member
 		c := callOf(cmd)
 		if c.apply == nil || c.callers == nil {
 			t.Errorf("%s has no row with a handler and callers", c.name)
@@ -23,6 +22,7 @@ func TestEveryOperationHasARow(t *testing.T) {
 		// A handler for another message panics.
 		r := newRig(t)
 		r.boot()
+		r.complete(cmd)
 		m := r.m
 		m.cmd, m.rev = cmd, m.s.Revision()
 		if _, err := c.apply(m, c.message); err != nil {

@@ -125,7 +125,7 @@ func TestBelowTheLevelOfOriginsNothingIsStoredAndNothingForeignRemoved(t *testin
 	first.scans(r.savedNow("/d/b", 8), r.savedNow("/d/b", 9))
 	first.expect("/d/b/step-9")
 	for _, c := range r.m.s.Ledger(first.job) {
-		if c.Origin != originUnspecified || c.OtherJobId != 0 || c.Excluded {
+		if c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_UNSPECIFIED || c.OtherJobId != 0 || c.Excluded {
 			t.Errorf("stored: %s", text(c))
 		}
 	}

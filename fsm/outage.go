@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
@@ -20,14 +21,14 @@ const nsPerMs = 1_000_000
 func (m *Machine) advance(to *timestamppb.Timestamp) {
 	before := m.now()
 	m.s.Advance(m.rev, to)
-	if m.s.Level() >= level.ControlPlaneFailures && m.nowNs()-ns(before) >= int64(m.s.Settings().LeaseMs)*nsPerMs {
+	if m.s.Level() >= level.ControlPlaneFailures && m.nowNs()-records.Nanos(before) >= int64(m.s.Settings().LeaseMs)*nsPerMs {
 		m.recordOutage(before)
 	}
 }
 
 // recordOutage notes an outage that has lasted until now. One that follows closely on the last continues it.
 func (m *Machine) recordOutage(start *timestamppb.Timestamp) {
-	if last := m.s.Outage(); last != nil && ns(start) <= lastSelfFenceNs(last, m.s.Settings()) {
+	if last := m.s.Outage(); last != nil && records.Nanos(start) <= lastSelfFenceNs(last, m.s.Settings()) {
 		start = last.StartTime
 	}
 	m.s.SetOutage(&logv1.Outage{StartTime: start, EndTime: m.now()})
@@ -35,12 +36,12 @@ func (m *Machine) recordOutage(start *timestamppb.Timestamp) {
 
 // hadOutageSince reports whether an outage has lasted until after some time.
 func (m *Machine) hadOutageSince(t *timestamppb.Timestamp) bool {
-	return m.s.Outage() != nil && later(m.s.Outage().EndTime, t)
+	return m.s.Outage() != nil && records.Later(m.s.Outage().EndTime, t)
 }
 
 // lastSelfFenceNs is the latest deadline that a node can have missed because of an outage.
 func lastSelfFenceNs(outage *logv1.Outage, settings *apiv1.Settings) int64 {
-	return ns(outage.EndTime) + (int64(settings.LeaseMs)+int64(settings.FenceWindowMs))*nsPerMs
+	return records.Nanos(outage.EndTime) + (int64(settings.LeaseMs)+int64(settings.FenceWindowMs))*nsPerMs
 }
 
 // endIfSelfFencedInOutage ends a running attempt as a failure of the control plane if a node's step reached its fencing deadline in
@@ -52,9 +53,9 @@ func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, no
 	if outage == nil || !hasSelfFenced || a.State != attemptRunning || m.goesOnWithout(a, node) {
 		return
 	}
-	ranMs := min(e.ElapsedMs, uint64(max(0, m.nowNs()-ns(step.StartTime))/nsPerMs))
-	fencedAt := ns(step.StartTime) + int64(ranMs)*nsPerMs
-	if fencedAt < ns(outage.StartTime) || fencedAt > lastSelfFenceNs(outage, m.s.Settings()) {
+	ranMs := min(e.ElapsedMs, uint64(max(0, m.nowNs()-records.Nanos(step.StartTime))/nsPerMs))
+	fencedAt := records.Nanos(step.StartTime) + int64(ranMs)*nsPerMs
+	if fencedAt < records.Nanos(outage.StartTime) || fencedAt > lastSelfFenceNs(outage, m.s.Settings()) {
 		return
 	}
 	m.finishAttempt(a, ending{

@@ -10,9 +10,20 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/internal/gang"
+	"github.com/muster-hpc/muster/fsm/internal/outputs"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
+	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/fsm/tally"
 )
 
 const (
@@ -29,10 +40,10 @@ const (
 func (m *Machine) place(p *logv1.Place) *logv1.Result {
 	job := m.s.Job(p.JobId)
 	if job == nil {
-		return refused(refuse("JOB_UNKNOWN", jobSubject(p.JobId), "job %d does not exist", p.JobId))
+		return txn.Refused(txn.Refuse("JOB_UNKNOWN", txn.JobSubject(p.JobId), "job %d does not exist", p.JobId))
 	}
 	if refusal := m.checkRestoreSettled(job.Id); refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	current := m.s.Attempt(job.Id, job.Status.Attempt)
 	replacing := current != nil && p.Attempt == current.Number && current.State == attemptPreparing
@@ -53,19 +64,19 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 		refusal = m.checkPlacement(p, job, current, replacing)
 	}
 	if refusal == nil {
-		refusal = m.checkGang(p, job)
+		refusal = gang.Check(&m.s.View, p, job)
 	}
 	if refusal == nil {
 		refusal = m.checkQuotas(p, job)
 	}
 	if refusal == nil {
-		refusal = m.checkIMEXChannel(p)
+		refusal = gang.CheckIMEXChannel(&m.s.View, p)
 	}
 	if refusal == nil {
-		refusal = m.checkContainerNodes(p, job)
+		refusal = containers.CheckPlacement(&m.s.View, p, job)
 	}
 	if refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	if replacing {
 		for _, node := range p.Unprepared {
@@ -94,10 +105,10 @@ func beginsEarly(job *apiv1.Job, last *apiv1.Attempt) bool {
 
 // checkPlacing checks the job's side.
 func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.Attempt, replacing bool) *apiv1.ErrorDetail {
-	subject := jobSubject(job.Id)
+	subject := txn.JobSubject(job.Id)
 	if replacing {
 		if p.PlacementNumber != current.Fence.Placement+1 {
-			return refuse("PLACEMENT_STALE", subject, "attempt %d of job %d has placement %d; %d cannot follow",
+			return txn.Refuse("PLACEMENT_STALE", subject, "attempt %d of job %d has placement %d; %d cannot follow",
 				current.Number, job.Id, current.Fence.Placement, p.PlacementNumber)
 		}
 		return m.checkLeaving(p, current)
@@ -105,28 +116,28 @@ func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.At
 	early := beginsEarly(job, current)
 	switch {
 	case job.Status.State != jobPending && !early && !planted.Active(m.faults.StartUnaccounted):
-		return refuse("JOB_NOT_PENDING", subject, "job %d does not wait any more", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", subject, "job %d does not wait any more", job.Id)
 	case job.Status.Held != 0:
-		return refuse("JOB_HELD", subject, "job %d is held", job.Id)
+		return txn.Refuse("JOB_HELD", subject, "job %d is held", job.Id)
 	case p.Attempt != job.Status.Attempt+1 || p.PlacementNumber != 1:
-		return refuse("ATTEMPT_STALE", subject, "job %d has had %d attempts; attempt %d, placement %d cannot follow",
+		return txn.Refuse("ATTEMPT_STALE", subject, "job %d has had %d attempts; attempt %d, placement %d cannot follow",
 			job.Id, job.Status.Attempt, p.Attempt, p.PlacementNumber)
 	case current != nil && current.State != attemptEnded && !early && !planted.Active(m.faults.StartUnaccounted):
-		return refuse("ATTEMPT_UNACCOUNTED", subject, "attempt %d of job %d is not accounted for on every node", current.Number, job.Id)
+		return txn.Refuse("ATTEMPT_UNACCOUNTED", subject, "attempt %d of job %d is not accounted for on every node", current.Number, job.Id)
 	case state.Ended(job.Status.State):
-		return refuse("JOB_ENDED", subject, "job %d has ended", job.Id)
+		return txn.Refuse("JOB_ENDED", subject, "job %d has ended", job.Id)
 	case len(p.Unprepared) > 0:
-		return refuse("PLACEMENT_INVALID", subject, "only a new placement of a preparing attempt is without nodes that did not prepare")
+		return txn.Refuse("PLACEMENT_INVALID", subject, "only a new placement of a preparing attempt is without nodes that did not prepare")
 	}
 	return nil
 }
 
 // checkLeaving checks that the nodes said not to have prepared are in the attempt and leave it.
 func (m *Machine) checkLeaving(p *logv1.Place, a *apiv1.Attempt) *apiv1.ErrorDetail {
-	to := nodesOf(p.Placement)
+	to := records.NodesOf(p.Placement)
 	for _, node := range p.Unprepared {
 		if _, index := holding(a, node); index < 0 || slices.Contains(to, node) {
-			return refuse("PLACEMENT_INVALID", jobSubject(p.JobId), "node %d is said not to have prepared, but does not leave the attempt", node)
+			return txn.Refuse("PLACEMENT_INVALID", txn.JobSubject(p.JobId), "node %d is said not to have prepared, but does not leave the attempt", node)
 		}
 	}
 	return nil
@@ -136,9 +147,9 @@ func (m *Machine) checkPartitionOf(p *logv1.Place) *apiv1.ErrorDetail {
 	partition := m.s.Partition(p.Partition)
 	switch {
 	case partition == nil:
-		return unknownPartition(&m.s.View, p.Partition)
+		return records.RefuseUnknownPartition(&m.s.View, p.Partition)
 	case partition.Down:
-		return refuse("PARTITION_DOWN", "partition "+p.Partition, "partition %s is down", p.Partition)
+		return txn.Refuse("PARTITION_DOWN", "partition "+p.Partition, "partition %s is down", p.Partition)
 	default:
 		return nil
 	}
@@ -147,7 +158,7 @@ func (m *Machine) checkPartitionOf(p *logv1.Place) *apiv1.ErrorDetail {
 // checkPlacement checks the nodes' side.
 func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.Attempt, replacing bool) *apiv1.ErrorDetail {
 	invalid := func(why string, args ...any) *apiv1.ErrorDetail {
-		return refuse("PLACEMENT_INVALID", jobSubject(job.Id), "the placement of job %d %s", job.Id, fmt.Sprintf(why, args...))
+		return txn.Refuse("PLACEMENT_INVALID", txn.JobSubject(job.Id), "the placement of job %d %s", job.Id, fmt.Sprintf(why, args...))
 	}
 	nodes := 0
 	for _, g := range p.Placement.GetGroups() {
@@ -163,7 +174,7 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 		return invalid("has more than %d tasks", shape.MaxTasks)
 	}
 	if o := job.Spec.TaskOptions; job.Spec.Kind == apiv1.JobKind_JOB_KIND_RUN && len(o.GetPrograms()) > 0 {
-		if refusal := checkPrograms(o, shape.Tasks(p.Placement)); refusal != nil {
+		if refusal := admission.CheckPrograms(o, shape.Tasks(p.Placement)); refusal != nil {
 			return invalid("does not fit its programs: %s", refusal.Sentence)
 		}
 	}
@@ -176,14 +187,16 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 		check.own = current
 	}
 	check.learn(job, p, current)
-	var refusal *apiv1.ErrorDetail
-	if check.reserved, refusal = m.reservedFor(p, job, check.own); refusal != nil {
-		return refusal
+	if !planted.Active(m.faults.IgnoreReservations) {
+		var refusal *apiv1.ErrorDetail
+		if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, job, check.own); refusal != nil {
+			return refusal
+		}
 	}
 	if refusal := check.nodes(p.Placement); refusal != nil {
 		return refusal
 	}
-	if spares := len(nodesOf(p.Spares)); spares != len(p.Spares.GetEpochs()) {
+	if spares := len(records.NodesOf(p.Spares)); spares != len(p.Spares.GetEpochs()) {
 		return invalid("has %d spare nodes and %d epochs of them", spares, len(p.Spares.GetEpochs()))
 	}
 	check.spares = true
@@ -204,7 +217,7 @@ type placementCheck struct {
 	// components are what the job asks for; each group is for one of them.
 	components []*apiv1.ResourceRequest
 	seen       map[uint32]bool // only looked up, never ranged over
-	reserved   *reserved
+	reserved   *reservations.Scope
 	suspends   []uint32 // jobs that lend their CPUs
 }
 
@@ -245,7 +258,7 @@ func (c *placementCheck) nodes(p *apiv1.Placement) *apiv1.ErrorDetail {
 func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.ErrorDetail {
 	n := c.m.s.Node(number)
 	if n == nil {
-		return refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
+		return txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
 	}
 	name, subject := n.Spec.Name, "node "+n.Spec.Name
 	stays := false
@@ -255,33 +268,33 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 	}
 	switch {
 	case c.seen[number]:
-		return refuse("PLACEMENT_INVALID", subject, "node %s is in the placement twice", name)
+		return txn.Refuse("PLACEMENT_INVALID", subject, "node %s is in the placement twice", name)
 	case c.spares && stays:
-		return refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for the placement that it leaves; it cannot be a spare yet", name)
+		return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for the placement that it leaves; it cannot be a spare yet", name)
 	case n.State != nodeUp:
-		return refuse("NODE_DOWN", subject, "node %s is down", name)
+		return txn.Refuse("NODE_DOWN", subject, "node %s is down", name)
 	case n.Drain && !stays: // What is on a drained node stays there.
-		return refuse("NODE_DRAINED", subject, "node %s is drained: %s", name, n.Reason)
+		return txn.Refuse("NODE_DRAINED", subject, "node %s is drained: %s", name, n.Reason)
 	case n.Suspect && !stays:
-		return refuse("NODE_SUSPECT", subject, "nothing was heard of node %s for a while; it gets no new work until it is", name)
+		return txn.Refuse("NODE_SUSPECT", subject, "nothing was heard of node %s for a while; it gets no new work until it is", name)
 	case n.Untested && !stays && c.kept[number] == nil: // What a job keeps is known to be good for it.
-		return refuse("NODE_UNTESTED", subject, "hardware of node %s failed; it gets no new work until its checks have run", name)
+		return txn.Refuse("NODE_UNTESTED", subject, "hardware of node %s failed; it gets no new work until its checks have run", name)
 	case c.busy[number]:
-		return refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for an earlier attempt of the job", name)
+		return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for an earlier attempt of the job", name)
 	case c.own != nil && isUnprepared(c.own, number):
-		return refuse("NODE_UNPREPARED", subject, "node %s could not prepare this attempt before", name)
+		return txn.Refuse("NODE_UNPREPARED", subject, "node %s could not prepare this attempt before", name)
 	case n.Epoch != epoch:
-		return refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", name, n.Epoch, epoch)
+		return txn.Refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", name, n.Epoch, epoch)
 	case !c.members.Has(number):
-		return refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", name, c.partition)
+		return txn.Refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", name, c.partition)
 	case shape.Count(g.CpuMask) == 0:
-		return refuse("PLACEMENT_INVALID", subject, "the placement takes no CPU of node %s", name)
+		return txn.Refuse("PLACEMENT_INVALID", subject, "the placement takes no CPU of node %s", name)
 	case shape.Beyond(g.CpuMask, n.Spec.Cpus), shape.Beyond(g.GpuMask, uint32(len(n.Spec.Gpus))):
-		return refuse("PLACEMENT_INVALID", subject, "the placement takes devices that node %s does not have", name)
+		return txn.Refuse("PLACEMENT_INVALID", subject, "the placement takes devices that node %s does not have", name)
 	}
 	c.seen[number] = true
 	if !stays {
-		if refusal := c.reserved.refuse(n); refusal != nil {
+		if refusal := c.reserved.CheckNode(n); refusal != nil {
 			return refusal
 		}
 	}
@@ -303,7 +316,7 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 		key := state.PackAttempt(c.own.JobId, c.own.Number)
 		if held, _ := holding(c.own, n.Number); held != nil {
 			if held.leftover {
-				return refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for an earlier placement of this attempt", name)
+				return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for an earlier placement of this attempt", name)
 			}
 			cpus, gpus, memory = shape.Without(cpus, held.cpus), shape.Without(gpus, held.gpus), memory-held.memory
 			gres = shape.GresWithout(gres, held.gres)
@@ -327,21 +340,21 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 	}
 	switch {
 	case shape.Overlap(cpus, g.CpuMask):
-		return refuse("CPUS_TAKEN", subject, "CPUs of node %s that the placement takes belong to another job", name)
+		return txn.Refuse("CPUS_TAKEN", subject, "CPUs of node %s that the placement takes belong to another job", name)
 	case shape.Overlap(gpus, g.GpuMask):
-		return refuse("GPUS_TAKEN", subject, "GPUs of node %s that the placement takes belong to another job", name)
+		return txn.Refuse("GPUS_TAKEN", subject, "GPUs of node %s that the placement takes belong to another job", name)
 	case shape.GresOverlap(gres, g.Gres):
-		return refuse("GRES_TAKEN", subject, "devices of node %s that the placement takes belong to another job", name)
+		return txn.Refuse("GRES_TAKEN", subject, "devices of node %s that the placement takes belong to another job", name)
 	case memory+g.MemoryMb > n.Spec.MemoryMb || memory+g.MemoryMb < memory:
-		return refuse("MEMORY_TAKEN", subject, "node %s has %d MiB of memory, %d are taken, %d more are asked for",
+		return txn.Refuse("MEMORY_TAKEN", subject, "node %s has %d MiB of memory, %d are taken, %d more are asked for",
 			name, n.Spec.MemoryMb, memory, g.MemoryMb)
 	case (c.exclusive || int(g.Component) < len(c.components) && c.components[g.Component].GetExclusive()) && len(others) > 0:
-		return refuse("NODE_SHARED", subject, "the job wants node %s for itself, and another job is there", name)
+		return txn.Refuse("NODE_SHARED", subject, "the job wants node %s for itself, and another job is there", name)
 	}
 	for _, o := range others {
 		id, _ := state.UnpackAttempt(o)
 		if other := c.m.s.Job(id); c.m.exclusiveOn(other, n.Number) {
-			return refuse("NODE_EXCLUSIVE", subject, "job %d has node %s for itself", id, name)
+			return txn.Refuse("NODE_EXCLUSIVE", subject, "job %d has node %s for itself", id, name)
 		}
 	}
 	return nil
@@ -382,12 +395,12 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	a := &apiv1.Attempt{
 		JobId: job.Id, Number: p.Attempt, Revision: m.rev, State: attemptPreparing, Placement: p.Placement,
 		Fence:     &apiv1.Fence{Incarnation: m.s.Incarnation(), Attempt: p.Attempt, Placement: p.PlacementNumber},
-		PlaceTime: m.now(), TimeLimitS: m.limitIn(p, job, old), Reservation: p.Reservation,
+		PlaceTime: m.now(), TimeLimitS: m.reservations.TimeLimitOf(&m.s.View, p, job, old), Reservation: p.Reservation,
 	}
 	if old != nil {
 		a.PlaceTime, a.Leftovers, a.Signals, a.Unprepared, a.Notice = old.PlaceTime, old.Leftovers, old.Signals, old.Unprepared, old.Notice
 	}
-	a.ImexChannel, _ = m.imexChannel(job.Id, p) // checkIMEXChannel has found one, if one is needed.
+	a.ImexChannel, _ = gang.ChooseIMEXChannel(&m.s.View, job.Id, p) // gang.CheckIMEXChannel has found one, if one is needed.
 	a.Kept = m.takeSpares(p, state.PackAttempt(job.Id, p.Attempt))
 	var names []string
 	totals := apiv1.JobStatus{NumTasks: uint32(shape.Tasks(p.Placement))}
@@ -409,7 +422,7 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	}
 	m.s.PutAttempt(a)
 	m.changeJob(job, func(s *apiv1.JobStatus) {
-		s.PartitionContainer = partitionContainer(&m.s.View, job, p.Partition)
+		s.PartitionContainer = containers.DefaultOfPartition(&m.s.View, job, p.Partition)
 		if s.Completing { // It begins before its last attempt is concluded.
 			m.countRestart(s, m.s.Attempt(job.Id, s.Attempt))
 		}
@@ -420,7 +433,7 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 		s.MemoryMb, s.NumTasks, s.Suspension = totals.MemoryMb, totals.NumTasks, nil
 		for _, d := range job.Spec.Dependencies {
 			if d.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING { // It was not clear before which element this is.
-				m.giveInputs(s, m.producers(job, dependency.Of(d)))
+				outputs.GiveInputs(m.tx(), s, outputs.FindProducers(&m.s.View, job, dependency.Of(d)))
 			}
 		}
 	})
@@ -483,10 +496,69 @@ func (m *Machine) putFirstStep(job *apiv1.Job, a *apiv1.Attempt) {
 	default:
 		step.Spec.Name = path.Base(spec.Args[0])
 	}
-	step.Unreported = nodesOf(step.Placement)
-	step.Containers = firstStepContainers(job)
+	step.Unreported = records.NodesOf(step.Placement)
+	step.Containers = containers.OfFirstStep(job)
 	if m.s.Step(job.Id, a.Number, id) == nil {
-		m.holdBlobs(step.Spec.EnvironmentBlob)
+		blobs.Hold(m.tx(), step.Spec.EnvironmentBlob)
 	}
 	m.s.PutStep(step)
+}
+
+// exclusiveOn reports whether a placed job has one of its nodes for itself.
+func (m *Machine) exclusiveOn(job *apiv1.Job, node uint32) bool {
+	if job == nil {
+		return false
+	}
+	if m.s.Partition(job.Status.Partition).GetExclusive() {
+		return true
+	}
+	components := job.Spec.Resources.GetComponents()
+	if len(components) == 0 {
+		return job.Spec.Resources.GetExclusive()
+	}
+	for _, g := range m.s.Attempt(job.Id, job.Status.Attempt).GetPlacement().GetGroups() {
+		if slices.Contains(g.Nodes, node) {
+			return int(g.Component) < len(components) && components[g.Component].GetExclusive()
+		}
+	}
+	return false
+}
+
+// checkQuotas says which limit a placement would exceed.
+func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail {
+	if m.s.Level() < level.Accounts || planted.Active(m.faults.IgnoreQuotas) {
+		return nil
+	}
+	next := &apiv1.Attempt{Placement: p.Placement, State: attemptPreparing, TimeLimitS: job.Status.TimeLimitS}
+	for _, g := range p.Spares.GetGroups() {
+		for range g.Nodes {
+			next.Kept = append(next.Kept, &apiv1.Leftover{CpuMask: g.CpuMask, GpuMask: g.GpuMask, MemoryMb: g.MemoryMb})
+		}
+	}
+	need, own := tally.UseOf(next), m.s.Held(job.Id)
+	// One that only replaces nodes goes on as it was let in.
+	last := m.lastAttempt(job)
+	anew := m.s.Level() >= level.LimitsPerPartition && (last == nil || !records.IsLive(last) && last.KeepUntil == nil)
+	if refusal := admission.Barred(&m.s.View, job, p.Partition); anew && refusal != nil {
+		return refusal
+	}
+	for _, q := range quota.Of(&m.s.View, m.s.Sums().SubjectIn(job, p.Partition)) {
+		if why := q.Beyond(need, 0); anew && why != "" {
+			return txn.Refuse("QUOTA_REACHED", txn.JobSubject(job.Id), "%s", why)
+		}
+		if why := q.Excess(m.s.Sums().Of(q.Key).Less(own), own, need); why != "" {
+			return txn.Refuse("QUOTA_REACHED", txn.JobSubject(job.Id), "%s", why)
+		}
+	}
+	for _, l := range job.Spec.Resources.GetLicenses() {
+		mine := tally.Use{}
+		if own.Jobs > 0 {
+			mine.Units = uint64(l.Count)
+		}
+		q, _ := quota.Licence(&m.s.View, l.Name)
+		if why := q.Excess(m.s.Sums().Of(q.Key).Less(mine), mine, tally.Use{Units: uint64(l.Count)}); why != "" {
+			return txn.Refuse("QUOTA_REACHED", txn.JobSubject(job.Id), "%s", why)
+		}
+	}
+	return nil
 }

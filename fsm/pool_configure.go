@@ -5,6 +5,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -67,12 +72,6 @@ func planPoolNodes(v *View, c *apiv1.Configuration, revision *apiv1.Revision) ([
 // hasMachine reports whether a pool node's machine, or work on it, may exist.
 func hasMachine(n *apiv1.Node) bool { return n.Power.State != pools.Down || len(n.Owners) > 0 }
 
-// isFeatureOfAPool reports whether a pool's shape has a feature. While all its machines are outdated, no node has that feature.
-func isFeatureOfAPool(v *View, feature string) bool {
-	hasFeature := func(config *apiv1.NodePool) bool { return slices.Contains(config.Shape.Features, feature) }
-	return slices.ContainsFunc(v.Configuration().GetNodePools(), hasFeature)
-}
-
 func providerKind(config *apiv1.NodePool) string {
 	switch {
 	case config.GetPrograms() != nil:
@@ -86,16 +85,16 @@ func providerKind(config *apiv1.NodePool) string {
 }
 
 func refuseMachineExists(n *apiv1.Node, consequence string) *apiv1.ErrorDetail {
-	return refuse("POOL_IN_USE", poolSubject(n.Power.Pool), "node %s of pool %s may still have a machine, so %s; set min_nodes to 0, "+
+	return txn.Refuse("POOL_IN_USE", txn.PoolSubject(n.Power.Pool), "node %s of pool %s may still have a machine, so %s; set min_nodes to 0, "+
 		"release the nodes with `muster pools down --when-idle`, and wait until they are powered down", n.Spec.Name, n.Power.Pool, consequence)
 }
 
 // include gives a name of a new or changed pool its record.
 func (p *poolPlan) include(config *apiv1.NodePool, name string, isKept bool) *apiv1.ErrorDetail {
-	host := HostRecord(p.v, name)
-	isLoginHost := host.GetRole() == roleLogin && host.RemoveTime == nil
-	if isLoginHost || isControllerName(p.v, name) {
-		return refusePool(config.Name, "%s is a controller or a login host, which must not be powered down; leave it out of nodes", name)
+	host := access.HostRecord(p.v, name)
+	isLoginHost := host.GetRole() == apiv1.HostRole_HOST_ROLE_LOGIN && host.RemoveTime == nil
+	if isLoginHost || records.IsControllerName(p.v, name) {
+		return clusterconfig.RefusePool(config.Name, "%s is a controller or a login host, which must not be powered down; leave it out of nodes", name)
 	}
 	n := p.v.NodeByName(name)
 	switch {
@@ -136,8 +135,8 @@ func (p *poolPlan) create(config *apiv1.NodePool, name string) *apiv1.ErrorDetai
 	switch removed := p.v.RemovedNode(name); {
 	case removed != nil:
 		n.Number, n.Epoch = removed.Number, removed.Epoch
-	case p.nextNode > maxNodes:
-		return refusePool(config.Name, "the cluster would have more than %d nodes, removed ones included; name fewer, or reuse removed names", maxNodes)
+	case p.nextNode > bounds.MaxNodes:
+		return clusterconfig.RefusePool(config.Name, "the cluster would have more than %d nodes, removed ones included; name fewer, or reuse removed names", bounds.MaxNodes)
 	default:
 		n.Number = p.nextNode
 		p.nextNode++

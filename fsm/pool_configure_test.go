@@ -71,7 +71,7 @@ func TestEveryNameOfAPoolIsANodeFromTheStart(t *testing.T) {
 	if got := slices.Collect(v.PartitionNodes("alone").All()); !slices.Equal(got, []uint32{3, 4}) || v.NodeCount() != 4 {
 		t.Errorf("the partition has %v of %d nodes", got, v.NodeCount())
 	}
-	if v.PoweredNodeCount() != 0 || countHosts(v) != 0 || len(DaemonCertificates(v)) != 0 {
+	if v.PoweredNodeCount() != 0 || len(slices.Collect(Hosts(v))) != 0 || len(DaemonCertificates(v)) != 0 {
 		t.Error("nodes that are powered down count as machines")
 	}
 	spec := batchSpec()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -67,7 +68,7 @@ func TestManyCyclesLeaveNothingBehind(t *testing.T) {
 }
 
 func TestAPoolsTokensDoNotCountAgainstTheLimit(t *testing.T) {
-	r := newPoolRig(t, func(p *apiv1.NodePool) { p.Nodes, p.MaxNodes = "", maxJoinTokens })
+	r := newPoolRig(t, func(p *apiv1.NodePool) { p.Nodes, p.MaxNodes = "", identity.MaxJoinTokens })
 	r.request(causeJob, slices.Collect(r.m.s.PartitionNodes("main").All())...)
 	r.createToken("secret")
 }

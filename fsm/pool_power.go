@@ -10,6 +10,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -32,7 +36,7 @@ const (
 
 func (m *Machine) changePower(c *logv1.ChangePower) *logv1.Result {
 	if refusal := checkPowerNodes(c); refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	switch step := c.Step.(type) {
 	case *logv1.ChangePower_Request:
@@ -48,7 +52,7 @@ func (m *Machine) changePower(c *logv1.ChangePower) *logv1.Result {
 	case *logv1.ChangePower_Finish:
 		m.finishPower(c.Nodes, step.Finish)
 	default:
-		return refused(refuse("CHANGE_MISSING", "step", "the request does not say what to do with the nodes"))
+		return txn.Refused(txn.Refuse("CHANGE_MISSING", "step", "the request does not say what to do with the nodes"))
 	}
 	return &logv1.Result{}
 }
@@ -57,12 +61,12 @@ func (m *Machine) changePower(c *logv1.ChangePower) *logv1.Result {
 func checkPowerNodes(c *logv1.ChangePower) *apiv1.ErrorDetail {
 	distinct := slices.Compact(slices.Sorted(slices.Values(c.Nodes)))
 	if len(c.Nodes) == 0 || len(distinct) != len(c.Nodes) {
-		return refuse("COMMAND_MALFORMED", "nodes", "a change of power names at least one node, and each node once")
+		return txn.Refuse("COMMAND_MALFORMED", "nodes", "a change of power names at least one node, and each node once")
 	}
 	requests := len(c.GetIssue().GetRequests()) + len(c.GetAccept().GetRequests()) + len(c.GetFail().GetRequests()) + len(c.GetFinish().GetRequests())
 	takesRequests := c.Step != nil && c.GetRequest() == nil && c.GetRelease() == nil
 	if takesRequests && requests != len(c.Nodes) {
-		return refuse("COMMAND_MALFORMED", "requests", "the command has %d nodes and %d request numbers", len(c.Nodes), requests)
+		return txn.Refuse("COMMAND_MALFORMED", "requests", "the command has %d nodes and %d request numbers", len(c.Nodes), requests)
 	}
 	return nil
 }
@@ -72,9 +76,9 @@ func (m *Machine) poolNode(number uint32) (*apiv1.Node, *apiv1.ErrorDetail) {
 	n := m.s.RegisteredNode(number)
 	switch {
 	case n == nil:
-		return nil, refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
+		return nil, txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
 	case n.Power == nil:
-		return nil, refuse("NODE_NOT_IN_POOL", nodeSubject(n), "node %s belongs to no pool; `muster pools` lists the nodes that do", n.Spec.Name)
+		return nil, txn.Refuse("NODE_NOT_IN_POOL", nodeSubject(n), "node %s belongs to no pool; `muster pools` lists the nodes that do", n.Spec.Name)
 	}
 	return n, nil
 }
@@ -113,7 +117,7 @@ func (o *openPools) of(n *apiv1.Node) *pools.Pool {
 // enterPowerState gives a copy of a node a new power state, and forgets what belonged to the old one.
 func (m *Machine) enterPowerState(n *apiv1.Node, power apiv1.PowerState, cause apiv1.PowerCause) {
 	old := n.Power
-	m.dropPoolToken(old)
+	identity.DropPoolToken(m.tx(), old)
 	if isDrainedForLostMachine(n) {
 		undrain(n)
 	}
@@ -138,10 +142,10 @@ func (m *Machine) changePoolStatus(name string, change func(*apiv1.PoolStatus)) 
 // requestPower starts all of some nodes under one request number, or none.
 func (m *Machine) requestPower(numbers []uint32, r *logv1.RequestPower) *apiv1.ErrorDetail {
 	if !slices.Contains([]apiv1.PowerCause{causeJob, causeReservation, causeMinimum, causeOperator, causeReplacement}, r.Cause) {
-		return refuse("COMMAND_MALFORMED", "cause", "%s is no cause for requesting nodes", r.Cause)
+		return txn.Refuse("COMMAND_MALFORMED", "cause", "%s is no cause for requesting nodes", r.Cause)
 	}
-	if OpenRestore(&m.s.View) != nil {
-		return refuse("RESTORE_OPEN", "cluster", "no node is requested before every node has reported after the restore or is fenced")
+	if records.OpenRestore(&m.s.View) != nil {
+		return txn.Refuse("RESTORE_OPEN", "cluster", "no node is requested before every node has reported after the restore or is fenced")
 	}
 	opened := &openPools{v: &m.s.View}
 	var nodes []*apiv1.Node
@@ -178,33 +182,20 @@ func checkPowerRequest(pool *pools.Pool, n *apiv1.Node, cause apiv1.PowerCause, 
 	name, config := n.Spec.Name, pool.Config
 	switch {
 	case n.Power.State != pools.Down:
-		return refuse("NODE_POWER_STATE", nodeSubject(n), "node %s is %s; it can be requested once it is powered down", name, describePower(n))
+		return txn.Refuse("NODE_POWER_STATE", nodeSubject(n), "node %s is %s; it can be requested once it is powered down", name, records.DescribePower(n))
 	case len(n.Owners) > 0:
-		return refuse("NODE_BUSY", nodeSubject(n), "%s may still run on the last machine of node %s; make sure that it is gone, "+
+		return txn.Refuse("NODE_BUSY", nodeSubject(n), "%s may still run on the last machine of node %s; make sure that it is gone, "+
 			"and run `muster nodes fenced %s`", nameOwnerJobs(n), name, name)
 	case n.Drain && cause != causeOperator:
-		return refuse("NODE_DRAINED", nodeSubject(n), "node %s is drained: %s", name, n.Reason)
+		return txn.Refuse("NODE_DRAINED", nodeSubject(n), "node %s is drained: %s", name, n.Reason)
 	case pool.IsBackingOff(now) && cause != causeOperator:
-		return refuse("POOL_BACKING_OFF", poolSubject(config.Name), "pool %s requests no nodes before %s, because a request failed: %s",
+		return txn.Refuse("POOL_BACKING_OFF", txn.PoolSubject(config.Name), "pool %s requests no nodes before %s, because a request failed: %s",
 			config.Name, pool.Status.RetryTime.AsTime().Format(time.RFC3339), pool.Status.FailureMessage)
 	case pool.Headroom() == 0:
-		return refuse("POOL_FULL", poolSubject(config.Name), "pool %s would have more than its maximum of %d machines; request fewer, "+
+		return txn.Refuse("POOL_FULL", txn.PoolSubject(config.Name), "pool %s would have more than its maximum of %d machines; request fewer, "+
 			"wait for a release, or raise max_nodes", config.Name, config.MaxNodes)
 	}
 	return nil
-}
-
-func describePower(n *apiv1.Node) string {
-	switch n.Power.State {
-	case pools.Starting:
-		return "starting"
-	case pools.Up:
-		return "up"
-	case pools.Stopping:
-		return "being released"
-	default:
-		return "powered down"
-	}
 }
 
 // nextPowerRequest returns a request number. It follows the state's time in milliseconds, because a counter would repeat numbers
@@ -220,21 +211,21 @@ func (m *Machine) nextPowerRequest() uint64 {
 // issuePower records that the provider is about to be called, for all of some nodes or none.
 func (m *Machine) issuePower(numbers []uint32, issue *logv1.IssuePower) *apiv1.ErrorDetail {
 	if issue.State != pools.Starting && issue.State != pools.Stopping {
-		return refuse("COMMAND_MALFORMED", "state", "a provider is called only for nodes that start or stop")
+		return txn.Refuse("COMMAND_MALFORMED", "state", "a provider is called only for nodes that start or stop")
 	}
 	nodes := m.nodesOfRequests(numbers, issue.Requests, issue.State)
 	if len(nodes) != len(numbers) {
-		return refuse("NODE_POWER_STATE", "nodes", "%d of the nodes have moved on to another state or request", len(numbers)-len(nodes))
+		return txn.Refuse("NODE_POWER_STATE", "nodes", "%d of the nodes have moved on to another state or request", len(numbers)-len(nodes))
 	}
 	if issue.State == pools.Starting {
-		if refusal := m.checkPoolTokenHashes(nodes, issue.TokenSha256); refusal != nil {
+		if refusal := identity.CheckPoolTokenHashes(&m.s.View, nodes, issue.TokenSha256); refusal != nil {
 			return refusal
 		}
 	}
 	for i, n := range nodes {
 		tokenID := ""
 		if issue.State == pools.Starting {
-			tokenID = m.issuePoolToken(n, [sha256.Size]byte(issue.TokenSha256[i]))
+			tokenID = identity.IssuePoolToken(m.tx(), n, [sha256.Size]byte(issue.TokenSha256[i]))
 		}
 		m.changeNodePower(n, func(power *apiv1.NodePower) { power.IssueTime, power.JoinTokenId = m.now(), tokenID })
 	}
@@ -267,7 +258,7 @@ func (m *Machine) failPower(nodes []*apiv1.Node, fail *logv1.FailPower) {
 	}
 	for _, pool := range pools.All(&m.s.View) {
 		for _, n := range slices.Collect(pool.Nodes()) {
-			if gangs[n.Power.Request] && pool.ReleaseObstacle(n, causeRequestFailed, m.reservations(), m.s.StateTime()) == pools.NoObstacle {
+			if gangs[n.Power.Request] && pool.ReleaseObstacle(n, causeRequestFailed, m.reservations.Book(&m.s.View), m.s.StateTime()) == pools.NoObstacle {
 				m.stopNodeOf(pool, n, causeRequestFailed)
 			}
 		}
@@ -283,7 +274,7 @@ func (m *Machine) beginBackOff(pool, message string) {
 	m.changePoolStatus(pool, func(status *apiv1.PoolStatus) {
 		status.Failures++
 		status.RetryTime = timestamppb.New(now.Add(pools.BackOff(status.Failures)))
-		status.FailureMessage = shortenEventText(cmp.Or(message, "the nodes did not come up"))
+		status.FailureMessage = notify.ShortenText(cmp.Or(message, "the nodes did not come up"))
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -107,7 +109,7 @@ func TestAReservationChoosesNodesThatAreUpFirstAndStaysWithinTheMaximum(t *testi
 	}
 	reservation.NodeCount = 5
 	_, refusal := ChooseNodes(r.check(), reservation)
-	r.wantRefusal(refused(refusal), "RESERVATION_IMPOSSIBLE", "2 are above their pool's max_nodes")
+	r.wantRefusal(txn.Refused(refusal), "RESERVATION_IMPOSSIBLE", "2 are above their pool's max_nodes")
 }
 
 func TestNoHalfGangStaysPaidFor(t *testing.T) {
@@ -261,7 +263,7 @@ func TestOnlyAProvidersConfirmationConfirmsCleanupOnALostNode(t *testing.T) {
 		r.must(member, r.finishOf(confirmed, 1))
 		r.wantPower("D")
 		a, n := r.m.s.Attempt(1, 1), r.node(1)
-		if isLive(a) || (a.State == attemptEnded) != confirmed || pools.CanRequest(n) != confirmed || n.LostOnSilence {
+		if records.IsLive(a) || (a.State == attemptEnded) != confirmed || pools.CanRequest(n) != confirmed || n.LostOnSilence {
 			t.Fatalf("confirmed %t: the attempt is %v, the node %v", confirmed, a, n)
 		}
 		if !confirmed {

@@ -7,6 +7,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -16,10 +19,10 @@ import (
 // releasePower hands machines back. Each node is released or refused by itself.
 func (m *Machine) releasePower(numbers []uint32, r *logv1.ReleasePower) *logv1.Result {
 	if !slices.Contains([]apiv1.PowerCause{causeIdle, causeOperator, causeReplacement, causeEvicted}, r.Cause) {
-		return refused(refuse("COMMAND_MALFORMED", "cause", "%s is no cause for releasing nodes", r.Cause))
+		return txn.Refused(txn.Refuse("COMMAND_MALFORMED", "cause", "%s is no cause for releasing nodes", r.Cause))
 	}
 	if r.WhenIdle && r.Cause != causeOperator && r.Cause != causeEvicted {
-		return refused(refuse("COMMAND_MALFORMED", "when_idle", "only an operator's release and an eviction wait until a node is idle"))
+		return txn.Refused(txn.Refuse("COMMAND_MALFORMED", "when_idle", "only an operator's release and an eviction wait until a node is idle"))
 	}
 	opened := &openPools{v: &m.s.View}
 	var refusals []*apiv1.ErrorDetail
@@ -37,7 +40,7 @@ func (m *Machine) releasePower(numbers []uint32, r *logv1.ReleasePower) *logv1.R
 
 func (m *Machine) releasePoolNode(pool *pools.Pool, n *apiv1.Node, r *logv1.ReleasePower) *apiv1.ErrorDetail {
 	now := m.s.StateTime()
-	obstacle := pool.ReleaseObstacle(n, r.Cause, m.reservations(), now)
+	obstacle := pool.ReleaseObstacle(n, r.Cause, m.reservations.Book(&m.s.View), now)
 	switch {
 	case m.maySuspendLostMachine(n, r.Cause):
 		m.stopNodeOf(pool, n, r.Cause)
@@ -64,23 +67,23 @@ func (m *Machine) refuseRelease(pool *pools.Pool, n *apiv1.Node, obstacle pools.
 	name, subject, config := n.Spec.Name, nodeSubject(n), pool.Config
 	switch obstacle {
 	case pools.RestoreOpen:
-		return refuse("RESTORE_OPEN", subject, "node %s is not released before every node has reported after the restore or is fenced", name)
+		return txn.Refuse("RESTORE_OPEN", subject, "node %s is not released before every node has reported after the restore or is fenced", name)
 	case pools.AwaitsAdoption:
-		return refuse("NODE_BUSY", subject, "node %s may run jobs from before the restore that are not adopted yet; see `muster nodes show %[1]s`", name)
+		return txn.Refuse("NODE_BUSY", subject, "node %s may run jobs from before the restore that are not adopted yet; see `muster nodes show %[1]s`", name)
 	case pools.Busy:
-		return refuse("NODE_BUSY", subject, "node %s is allocated to %s; wait, or add --when-idle", name, nameOwnerJobs(n))
+		return txn.Refuse("NODE_BUSY", subject, "node %s is allocated to %s; wait, or add --when-idle", name, nameOwnerJobs(n))
 	case pools.Reserved:
-		reservation := pool.UpcomingReservation(n, m.reservations(), m.s.StateTime())
-		return refuse("NODE_RESERVED", subject, "reservation %s needs node %s now or soon; take the node out of it first", reservation.Name, name)
+		reservation := pool.UpcomingReservation(n, m.reservations.Book(&m.s.View), m.s.StateTime())
+		return txn.Refuse("NODE_RESERVED", subject, "reservation %s needs node %s now or soon; take the node out of it first", reservation.Name, name)
 	case pools.KeptByName:
-		return refuse("POOL_KEEPS_NODE", subject, "node %s is in keep_nodes of pool %s", name, config.Name)
+		return txn.Refuse("POOL_KEEPS_NODE", subject, "node %s is in keep_nodes of pool %s", name, config.Name)
 	case pools.AtMinimum:
-		return refuse("POOL_KEEPS_NODE", subject, "without node %s, pool %s would be below its minimum of %d", name, config.Name, config.MinNodes)
+		return txn.Refuse("POOL_KEEPS_NODE", subject, "without node %s, pool %s would be below its minimum of %d", name, config.Name, config.MinNodes)
 	case pools.ReplacementsExhausted:
-		return refuse("POOL_KEEPS_NODE", subject, "node %s is not replaced, because pool %s has reached its %d replacements an hour",
+		return txn.Refuse("POOL_KEEPS_NODE", subject, "node %s is not replaced, because pool %s has reached its %d replacements an hour",
 			name, config.Name, config.GetMaxReplacementsPerHour())
 	default:
-		return refuse("NODE_POWER_STATE", subject, "node %s is already %s", name, describePower(n))
+		return txn.Refuse("NODE_POWER_STATE", subject, "node %s is already %s", name, records.DescribePower(n))
 	}
 }
 
@@ -93,7 +96,7 @@ func (m *Machine) stopNodeOf(pool *pools.Pool, n *apiv1.Node, cause apiv1.PowerC
 // stopNode takes a node out of service and ends its machine's credentials. The provider is called afterwards.
 func (m *Machine) stopNode(n *apiv1.Node, cause apiv1.PowerCause) *apiv1.Node {
 	if !pools.IsPersistent(pools.Configured(&m.s.View, n.Power.Pool)) {
-		m.revokePoolMachine(n.Spec.Name)
+		identity.RevokePoolMachine(m.tx(), n.Spec.Name)
 	}
 	// What went on through the node's silence is not known to have ended until the machine is gone.
 	mayRunWork := len(m.liveAttemptsOn(n.Number)) > 0
@@ -117,7 +120,7 @@ func clearReason(n *apiv1.Node) { n.Reason, n.ReasonBy, n.ReasonTime = "", "", n
 func releaseWhenIdle(n *apiv1.Node, cause apiv1.PowerCause, now *timestamppb.Timestamp) {
 	if !hasLastingDrain(n) {
 		undrain(n)
-		n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, "powering down", poolSubject(n.Power.Pool), now
+		n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, "powering down", txn.PoolSubject(n.Power.Pool), now
 	}
 	if n.Power.ReleaseWhenIdle && n.Power.Cause == causeEvicted {
 		return
@@ -144,7 +147,7 @@ func (m *Machine) noteDueForRelease(n *apiv1.Node) {
 func (m *Machine) releaseDueNodes() {
 	due := m.dueForRelease
 	for _, number := range due {
-		if n := m.s.Node(number); isDueForRelease(n) && OpenRestore(&m.s.View) == nil {
+		if n := m.s.Node(number); isDueForRelease(n) && records.OpenRestore(&m.s.View) == nil {
 			m.stopNode(n, n.Power.Cause)
 		}
 	}
@@ -215,7 +218,7 @@ func forgetMachine(n *apiv1.Node) {
 
 // isDrainedForRelease reports whether a node's drain is that of an eviction or of a release that waits.
 func isDrainedForRelease(n *apiv1.Node) bool {
-	return n.Drain && (n.ReasonBy == n.Spec.Name || n.ReasonBy == poolSubject(n.GetPower().GetPool()))
+	return n.Drain && (n.ReasonBy == n.Spec.Name || n.ReasonBy == txn.PoolSubject(n.GetPower().GetPool()))
 }
 
 func isDrainedByOperator(n *apiv1.Node) bool {

@@ -4,10 +4,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // A machine that was requested after the restored state belongs to a node that is not up here, and may run jobs. A site's programs
@@ -18,12 +19,12 @@ const lostMachineReason = "a machine may have started after the restored state; 
 
 // LostMachineDeadline is when the machines that have not reported after a settled restore are suspended.
 func LostMachineDeadline(v *View) time.Time {
-	return LastRestore(v).GetSettleTime().AsTime().Add(adoption.Wait)
+	return records.LastRestore(v).GetSettleTime().AsTime().Add(adoption.Wait)
 }
 
 // MayHaveLostMachine reports whether a node of a programs pool has been powered down ever since the last restore was settled.
 func MayHaveLostMachine(v *View, n *apiv1.Node) bool {
-	settled := LastRestore(v).GetSettleTime()
+	settled := records.LastRestore(v).GetSettleTime()
 	if settled == nil || n.GetPower().GetState() != pools.Down || n.Power.Since.AsTime().After(settled.AsTime()) {
 		return false
 	}
@@ -33,7 +34,7 @@ func MayHaveLostMachine(v *View, n *apiv1.Node) bool {
 // AwaitsMachineReport reports whether a node is powered down in a restore that is still open, so that it may have a lost machine
 // but cannot be suspended yet.
 func AwaitsMachineReport(v *View, n *apiv1.Node) bool {
-	return OpenRestore(v) != nil && n.GetPower().GetState() == pools.Down && pools.Configured(v, n.Power.Pool).GetPrograms() != nil
+	return records.OpenRestore(v) != nil && n.GetPower().GetState() == pools.Down && pools.Configured(v, n.Power.Pool).GetPrograms() != nil
 }
 
 // ruleOutLostMachine takes an operator's word that a node has no machine. Only a restored state has such nodes, so the feature level
@@ -69,7 +70,7 @@ func (m *Machine) settlePools() {
 			m.noteDueForRelease(n)
 			if MayHaveLostMachine(&m.s.View, n) && !n.Drain {
 				m.changeNode(n, func(n *apiv1.Node) {
-					n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, lostMachineReason, poolSubject(config.Name), m.now()
+					n.Drain, n.Reason, n.ReasonBy, n.ReasonTime = true, lostMachineReason, txn.PoolSubject(config.Name), m.now()
 				})
 			}
 		}
@@ -78,44 +79,11 @@ func (m *Machine) settlePools() {
 
 // isDrainedForLostMachine reports whether a node has the drain of settlePools.
 func isDrainedForLostMachine(n *apiv1.Node) bool {
-	return n.Power.State == pools.Down && n.Drain && n.ReasonBy == poolSubject(n.Power.Pool)
+	return n.Power.State == pools.Down && n.Drain && n.ReasonBy == txn.PoolSubject(n.Power.Pool)
 }
 
 // maySuspendLostMachine reports whether a release stops the machine that a node may have from before the restore.
 func (m *Machine) maySuspendLostMachine(n *apiv1.Node, cause apiv1.PowerCause) bool {
 	v := &m.s.View
 	return MayHaveLostMachine(v, n) && (cause == causeOperator || !m.s.StateTime().Before(LostMachineDeadline(v)))
-}
-
-// isPoolHostFromBeforeRestore reports whether the record of a pool's node is still that of the restored state.
-func isPoolHostFromBeforeRestore(v *View, record *apiv1.Host) bool {
-	restore := LastRestore(v)
-	if restore == nil || record == nil || v.NodeByName(record.Name).GetPower() == nil {
-		return false
-	}
-	restored := restore.Time.AsTime()
-	return record.JoinTime.AsTime().Before(restored) && record.RemoveTime.AsTime().Before(restored)
-}
-
-// IsLostEnrolment reports whether a certificate shows that a pool's machine enrolled in the history that the last restore lost. The
-// record of its name then describes a predecessor. A revoked key gets no certificate, so no predecessor has one from that time.
-func IsLostEnrolment(v *View, name, key string, issued time.Time) bool {
-	record := HostRecord(v, name)
-	if !isPoolHostFromBeforeRestore(v, record) || record.AgentKey == key || isControllerName(v, name) {
-		return false
-	}
-	restore := LastRestore(v)
-	return !issued.Before(restore.StateTime.AsTime().Truncate(time.Second)) && issued.Before(restore.Time.AsTime())
-}
-
-// repeatLostEnrolment registers a pool's machine again. asked.JoinTime is when its certificate was issued.
-func (m *Machine) repeatLostEnrolment(asked *apiv1.Host) *logv1.Result {
-	if isSameHost(HostRecord(&m.s.View, asked.Name), asked) {
-		return &logv1.Result{}
-	}
-	if !IsLostEnrolment(&m.s.View, asked.Name, asked.AgentKey, asked.JoinTime.AsTime()) {
-		return refused(refuseRemovedHost(asked.Name))
-	}
-	m.putHost(m.newHostRecord(asked, false))
-	return &logv1.Result{}
 }

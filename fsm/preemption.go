@@ -6,6 +6,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/preempt"
@@ -46,8 +50,8 @@ func Waits(v *View, id uint32) bool {
 
 // Enterable returns the reservations in which a job may run: those that it asks for, or else magnetic ones.
 func Enterable(v *View, book *reserve.Book, j *apiv1.Job) []string {
-	who := JobIn(v, j)
-	wanted := WantedReservations(j.Spec)
+	who := reservations.JobIn(v, j)
+	wanted := reservations.WantedReservations(j.Spec)
 	if len(wanted) == 0 {
 		for _, r := range book.Magnetic() {
 			if reserve.Allows(r, who) {
@@ -64,22 +68,22 @@ func Enterable(v *View, book *reserve.Book, j *apiv1.Job) []string {
 
 // checkVictim checks that an attempt makes way for a job: by being suspended, or by its end.
 func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv1.ErrorDetail {
-	subject := jobSubject(a.JobId)
+	subject := txn.JobSubject(a.JobId)
 	if !Waits(&m.s.View, by) {
-		return refuse("PREEMPTION_OVER", subject, "job %d does not wait for nodes; job %d keeps its own", by, a.JobId)
+		return txn.Refuse("PREEMPTION_OVER", subject, "job %d does not wait for nodes; job %d keeps its own", by, a.JobId)
 	}
-	book := m.reservations()
+	book := m.reservations.Book(&m.s.View)
 	rules := preempt.Of(&m.s.View, book)
 	job := m.s.Job(by)
 	y := rules.Yield(a)
 	switch {
 	case rules.Left(job) == 0:
-		return refuse("PREEMPTION_BUDGET", jobSubject(by), "%d GPU-hours of others were ended for job %d, which made no progress since; it waits for free nodes",
+		return txn.Refuse("PREEMPTION_BUDGET", txn.JobSubject(by), "%d GPU-hours of others were ended for job %d, which made no progress since; it waits for free nodes",
 			job.Status.PreemptedGpuS/3600, by)
 	case y == nil || y.Suspends != suspended || !y.To(rules.Preempts(job), Enterable(&m.s.View, book, job)):
-		return refuse("PREEMPTION_FORBIDDEN", subject, "job %d does not make way for job %d", a.JobId, by)
+		return txn.Refuse("PREEMPTION_FORBIDDEN", subject, "job %d does not make way for job %d", a.JobId, by)
 	case m.now().Seconds < y.From:
-		return refuse("PREEMPTION_EXEMPT", subject, "job %d does not make way before %s", a.JobId, clock(y.From))
+		return txn.Refuse("PREEMPTION_EXEMPT", subject, "job %d does not make way before %s", a.JobId, txn.FormatTime(y.From))
 	}
 	return nil
 }
@@ -92,9 +96,9 @@ func (m *Machine) checkMadeWay(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.Err
 	}
 	switch {
 	case n == nil || n.Cause != causePreemption || n.ForJob != c.PreemptedBy || !Waits(&m.s.View, c.PreemptedBy):
-		return refuse("PREEMPTION_OVER", jobSubject(a.JobId), "job %d does not need the nodes of job %d", c.PreemptedBy, a.JobId)
-	case !n.Saved && ns(n.Time)+int64(n.LeadS)*1e9 > m.nowNs():
-		return refuse("PREEMPTION_EARLY", jobSubject(a.JobId), "job %d was given %d s to save, and has not said that it did", a.JobId, n.LeadS)
+		return txn.Refuse("PREEMPTION_OVER", txn.JobSubject(a.JobId), "job %d does not need the nodes of job %d", c.PreemptedBy, a.JobId)
+	case !n.Saved && records.Nanos(n.Time)+int64(n.LeadS)*1e9 > m.nowNs():
+		return txn.Refuse("PREEMPTION_EARLY", txn.JobSubject(a.JobId), "job %d was given %d s to save, and has not said that it did", a.JobId, n.LeadS)
 	}
 	return nil
 }
@@ -131,11 +135,11 @@ func (m *Machine) madeWay(a *apiv1.Attempt, class apiv1.FailureClass) (by uint32
 	if m.s.Level() < level.Preemption || class != classPreemption || n == nil || n.Cause != causePreemption {
 		return 0, false
 	}
-	y := preempt.Of(&m.s.View, m.reservations()).Yield(a)
+	y := preempt.Of(&m.s.View, m.reservations.Book(&m.s.View)).Yield(a)
 	cancelled = y != nil && y.Cancelled
 	if job := m.s.Job(n.ForJob); job != nil {
 		price := preempt.Price(&m.s.View, a, cancelled, m.now().Seconds)
-		m.changeJob(job, func(s *apiv1.JobStatus) { s.PreemptedGpuS = add(s.PreemptedGpuS, price) })
+		m.changeJob(job, func(s *apiv1.JobStatus) { s.PreemptedGpuS = bounds.SaturatingAdd(s.PreemptedGpuS, price) })
 	}
 	return n.ForJob, cancelled
 }

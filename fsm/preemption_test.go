@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -222,7 +223,7 @@ func walkPreemption(t *testing.T, seed int64, faults Faults) string {
 				if n != nil && rng.Intn(4) > 0 {
 					by = n.ForJob
 				}
-				may := n != nil && n.ForJob == by && r.m.s.Job(by).Status.State == jobPending && (n.Saved || ns(n.Time)+int64(n.LeadS)*1e9 <= r.ms*1e6)
+				may := n != nil && n.ForJob == by && r.m.s.Job(by).Status.State == jobPending && (n.Saved || records.Nanos(n.Time)+int64(n.LeadS)*1e9 <= r.ms*1e6)
 				d := r.do(member, makingWay(a.JobId, a.Fence, by)).Refusal
 				if (d == nil) != may {
 					return fmt.Sprintf("job %d for job %d: %v, the twin says %v: %v", a.JobId, by, d, may, n)

@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -238,7 +239,7 @@ func (w *walk) placing() *logv1.Place {
 	w.spare(op)
 	// Nodes that leave may have failed; sometimes one that is not there is said to, or one that stays.
 	if a := w.m.s.Attempt(op.JobId, op.Attempt); a != nil && w.chance(50) {
-		for _, n := range nodesOf(a.Placement) {
+		for _, n := range records.NodesOf(a.Placement) {
 			if !slices.Contains(nodes, n) || w.chance(5) {
 				op.Unprepared, op.Sentence = append(op.Unprepared, n), "not ready in time"
 			}
@@ -252,7 +253,7 @@ func (w *walk) reporting() *logv1.ReportTasks {
 	if a == nil {
 		return nil
 	}
-	nodes := slices.Concat(a.Unaccounted, nodesOf(a.Placement))
+	nodes := slices.Concat(a.Unaccounted, records.NodesOf(a.Placement))
 	n := w.m.s.Node(pick(w, nodes))
 	line := &logv1.TaskReport{JobId: a.JobId, Fence: w.fence(a)}
 	for _, l := range a.Leftovers {
@@ -650,7 +651,7 @@ func desired(v *View, node uint32) string {
 			}
 		}
 		for s := range v.AttemptSteps(a.JobId, a.Number) {
-			if slices.Contains(nodesOf(s.Placement), node) {
+			if slices.Contains(records.NodesOf(s.Placement), node) {
 				fmt.Fprint(&b, s.Id, s.State, s.Ending)
 			}
 		}

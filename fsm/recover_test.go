@@ -9,12 +9,13 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// gang runs a job that recovers by itself on nodes 1 and 2 of four.
-func gang(t *testing.T, spec *apiv1.JobSpec, options ...Option) (*rig, uint32, *apiv1.Fence) {
+// startGang runs a job that recovers by itself on nodes 1 and 2 of four.
+func startGang(t *testing.T, spec *apiv1.JobSpec, options ...Option) (*rig, uint32, *apiv1.Fence) {
 	r := newRig(t, options...)
 	r.boot()
 	for i := range 4 {
@@ -37,7 +38,7 @@ func (r *rig) placeOn(job uint32, p *apiv1.Placement) string {
 }
 
 func TestSurvivorsStayTheJobsUntilItBeginsAgain(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	other := r.submit(bob, runSpec())
 	r.fail(job)
 	if a := r.m.s.Attempt(job, 1); a.Action != actionInPlace || a.KeepUntil.Seconds != r.ms/1000+300 {
@@ -75,7 +76,7 @@ func TestSurvivorsStayTheJobsUntilItBeginsAgain(t *testing.T) {
 }
 
 func TestASpareIsOwnedAndTakesTheLostNodesPlace(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}})
 	r.report(1, job, fence, &logv1.AttemptReaped{})
 	r.report(2, job, fence, &logv1.AttemptReaped{})
@@ -140,7 +141,7 @@ func TestKeptNodesAreGivenBackWhenTheyAreOfNoUse(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, job, fence := gang(t, runSpec())
+			r, job, fence := startGang(t, runSpec())
 			r.fail(job)
 			r.report(1, job, fence, &logv1.AttemptReaped{})
 			r.must(member, &logv1.FenceNode{Node: 2, Epoch: 1, JobId: job, Attempt: 1})
@@ -168,7 +169,7 @@ func (r *rig) commit(job uint32, f *apiv1.Fence, step uint64) string {
 
 // zombie tells what is wrong with what happens to a checkpoint that is written in the name of an attempt that is over; "" if nothing.
 func zombie(t *testing.T, options ...Option) string {
-	r, job, fence := gang(t, runSpec(), options...)
+	r, job, fence := startGang(t, runSpec(), options...)
 	if got := r.commit(job, fence, 100); got != "" {
 		t.Fatal(got)
 	}
@@ -204,7 +205,7 @@ func TestACheckpointOfADeadAttemptIsNotResumedFrom(t *testing.T) {
 
 // torn tells from which step a job resumes whose newest checkpoint is torn.
 func torn(t *testing.T, options ...Option) uint64 {
-	r, job, fence := gang(t, runSpec(), options...)
+	r, job, fence := startGang(t, runSpec(), options...)
 	for _, step := range []uint64{100, 200, 300} {
 		r.commit(job, fence, step)
 	}
@@ -229,7 +230,7 @@ func TestATornCheckpointIsNotResumedFrom(t *testing.T) {
 }
 
 func TestTheNewestCheckpointOfAJobThatGoesOnIsNotPruned(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	r.commit(job, fence, 100)
 	r.commit(job, fence, 200)
 	prune := func(step uint64) string {
@@ -261,7 +262,7 @@ func (r *rig) again(job uint32, ranS int64) bool {
 	r.ms += ranS * 1000
 	a := r.m.s.Attempt(job, r.m.s.Job(job).Status.Attempt)
 	r.must(member, &logv1.EndAttempt{JobId: job, Fence: a.Fence, Failure: classHardware, Sentence: "a switch is dead"})
-	for _, n := range nodesOf(a.Placement) {
+	for _, n := range records.NodesOf(a.Placement) {
 		r.report(n, job, a.Fence, &logv1.AttemptReaped{})
 	}
 	if r.status(job).Held != 0 {
@@ -272,7 +273,7 @@ func (r *rig) again(job uint32, ranS int64) bool {
 }
 
 func TestAJobThatMakesNoProgressIsHeld(t *testing.T) {
-	r, job, _ := gang(t, runSpec())
+	r, job, _ := startGang(t, runSpec())
 	for i := range 3 {
 		if !r.again(job, 60) {
 			t.Fatalf("held after %d restarts: %s", i, text(r.status(job)))
@@ -315,7 +316,7 @@ func TestBudgetsOutliveARestore(t *testing.T) {
 		ranS  int64
 		tries int
 	}{"without progress": {runSpec(), 60, 3}, "of a class": {spec, 6000, 2}} {
-		r, job, _ := gang(t, c.spec)
+		r, job, _ := startGang(t, c.spec)
 		for i := range c.tries {
 			if !r.again(job, c.ranS) {
 				t.Fatalf("%s: held after %d restarts: %s", name, i, text(r.status(job)))
@@ -330,7 +331,7 @@ func TestBudgetsOutliveARestore(t *testing.T) {
 
 // A node that is lost takes along what it had not told. The first node of the next attempt finds it.
 func TestWhatALostNodeSavedLastIsFoundByTheNextAttempt(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	seen := func(node, job uint32, fence *apiv1.Fence, step uint64) {
 		c := checkpointAt(step)
 		c.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
@@ -370,7 +371,7 @@ func TestWhatALostNodeSavedLastIsFoundByTheNextAttempt(t *testing.T) {
 }
 
 func TestProgressIsWhatTheLedgerSays(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	r.commit(job, fence, 100)
 	for range 4 { // The first made progress.
 		if !r.again(job, 6000) {
@@ -393,7 +394,7 @@ func TestProgressIsWhatTheLedgerSays(t *testing.T) {
 func TestABudgetOfAClassEndsInAHold(t *testing.T) {
 	spec := runSpec()
 	spec.Recovery = &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: classHardware, Action: actionRequeue, Tries: 2}}}
-	r, job, _ := gang(t, spec)
+	r, job, _ := startGang(t, spec)
 	for range 2 {
 		if !r.again(job, 6000) {
 			t.Fatalf("two restarts are allowed: %s", text(r.status(job)))
@@ -452,7 +453,7 @@ func TestASuspectGetsNoNewWork(t *testing.T) {
 }
 
 func TestADrainGivesNoticeAndTheJobsAnswerIsKept(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	drain := func(after uint32) {
 		r.must(root, &logv1.UpdateNodes{Request: &apiv1.UpdateNodesRequest{Names: []string{"n2"}, Reason: "a fan",
 			Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, EndWorkAfterS: after}})
@@ -470,7 +471,7 @@ func TestADrainGivesNoticeAndTheJobsAnswerIsKept(t *testing.T) {
 	if n := notice(); n.LeadS != 60 || !n.Saved {
 		t.Errorf("the notice is %s", text(n))
 	}
-	r2, job2, _ := gang(t, runSpec())
+	r2, job2, _ := startGang(t, runSpec())
 	r, job = r2, job2
 	drain(600)
 	r.must(root, &logv1.UpdateNodes{Request: &apiv1.UpdateNodesRequest{Names: []string{"n2"}, Change: &apiv1.UpdateNodesRequest_Resume{Resume: true}}})
@@ -481,7 +482,7 @@ func TestADrainGivesNoticeAndTheJobsAnswerIsKept(t *testing.T) {
 
 // A job that saves at a signal and then queues itself again, as Lightning does, must not end the attempt that follows on it.
 func TestAJobQueuesItselfAgainAndItsLeftoversDoNot(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	requeue := func(attempt uint32) *logv1.Result {
 		return r.do(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Attempt: attempt, Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}})
 	}
@@ -510,7 +511,7 @@ func (r *rig) requeue(job, attempt uint32) string {
 
 // A script that queues itself again when it is told to end must not outlive its cancellation.
 func TestACancelledJobIsNotQueuedAgainWhileItEnds(t *testing.T) {
-	r, job, fence := gang(t, batchSpec())
+	r, job, fence := startGang(t, batchSpec())
 	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}})
 	for _, attempt := range []uint32{1, 0} {
 		if got := r.requeue(job, attempt); got != "JOB_ENDED" {
@@ -544,7 +545,7 @@ func TestAJobThatMayNotBeginAgainIsNotQueuedAgain(t *testing.T) {
 }
 
 func TestAJobThatKeepsQueuingItselfAgainWaitsLongerAndLonger(t *testing.T) {
-	r, job, fence := gang(t, batchSpec())
+	r, job, fence := startGang(t, batchSpec())
 	again := func(attempt uint32) *apiv1.JobStatus {
 		t.Helper()
 		if got := r.requeue(job, attempt); got != "" {
@@ -577,7 +578,7 @@ func TestAJobThatKeepsQueuingItselfAgainWaitsLongerAndLonger(t *testing.T) {
 
 // The script of the job runs on another node: it would only see that its srun failed, and the job with it.
 func TestAStepThatStoppedItselfIsTheNodesFault(t *testing.T) {
-	r, job, fence := gang(t, batchSpec())
+	r, job, fence := startGang(t, batchSpec())
 	r.must(alice, &logv1.CreateStep{JobId: job, Spec: &apiv1.StepSpec{Args: []string{"x"}, WorkDir: "/", Resources: &apiv1.ResourceRequest{Ntasks: 2, NodesMin: 2}}})
 	step := r.check().Step(job, 1, 0)
 	r.must(member, &logv1.StartStep{JobId: job, StepId: 0, Fence: fence, Prepared: prepared(step.Placement)})
@@ -598,7 +599,7 @@ func TestAHangEndsOnlyWhoAskedForIt(t *testing.T) {
 		if asked {
 			spec.Recovery = &apiv1.RecoveryPolicy{Hang: &apiv1.HangDetection{TimeoutS: 60}}
 		}
-		r, job, fence := gang(t, spec)
+		r, job, fence := startGang(t, spec)
 		r.ms += 100_000
 		n := r.m.s.Node(1)
 		got := r.do(agentOf("n1"), &logv1.ReportTasks{Node: 1, Epoch: 1, Instance: n.Instance, Reports: []*logv1.TaskReport{
@@ -620,7 +621,7 @@ func TestAHangEndsOnlyWhoAskedForIt(t *testing.T) {
 func TestTheFirstNodeLearnsOfProgressElsewhere(t *testing.T) {
 	spec := runSpec()
 	spec.Recovery = &apiv1.RecoveryPolicy{Hang: &apiv1.HangDetection{}}
-	r, job, fence := gang(t, spec)
+	r, job, fence := startGang(t, spec)
 	before, n := r.check().NodeTouched(1), r.m.s.Node(2)
 	r.must(agentOf("n2"), &logv1.ReportTasks{Node: 2, Epoch: 1, Instance: n.Instance, Reports: []*logv1.TaskReport{
 		{JobId: job, Fence: fence, Event: &logv1.TaskReport_Progressed{Progressed: &logv1.Progressed{Step: 7}}},
@@ -631,7 +632,7 @@ func TestTheFirstNodeLearnsOfProgressElsewhere(t *testing.T) {
 }
 
 func TestTheFirstTaskThatFailedIsKnown(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	failed := func(rank uint32, s int64) *apiv1.FailedTask {
 		return &apiv1.FailedTask{Rank: rank, Code: 1, Time: &timestamppb.Timestamp{Seconds: s}, LastLines: fmt.Sprint("rank ", rank)}
 	}
@@ -647,7 +648,7 @@ func TestWhoLeavesAfterANoticeMadeWay(t *testing.T) {
 	for _, told := range []bool{false, true} {
 		spec := runSpec()
 		spec.Requeue = true
-		r, job, fence := gang(t, spec)
+		r, job, fence := startGang(t, spec)
 		if told {
 			r.must(member, &logv1.NoticeAttempt{JobId: job, Fence: fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_DRAIN, Sentence: "a fan", LeadS: 600})
 		}
@@ -682,7 +683,7 @@ func TestBelowItsLevelNothingIsKept(t *testing.T) {
 
 // The training writes over one file. Its agent saw one save and died; the training entered the next by itself.
 func TestALateReportDoesNotDisplaceALaterSaveOfItsPath(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	at := func(step uint64) *apiv1.Checkpoint {
 		c := checkpointAt(step)
 		c.JobId, c.Fence, c.Path, c.Verdict = job, fence, "/scratch/latest", apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -335,7 +336,7 @@ func (w *walk) again() *logv1.Place {
 
 // spare gives a placement a spare node that it does not run on.
 func (w *walk) spare(op *logv1.Place) {
-	if spare := uint32(1 + w.rng.Intn(w.m.s.NodeCount())); w.chance(30) && !slices.Contains(nodesOf(op.Placement), spare) {
+	if spare := uint32(1 + w.rng.Intn(w.m.s.NodeCount())); w.chance(30) && !slices.Contains(records.NodesOf(op.Placement), spare) {
 		op.Spares = w.placement(op.Placement.Groups[0].CpuMask[0], op.Placement.Groups[0].GpuMask[0], spare)
 	}
 }
@@ -381,7 +382,7 @@ func (w *walk) recovering() (*apiv1.Principal, proto.Message) {
 	case x < 8:
 		return member, &logv1.ReleaseNodes{JobId: a.JobId, Attempt: a.Number}
 	default:
-		n := w.m.s.Node(pick(w, slices.Concat(a.Unaccounted, nodesOf(a.Placement))))
+		n := w.m.s.Node(pick(w, slices.Concat(a.Unaccounted, records.NodesOf(a.Placement))))
 		line := &logv1.TaskReport{JobId: a.JobId, Fence: w.fence(a)}
 		if x < 11 {
 			line.Event = &logv1.TaskReport_CheckpointSeen{CheckpointSeen: &logv1.CheckpointSeen{Checkpoint: w.checkpoint(a.JobId)}}

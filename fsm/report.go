@@ -9,6 +9,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -28,7 +29,7 @@ func sameInstance(a, b *apiv1.Instance) bool {
 // by its fence, and what it reports is true. Lines that make no sense are acknowledged too, with a refusal each, so that a journal cannot get stuck.
 func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 	if len(r.Reports) > maxReports {
-		return refused(refuse("TOO_MANY", "reports", "%d reports came at once; at most %d may", len(r.Reports), maxReports))
+		return txn.Refused(txn.Refuse("TOO_MANY", "reports", "%d reports came at once; at most %d may", len(r.Reports), maxReports))
 	}
 	n := m.s.Node(r.Node)
 	if n == nil || (n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)) && !planted.Active(m.faults.IgnoreFence) {
@@ -53,7 +54,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 		case *logv1.TaskReport_ImageResolved:
 			refusal = m.pinImage(n.Number, line, event.ImageResolved)
 		default:
-			refusal = refuse("REPORT_MALFORMED", jobSubject(line.JobId), "line %d of the journal says nothing", line.JournalId)
+			refusal = txn.Refuse("REPORT_MALFORMED", txn.JobSubject(line.JobId), "line %d of the journal says nothing", line.JournalId)
 		}
 		if refusal != nil {
 			result.Refusals = append(result.Refusals, refusal)
@@ -159,7 +160,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		return nil
 	}
 	if step.State == apiv1.StepState_STEP_STATE_PREPARING && !step.Ending {
-		return refuse("REPORT_MALFORMED", stepSubject(line.JobId, e.StepId), "node %s reports the end of %s, which has not been started",
+		return txn.Refuse("REPORT_MALFORMED", stepSubject(line.JobId, e.StepId), "node %s reports the end of %s, which has not been started",
 			m.s.Node(node).Spec.Name, stepSubject(line.JobId, e.StepId))
 	}
 	next := state.CopyStep(step)
@@ -244,13 +245,13 @@ func (m *Machine) checkExits(step *apiv1.Step, node uint32, e *logv1.StepEnded) 
 	for _, x := range e.Exits {
 		reported += uint64(x.Count)
 		if uint64(x.FirstRank)+uint64(x.Count) > uint64(step.NumTasks) {
-			return refuse("REPORT_MALFORMED", stepSubject(step.JobId, step.Id), "node %s reports rank %d; the step has %d tasks",
+			return txn.Refuse("REPORT_MALFORMED", stepSubject(step.JobId, step.Id), "node %s reports rank %d; the step has %d tasks",
 				m.s.Node(node).Spec.Name, uint64(x.FirstRank)+uint64(x.Count)-1, step.NumTasks)
 		}
 	}
 	for _, g := range step.Placement.Groups {
 		if slices.Contains(g.Nodes, node) && reported != uint64(g.Tasks) && !step.Ending {
-			return refuse("REPORT_MALFORMED", stepSubject(step.JobId, step.Id), "node %s reports %d exits and has %d tasks of the step",
+			return txn.Refuse("REPORT_MALFORMED", stepSubject(step.JobId, step.Id), "node %s reports %d exits and has %d tasks of the step",
 				m.s.Node(node).Spec.Name, reported, g.Tasks)
 		}
 	}

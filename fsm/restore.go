@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -27,18 +29,6 @@ const (
 	releaseAdvice = "; check its output, then release or cancel it"
 )
 
-// LastRestore returns the last restore of a cluster; nil if it was never restored.
-func LastRestore(v *View) *logv1.Restore { return v.Rollback().GetRestore() }
-
-// OpenRestore returns the restore that waits for nodes to report; nil if there is none.
-func OpenRestore(v *View) *logv1.Restore {
-	restore := LastRestore(v)
-	if restore.GetSettleTime() != nil {
-		return nil
-	}
-	return restore
-}
-
 // beginRestore takes back the launches that were under way and frees the nodes that were kept for restarts. What became of them
 // is for the nodes to report.
 func (m *Machine) beginRestore() {
@@ -52,7 +42,7 @@ func (m *Machine) beginRestore() {
 		}
 	}
 	for _, a := range slices.Collect(m.s.Keeping()) {
-		if !isLive(a) {
+		if !records.IsLive(a) {
 			m.stopKeeping(a)
 		}
 	}
@@ -61,19 +51,19 @@ func (m *Machine) beginRestore() {
 
 // checkRestoreSettled refuses a placement while nodes may run work that the state does not know.
 func (m *Machine) checkRestoreSettled(job uint32) *apiv1.ErrorDetail {
-	if OpenRestore(&m.s.View) == nil {
+	if records.OpenRestore(&m.s.View) == nil {
 		return nil
 	}
-	return refuse("RESTORE_OPEN", jobSubject(job), "job %d cannot start before every node has reported after the restore or is fenced", job)
+	return txn.Refuse("RESTORE_OPEN", txn.JobSubject(job), "job %d cannot start before every node has reported after the restore or is fenced", job)
 }
 
 // settleRestore applies one step of the leader's reconciliation.
 func (m *Machine) settleRestore(c *logv1.SettleRestore) *logv1.Result {
-	restore := LastRestore(&m.s.View)
+	restore := records.LastRestore(&m.s.View)
 	isSettled := restore.GetSettleTime() != nil
 	isTooLate := isSettled && c.GetAdopt() == nil && c.GetHold() == nil && c.GetRecommit() == nil
 	if m.s.Level() < level.Restores || restore == nil || restore.Incarnation != c.Incarnation || isTooLate {
-		return refused(refuse("RESTORE_SETTLED", "cluster", "no restore of incarnation %d waits for nodes", c.Incarnation))
+		return txn.Refused(txn.Refuse("RESTORE_SETTLED", "cluster", "no restore of incarnation %d waits for nodes", c.Incarnation))
 	}
 	var refusal *apiv1.ErrorDetail
 	switch step := c.Step.(type) {
@@ -92,7 +82,7 @@ func (m *Machine) settleRestore(c *logv1.SettleRestore) *logv1.Result {
 	case *logv1.SettleRestore_Finish:
 		m.finishRestore(restore, step.Finish)
 	default:
-		refusal = refuse("COMMAND_MALFORMED", "command", "the command names no step of the restore")
+		refusal = txn.Refuse("COMMAND_MALFORMED", "command", "the command names no step of the restore")
 	}
 	return &logv1.Result{Refusal: refusal}
 }
@@ -104,7 +94,7 @@ func (m *Machine) endVanishedAttempt(restore *logv1.Restore, past *logv1.PastAtt
 		return staleFence(past.GetJobId(), past.GetFence())
 	}
 	end := ending{class: classHardware, sentence: "it ended before the restore"}
-	endTimeFits := past.EndTime.CheckValid() == nil && later(past.EndTime, a.StartTime) && later(m.now(), past.EndTime)
+	endTimeFits := past.EndTime.CheckValid() == nil && records.Later(past.EndTime, a.StartTime) && records.Later(m.now(), past.EndTime)
 	if endTimeFits {
 		end.at = past.EndTime
 	}
@@ -138,7 +128,7 @@ func (m *Machine) recordScriptExit(a *apiv1.Attempt, end ending) {
 // doubtEnding changes how an attempt from before an open restore ends, if it ends with its node or by an order that is lost. The
 // attempt may have completed long ago, so the job is held, and no node is blamed.
 func (m *Machine) doubtEnding(a *apiv1.Attempt, e ending) ending {
-	restore := OpenRestore(&m.s.View)
+	restore := records.OpenRestore(&m.s.View)
 	outcomeUnknown := e.class == classHardware || e.class == classControlPlane || e.class == classPreemption
 	if restore == nil || a.Fence.Incarnation >= restore.Incarnation || a.StartTime == nil || !outcomeUnknown {
 		return e
@@ -157,7 +147,7 @@ func (m *Machine) doubtEnding(a *apiv1.Attempt, e ending) ending {
 // holdStartedJobs holds the waiting jobs of attempts that nodes have started and the state does not know.
 func (m *Machine) holdStartedJobs(attempts []*logv1.PastAttempt) *apiv1.ErrorDetail {
 	if len(attempts) > MaxHoldsPerCommand {
-		return refuse("TOO_MANY", "attempts", "%d attempts came at once; at most %d may", len(attempts), MaxHoldsPerCommand)
+		return txn.Refuse("TOO_MANY", "attempts", "%d attempts came at once; at most %d may", len(attempts), MaxHoldsPerCommand)
 	}
 	for _, past := range attempts {
 		job := JobToHold(&m.s.View, past)
@@ -224,7 +214,7 @@ func willRunAgain(v *View, job *apiv1.Job) bool {
 
 // isRestoredJob reports whether a job was submitted before the last restore.
 func isRestoredJob(v *View, job *apiv1.Job) bool {
-	return later(LastRestore(v).GetTime(), job.Status.SubmitTime)
+	return records.Later(records.LastRestore(v).GetTime(), job.Status.SubmitTime)
 }
 
 // holdAfterRestore holds a job so that its owner may release it. A hold by an operator stays one.
@@ -283,7 +273,7 @@ func (m *Machine) finishRestore(restore *logv1.Restore, finish *logv1.FinishRest
 func (m *Machine) cancelRestoredLaunches(restore *logv1.Restore) {
 	for _, a := range slices.Collect(m.s.LiveAttempts()) {
 		for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
-			if step.State == apiv1.StepState_STEP_STATE_PREPARING && !step.Ending && later(restore.Time, step.CreateTime) {
+			if step.State == apiv1.StepState_STEP_STATE_PREPARING && !step.Ending && records.Later(restore.Time, step.CreateTime) {
 				m.orderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, "the state was restored during the launch")
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/ledger"
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -12,10 +14,10 @@ import (
 // IsLostCommit reports whether a node remembers a committed checkpoint that the restore has lost, and that nothing has superseded.
 func IsLostCommit(v *View, restore *logv1.Restore, past *logv1.PastAttempt) bool {
 	lost, job := past.GetCommitted(), recordOf(v, past)
-	if lost == nil || job == nil || state.Elements(job).Count() > 1 || checkCheckpoint(lost) != nil {
+	if lost == nil || job == nil || state.Elements(job).Count() > 1 || ledger.CheckEntry(lost) != nil {
 		return false
 	}
-	if CompareRevisions(lost.Revision, restore.StateRevision) <= 0 || lost.Revision.GetIncarnation() >= restore.Incarnation {
+	if records.CompareRevisions(lost.Revision, restore.StateRevision) <= 0 || lost.Revision.GetIncarnation() >= restore.Incarnation {
 		return false
 	}
 	return !slices.ContainsFunc(v.Ledger(job.Id), func(c *apiv1.Checkpoint) bool { return supersedesLostCommit(restore, c, lost) })
@@ -29,9 +31,9 @@ func supersedesLostCommit(restore *logv1.Restore, entry, lost *apiv1.Checkpoint)
 	}
 	isEarlierSave := entry.Step < lost.Step
 	if entry.ModifyTime != nil && lost.ModifyTime != nil {
-		isEarlierSave = later(lost.ModifyTime, entry.ModifyTime)
+		isEarlierSave = records.Later(lost.ModifyTime, entry.ModifyTime)
 	}
-	return later(entry.CommitTime, restore.Time) && !isEarlierSave && (isCommitted || isSamePath)
+	return records.Later(entry.CommitTime, restore.Time) && !isEarlierSave && (isCommitted || isSamePath)
 }
 
 // recommit enters a lost commit again, so that the job does not restart from an older checkpoint. Its files are verified before a resume.
@@ -40,6 +42,6 @@ func (m *Machine) recommit(restore *logv1.Restore, past *logv1.PastAttempt) {
 		return
 	}
 	job := recordOf(&m.s.View, past)
-	writer := m.writerOf(m.lastAttempt(job)) // the state may lack the attempt that wrote it
+	writer := ledger.WriterOf(&m.s.View, m.lastAttempt(job)) // the state may lack the attempt that wrote it
 	m.enterCheckpoint(&apiv1.Attempt{JobId: job.Id}, writer, past.Committed, true)
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -59,23 +61,23 @@ func (m *Machine) adoptInputs(job *apiv1.Job, c *logv1.AdoptAttempt) {
 	}
 	supplied := map[string][]byte{}
 	for _, data := range c.Blobs {
-		supplied[hashOf(data)] = data
+		supplied[blobs.HashContents(data)] = data
 	}
 	var inputs []*apiv1.JobInput
-	for _, input := range reported[:min(len(reported), MaxInputs)] {
+	for _, input := range reported[:min(len(reported), outputs.MaxInputs)] {
 		switch data := supplied[input.Blob]; {
 		case m.s.Blob(input.Blob) != nil:
-			m.holdBlobs(input.Blob)
+			blobs.Hold(m.tx(), input.Blob)
 		case len(data) > 0:
-			m.keepOutputs(data)
+			blobs.KeepGenerated(m.tx(), data)
 		default:
 			continue
 		}
 		inputs = append(inputs, input)
 	}
-	slices.SortStableFunc(inputs, compareInputs)
+	slices.SortStableFunc(inputs, outputs.CompareInputs)
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
-		m.dropInputs(s, func(*apiv1.JobInput) bool { return true })
+		outputs.DropInputs(m.tx(), s, func(*apiv1.JobInput) bool { return true })
 		s.Inputs = inputs
 		if len(inputs) < len(reported) {
 			spec.Requeue, spec.Recovery = false, nil

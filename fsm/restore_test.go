@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -102,7 +103,7 @@ func (r *rig) finishRestore(complete bool, started ...*logv1.PastAttempt) {
 func (r *rig) endScript(job, code uint32) {
 	r.t.Helper()
 	a := r.m.lastAttempt(r.m.s.Job(job))
-	r.report(nodesOf(a.Placement)[0], job, a.Fence, &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, code, 0)})
+	r.report(records.NodesOf(a.Placement)[0], job, a.Fence, &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, code, 0)})
 	r.reapEverywhere(job)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -153,7 +154,7 @@ func TestOnlyAdminsChangeCertificatesAndOnlyControllersAdvance(t *testing.T) {
 }
 
 func TestCertificateLifetimeIsBounded(t *testing.T) {
-	for seconds, valid := range map[uint32]bool{0: true, 9: false, 10: true, maxCertificateLifetimeS + 1: false} {
+	for seconds, valid := range map[uint32]bool{0: true, 9: false, 10: true, clusterconfig.MaxCertificateLifetimeS + 1: false} {
 		configuration := testConfiguration()
 		configuration.Settings.CertificateLifetimeS = seconds
 		if refusal := CheckConfiguration(configuration); (refusal == nil) != valid {

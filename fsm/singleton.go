@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/dependency"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -22,7 +23,7 @@ func (m *Machine) reopenSingleton(job *apiv1.Job) {
 	open, _ := left(job)
 	before := len(open)
 	add := func(c dependency.Condition) {
-		if !slices.Contains(open, c) && len(open) < maxDependencies {
+		if !slices.Contains(open, c) && len(open) < admission.MaxDependencies {
 			open = append(open, c)
 		}
 	}

@@ -3,6 +3,11 @@ package fsm
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/containers"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -18,24 +23,16 @@ const maxSteps = 40_000
 
 // createStep creates a step within the job's current attempt.
 func (m *Machine) createStep(c *logv1.CreateStep) *logv1.Result {
-	job, refusal := m.ownedJob(c.JobId)
+	job, refusal := access.OwnedJob(m.tx(), c.JobId)
 	if refusal == nil {
-		refusal = checkStepSpec(c.Spec)
-	}
-	if operator := IsOperator(&m.s.View, m.cmd.Principal); refusal == nil && m.s.Level() >= level.Launch {
-		if refusal = checkPart(c.Spec, operator, m.s.Level()); refusal == nil {
-			refusal = checkParts(c.Spec, operator, m.s.Level())
-		}
-		if refusal == nil {
-			refusal = checkWarning(c.Spec.WarnSignal)
-		}
+		refusal = admission.CheckStep(&m.s.View, c.Spec, m.cmd.Principal)
 	}
 	if refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	a := m.s.Attempt(job.Id, job.Status.Attempt)
 	if refusal := checkStepTime(c, job, a); refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	last := m.s.LastStep(job.Id, a.Number)
 	id := uint32(0)
@@ -44,36 +41,36 @@ func (m *Machine) createStep(c *logv1.CreateStep) *logv1.Result {
 	}
 	id = m.skipLostSteps(id, a, last)
 	if id >= maxSteps {
-		return refused(refuse("STEPS_TOO_MANY", jobSubject(job.Id), "job %d has had %d steps; no more are possible", job.Id, maxSteps))
+		return txn.Refused(txn.Refuse("STEPS_TOO_MANY", txn.JobSubject(job.Id), "job %d has had %d steps; no more are possible", job.Id, maxSteps))
 	}
 	layout, refusal := m.layStep(c.Spec, a)
 	if refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
-	if refusal := m.storeBlobs(c.Blobs); refusal != nil {
-		return refused(refusal)
+	if refusal := blobs.Store(m.tx(), c.Blobs); refusal != nil {
+		return txn.Refused(refusal)
 	}
-	if refusal := m.checkBlob(c.Spec.EnvironmentBlob, "environment", MaxEnvironmentBytes); refusal != nil {
-		return refused(refusal)
+	if refusal := blobs.CheckReference(m.tx(), c.Spec.EnvironmentBlob, "environment", blobs.MaxEnvironmentBytes); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	step := &apiv1.Step{
 		JobId: job.Id, Id: id, Attempt: a.Number, Revision: m.rev, Spec: c.Spec, State: apiv1.StepState_STEP_STATE_PREPARING,
 		Placement: layout.Placement, Unreported: shape.Nodes(layout.Placement), CreateTime: m.now(), NumTasks: layout.Tasks,
 		PartRanks: layout.PartRanks, Trace: c.Trace,
 	}
-	if refusal := checkPrograms(step.Spec.TaskOptions, uint64(step.NumTasks)); refusal != nil {
-		return refused(refusal)
+	if refusal := admission.CheckPrograms(step.Spec.TaskOptions, uint64(step.NumTasks)); refusal != nil {
+		return txn.Refused(refusal)
 	}
-	step.Containers = stepContainers(job, a, step)
-	if refusal := m.checkStepContainerNodes(step); refusal != nil {
-		return refused(refusal)
+	step.Containers = containers.OfStep(job, a, step)
+	if refusal := containers.CheckStep(&m.s.View, step); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	var names []string
 	for _, n := range step.Unreported {
 		names = append(names, m.s.Node(n).Spec.Name)
 	}
 	step.NodeList = notation.Fold(names)
-	m.holdBlobs(c.Spec.EnvironmentBlob)
+	blobs.Hold(m.tx(), c.Spec.EnvironmentBlob)
 	m.s.PutStep(step)
 	m.touchPlacement(layout.Placement)
 	return &logv1.Result{StepId: id, Attempt: a.Number}
@@ -83,60 +80,36 @@ func (m *Machine) createStep(c *logv1.CreateStep) *logv1.Result {
 func checkStepTime(c *logv1.CreateStep, job *apiv1.Job, a *apiv1.Attempt) *apiv1.ErrorDetail {
 	switch {
 	case state.Ended(job.Status.State):
-		return refuse("JOB_ENDED", jobSubject(job.Id), "job %d has ended already", job.Id)
+		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
 	case a == nil || a.State != attemptRunning:
-		return refuse("JOB_NOT_RUNNING", jobSubject(job.Id), "job %d does not run; steps can be created while it runs", job.Id)
+		return txn.Refuse("JOB_NOT_RUNNING", txn.JobSubject(job.Id), "job %d does not run; steps can be created while it runs", job.Id)
 	case c.Attempt != 0 && c.Attempt != a.Number:
-		return refuse("ATTEMPT_STALE", jobSubject(job.Id),
+		return txn.Refuse("ATTEMPT_STALE", txn.JobSubject(job.Id),
 			"this process belongs to attempt %d of job %d, which has ended; attempt %d runs now", c.Attempt, job.Id, a.Number)
 	case suspension.Holds(a.Suspension):
-		return refuse("STEP_BUSY", jobSubject(job.Id), "job %d is suspended; steps can be created when it goes on", job.Id)
+		return txn.Refuse("STEP_BUSY", txn.JobSubject(job.Id), "job %d is suspended; steps can be created when it goes on", job.Id)
 	default:
 		return nil
 	}
-}
-
-func checkStepSpec(spec *apiv1.StepSpec) *apiv1.ErrorDetail {
-	if len(spec.GetArgs()) == 0 {
-		return refuse("COMMAND_MISSING", "args", "there is no command to run")
-	}
-	for _, f := range []struct {
-		name, value string
-		limit       int
-	}{
-		{"name", spec.Name, maxNameBytes}, {"submit_host", spec.SubmitHost, maxNameBytes}, {"work_dir", spec.WorkDir, maxPathBytes},
-		{"stdin", spec.StdinPath, maxPathBytes}, {"stdout", spec.StdoutPath, maxPathBytes}, {"stderr", spec.StderrPath, maxPathBytes},
-	} {
-		if refusal := checkText(f.name, f.value, f.limit); refusal != nil {
-			return refusal
-		}
-	}
-	if spec.WorkDir == "" || spec.WorkDir[0] != '/' {
-		return refuse("WORK_DIR_INVALID", "work_dir", "the working directory %q is not an absolute path", spec.WorkDir)
-	}
-	if refusal := checkArgs(spec.Args); refusal != nil {
-		return refusal
-	}
-	return checkRequest(spec.Resources)
 }
 
 // startStep starts a prepared step everywhere.
 func (m *Machine) startStep(c *logv1.StartStep) *logv1.Result {
 	step, refusal := m.liveStep(c.JobId, c.StepId, c.Fence)
 	if refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	subject := stepSubject(c.JobId, c.StepId)
 	switch {
 	case step.State != apiv1.StepState_STEP_STATE_PREPARING || step.Ending:
-		return refused(refuse("STEP_NOT_PREPARING", subject, "%s is not preparing any more", subject))
+		return txn.Refused(txn.Refuse("STEP_NOT_PREPARING", subject, "%s is not preparing any more", subject))
 	case m.s.Attempt(c.JobId, step.Attempt).State != attemptRunning:
-		return refused(refuse("JOB_NOT_RUNNING", subject, "job %d does not run; its first step starts with it", c.JobId))
+		return txn.Refused(txn.Refuse("JOB_NOT_RUNNING", subject, "job %d does not run; its first step starts with it", c.JobId))
 	}
 	if refusal := m.checkPrepared(subject, step.Placement, c.Prepared); refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
-	if refusal := m.checkStepContainerNodes(step); refusal != nil { // An agent was replaced since the step was created.
+	if refusal := containers.CheckStep(&m.s.View, step); refusal != nil { // An agent was replaced since the step was created.
 		m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, refusal.Sentence)
 		return &logv1.Result{StepId: step.Id, Attempt: step.Attempt}
 	}
@@ -156,10 +129,10 @@ func (m *Machine) liveStep(job, id uint32, fence *apiv1.Fence) (*apiv1.Step, *ap
 	}
 	step := m.s.Step(job, a.Number, id)
 	if step == nil {
-		return nil, refuse("STEP_UNKNOWN", stepSubject(job, id), "attempt %d of job %d has no %s", a.Number, job, stepSubject(job, id))
+		return nil, txn.Refuse("STEP_UNKNOWN", stepSubject(job, id), "attempt %d of job %d has no %s", a.Number, job, stepSubject(job, id))
 	}
 	if state.StepEnded(step.State) {
-		return nil, refuse("STEP_ENDED", stepSubject(job, id), "%s has ended already", stepSubject(job, id))
+		return nil, txn.Refuse("STEP_ENDED", stepSubject(job, id), "%s has ended already", stepSubject(job, id))
 	}
 	return step, nil
 }
@@ -175,10 +148,10 @@ func (m *Machine) runStep(step *apiv1.Step, prepared []*apiv1.PreparedNode) {
 func (m *Machine) endStep(c *logv1.EndStep) *logv1.Result {
 	step, refusal := m.liveStep(c.JobId, c.StepId, c.Fence)
 	if refusal != nil {
-		return refused(refusal)
+		return txn.Refused(refusal)
 	}
 	if !state.StepEnded(c.State) {
-		return refused(refuse("STATE_INVALID", stepSubject(c.JobId, c.StepId), "%s is not a state in which a step ends", c.State))
+		return txn.Refused(txn.Refuse("STATE_INVALID", stepSubject(c.JobId, c.StepId), "%s is not a state in which a step ends", c.State))
 	}
 	m.orderStepEnd(step, c.State, c.Sentence)
 	return &logv1.Result{StepId: step.Id, Attempt: step.Attempt}

@@ -8,6 +8,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -17,7 +18,7 @@ import (
 // layStep lays a step out in the attempt. At feature level 1 steps share the allocation; later each has its own devices.
 func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout, *apiv1.ErrorDetail) {
 	impossible := func(reason string, err error) *apiv1.ErrorDetail {
-		return refuse(reason, jobSubject(a.JobId), "the step %s", err.Error())
+		return txn.Refuse(reason, txn.JobSubject(a.JobId), "the step %s", err.Error())
 	}
 	shares := m.shares(a)
 	if m.s.Level() < level.Launch {

@@ -3,12 +3,12 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -16,8 +16,6 @@ import (
 // everything in this file.
 
 const (
-	// maxStoragePaths bounds each list of mounts or directories of a job, as the protocol says.
-	maxStoragePaths = 32
 	// A job retries after 1, 2, 4, … up to shortStorageDelayS seconds. After shortStorageTries it retries every longStorageDelayS,
 	// because each try leaves an attempt in the state.
 	shortStorageDelayS = 30
@@ -25,22 +23,10 @@ const (
 	longStorageDelayS  = 300
 )
 
-func checkSubmitMounts(points []string) *apiv1.ErrorDetail {
-	if !validStoragePaths(points) {
-		return refuse("SPEC_INVALID", "submit_mounts", "submit_mounts takes at most %d absolute paths of at most %d bytes", maxStoragePaths, maxPathBytes)
-	}
-	return nil
-}
-
-func validStoragePaths(paths []string) bool {
-	invalid := func(p string) bool { return !strings.HasPrefix(p, "/") || len(p) > maxPathBytes }
-	return len(paths) <= maxStoragePaths && !slices.ContainsFunc(paths, invalid)
-}
-
 // storageReached notes that an attempt starts, and adds where its first node found the job's directories.
 func storageReached(s *apiv1.JobStatus, found *apiv1.JobStorage) {
 	s.StorageFault, s.StorageFailures = nil, 0
-	if found == nil || !validStoragePaths(found.Mounts) || !validStoragePaths(found.Directories) {
+	if found == nil || !bounds.AreStoragePaths(found.Mounts) || !bounds.AreStoragePaths(found.Directories) {
 		return
 	}
 	s.Storage = &apiv1.JobStorage{
@@ -52,7 +38,7 @@ func storageReached(s *apiv1.JobStatus, found *apiv1.JobStorage) {
 // mergePaths returns the sorted union of two lists; only the newer one if the union is too long.
 func mergePaths(older, newer []string) []string {
 	union := slices.Compact(slices.Sorted(slices.Values(slices.Concat(older, newer))))
-	if len(union) > maxStoragePaths {
+	if len(union) > bounds.MaxStoragePaths {
 		return mergePaths(nil, newer)
 	}
 	return union
@@ -64,7 +50,7 @@ func (m *Machine) noteStorageFault(job uint32, fault *apiv1.StorageFault) {
 	if validCode(fault.Code) {
 		kept.Code = fault.Code
 	}
-	if validStoragePaths([]string{fault.Directory}) {
+	if bounds.AreStoragePaths([]string{fault.Directory}) {
 		kept.Directory = fault.Directory
 	}
 	m.changeJob(m.s.Job(job), func(s *apiv1.JobStatus) { s.StorageFault = kept })

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -56,13 +57,10 @@ func TestFailureDuringAnOutageRequeuesOnlyJobsThatRecover(t *testing.T) {
 
 func TestRecordedMountsAreBounded(t *testing.T) {
 	var older []string
-	for i := range maxStoragePaths {
+	for i := range bounds.MaxStoragePaths {
 		older = append(older, "/"+string(rune('A'+i)))
 	}
 	if got := mergePaths(older, []string{"/new"}); !slices.Equal(got, []string{"/new"}) {
 		t.Errorf("merged: %v", got)
-	}
-	if checkSubmitMounts(append(older, "/new")) == nil || checkSubmitMounts([]string{"relative"}) == nil {
-		t.Error("invalid submit_mounts were accepted")
 	}
 }

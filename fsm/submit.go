@@ -1,11 +1,16 @@
 package fsm
 
 import (
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/requests"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -46,7 +51,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	m.restoreTimeLimit(job, next)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
-	m.emitJobEvents(job, next)
+	notify.JobChanged(m.tx(), job, next)
 	return next
 }
 
@@ -62,13 +67,13 @@ func (m *Machine) forgetEarlierStart(before, after *apiv1.JobStatus) {
 // submitJobs stores jobs; each is accepted or refused by itself.
 func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {
 	if len(c.Specs) == 0 || len(c.Specs) > maxJobsPerCommand {
-		return refused(refuse("TOO_MANY", "jobs", "a submission has 1 to %d jobs, this one has %d", maxJobsPerCommand, len(c.Specs)))
+		return txn.Refused(txn.Refuse("TOO_MANY", "jobs", "a submission has 1 to %d jobs, this one has %d", maxJobsPerCommand, len(c.Specs)))
 	}
-	if refusal := checkSubmissionKeys(c); refusal != nil {
-		return refused(refusal)
+	if refusal := requests.CheckKeys(c); refusal != nil {
+		return txn.Refused(refusal)
 	}
-	if refusal := m.storeBlobs(c.Blobs); refusal != nil {
-		return refused(refusal)
+	if refusal := blobs.Store(m.tx(), c.Blobs); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	p := m.cmd.Principal
 	owner := &apiv1.JobOwner{Uid: p.Uid, Gid: p.Gid, User: p.Name}
@@ -80,46 +85,46 @@ func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {
 }
 
 func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner) *apiv1.SubmitResult {
-	if refusal := CheckDependencyAccess(&m.s.View, m.cmd.Principal, spec.Dependencies); refusal != nil {
+	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, spec.Dependencies); refusal != nil {
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
-	m.enrol(spec, m.cmd.Principal)
-	refusal, warnings := ValidateSpec(&m.s.View, spec, m.cmd.Principal)
+	admission.FillAccount(&m.s.View, spec, m.cmd.Principal)
+	refusal, warnings := admission.ValidateSpec(&m.s.View, spec, m.cmd.Principal)
 	if refusal == nil {
 		refusal = checkOutcomesKnown(&m.s.View, spec.Dependencies)
 	}
 	if refusal == nil {
-		refusal = m.checkBlobs(spec)
+		refusal = blobs.CheckSpec(m.tx(), spec)
 	}
 	if limit := m.s.Settings().MaxActiveJobs; refusal == nil && m.s.ActiveJobCount() >= int(limit) {
-		refusal = refuse("JOBS_TOO_MANY", "jobs", "%d jobs wait or run, which is the limit of this cluster; submit again when some have ended", limit)
+		refusal = txn.Refuse("JOBS_TOO_MANY", "jobs", "%d jobs wait or run, which is the limit of this cluster; submit again when some have ended", limit)
 	}
 	if refusal == nil {
-		refusal = m.checkUserJobs(owner)
+		refusal = admission.CheckUserJobs(m.tx(), owner)
 	}
 	var job *apiv1.Job
 	if refusal == nil {
-		if spec.Nice < 0 && !IsOperator(&m.s.View, m.cmd.Principal) {
+		if spec.Nice < 0 && !access.IsOperator(&m.s.View, m.cmd.Principal) {
 			spec.Nice = 0 // the specification was decoded from the entry a moment ago and belongs to nobody else
 		}
 		job = &apiv1.Job{Revision: m.rev, Spec: spec, Owner: owner, Status: m.firstStatus(spec)}
 		job.Status.ArrayIndexes = spec.Array
-		refusal = m.checkSubmission(job)
+		refusal = admission.CheckSubmission(&m.s.View, job)
 	}
 	if refusal != nil {
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
 	id := m.s.TakeJobID()
 	if id == 0 {
-		return &apiv1.SubmitResult{Refusal: refuse("JOB_IDS_EXHAUSTED", "jobs", "all job ids have been used")}
+		return &apiv1.SubmitResult{Refusal: txn.Refuse("JOB_IDS_EXHAUSTED", "jobs", "all job ids have been used")}
 	}
 	job.Id, job.Trace = id, m.traceOf(spec)
-	m.holdBlobs(spec.ScriptBlob, spec.EnvironmentBlob)
+	blobs.Hold(m.tx(), spec.ScriptBlob, spec.EnvironmentBlob)
 	if spec.Array != "" {
 		job.Status.ArrayJobId = id
 	}
 	m.s.PutJob(job)
-	m.emitJobEvents(nil, job)
+	notify.JobChanged(m.tx(), nil, job)
 	m.reassess(job)
 	return &apiv1.SubmitResult{JobId: id, Warnings: warnings}
 }
@@ -131,9 +136,9 @@ func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
 	}
 	s := &apiv1.JobStatus{
 		State: jobPending, SubmitTime: m.now(), EligibleTime: m.now(), Partition: partition.Name,
-		Priority: priorityOf(spec), TimeLimitS: firstTimeLimit(&m.s.View, spec, partition),
+		Priority: priorityOf(spec), TimeLimitS: admission.FirstTimeLimit(&m.s.View, spec, partition),
 	}
-	if spec.BeginTime != nil && later(spec.BeginTime, m.now()) {
+	if spec.BeginTime != nil && records.Later(spec.BeginTime, m.now()) {
 		s.EligibleTime, s.Reason = spec.BeginTime, apiv1.WaitReason_WAIT_REASON_BEGIN_TIME
 	}
 	if len(spec.Dependencies) > 0 {
@@ -145,54 +150,18 @@ func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
 	return s
 }
 
-// firstTimeLimit returns the time limit of a new job, given its first partition. Of several partitions it takes the longest limit:
-// it is not known where the job starts, and it must not be killed there by the limit of another.
-func firstTimeLimit(v *View, spec *apiv1.JobSpec, first *apiv1.Partition) uint32 {
-	limit := timeLimitIn(spec, first)
-	if v.Level() >= level.Arrays {
-		for _, name := range spec.Partitions {
-			limit = max(limit, timeLimitIn(spec, v.Partition(name)))
-		}
+// submitOnce submits the i-th job of a command, unless its idempotency key names a job already.
+func (m *Machine) submitOnce(c *logv1.SubmitJobs, i int, owner *apiv1.JobOwner) *apiv1.SubmitResult {
+	if len(c.Keys) == 0 || c.Keys[i].GetKey() == "" {
+		return m.submit(c.Specs[i], owner)
 	}
-	return limit
-}
-
-// timeLimit returns the limit in force for one asked for, in seconds.
-func timeLimit(asked uint32, p *apiv1.Partition) uint32 {
-	switch {
-	case asked != 0:
-		return asked
-	case p.DefaultTimeS != 0:
-		return p.DefaultTimeS
-	case p.MaxTimeS != 0:
-		return p.MaxTimeS
-	default:
-		return Unlimited
+	key := c.Keys[i]
+	if answer := requests.AnswerByKey(m.tx(), owner, key); answer != nil {
+		return answer
 	}
-}
-
-func later(a, b *timestamppb.Timestamp) bool {
-	return a.GetSeconds() > b.GetSeconds() || a.GetSeconds() == b.GetSeconds() && a.GetNanos() > b.GetNanos()
-}
-
-// checkBlobs checks that the contents a job refers to are there, small enough, and its user's.
-func (m *Machine) checkBlobs(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
-	if refusal := m.checkBlob(spec.ScriptBlob, "script", MaxBlobBytes); refusal != nil {
-		return refusal
+	result := m.submit(c.Specs[i], owner)
+	if result.Refusal == nil {
+		requests.StoreKey(m.tx(), owner.Uid, key, result.JobId)
 	}
-	return m.checkBlob(spec.EnvironmentBlob, "environment", MaxEnvironmentBytes)
-}
-
-func (m *Machine) checkBlob(sha, what string, limit uint64) *apiv1.ErrorDetail {
-	if sha == "" {
-		return nil
-	}
-	b := m.s.Blob(sha)
-	if b == nil || !mayUse(b, m.cmd.Principal.Uid, IsOperator(&m.s.View, m.cmd.Principal)) {
-		return refuse("BLOB_UNKNOWN", "blob "+sha, "the contents of the %s are not stored; upload them first", what)
-	}
-	if b.Size > limit {
-		return refuse("BLOB_TOO_LARGE", "blob "+sha, "the %s has %d bytes; at most %d are allowed", what, b.Size, limit)
-	}
-	return nil
+	return result
 }

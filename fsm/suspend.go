@@ -10,6 +10,8 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -42,7 +44,7 @@ func (m *Machine) checkSuspends(p *logv1.Place) *apiv1.ErrorDetail {
 	for _, id := range p.Suspends {
 		a := m.s.Attempt(id, m.s.Job(id).GetStatus().GetAttempt())
 		if a.GetState() != attemptRunning || NoticeOf(a) != nil {
-			return refuse("PREEMPTION_OVER", jobSubject(id), "job %d does not run, or is saving before its end; it cannot be suspended", id)
+			return txn.Refuse("PREEMPTION_OVER", txn.JobSubject(id), "job %d does not run, or is saving before its end; it cannot be suspended", id)
 		}
 		if refusal := m.checkVictim(a, p.JobId, true); refusal != nil {
 			return refusal
@@ -130,18 +132,18 @@ func (m *Machine) resumeLenders() {
 
 // suspendJob suspends or resumes a job because an operator says so. Repeating it changes nothing.
 func (m *Machine) suspendJob(job *apiv1.Job, suspended bool) *apiv1.ErrorDetail {
-	a, subject := m.lastAttempt(job), jobSubject(job.Id)
+	a, subject := m.lastAttempt(job), txn.JobSubject(job.Id)
 	switch s := a.GetSuspension(); {
-	case !IsOperator(&m.s.View, m.cmd.Principal):
-		return refuse("PERMISSION_DENIED", subject, "only an operator can suspend or resume job %d", job.Id)
+	case !access.IsOperator(&m.s.View, m.cmd.Principal):
+		return txn.Refuse("PERMISSION_DENIED", subject, "only an operator can suspend or resume job %d", job.Id)
 	case a.GetState() != attemptRunning:
-		return refuse("JOB_NOT_RUNNING", subject, "job %d does not run; only running jobs are suspended and resumed", job.Id)
+		return txn.Refuse("JOB_NOT_RUNNING", subject, "job %d does not run; only running jobs are suspended and resumed", job.Id)
 	case suspended && job.Status.NumGpus > 0:
-		return refuse("JOB_HAS_GPUS", subject, "job %d has GPUs, and its memory would stay there; use `scontrol requeuehold` instead", job.Id)
+		return txn.Refuse("JOB_HAS_GPUS", subject, "job %d has GPUs, and its memory would stay there; use `scontrol requeuehold` instead", job.Id)
 	case suspended != s.GetByOperator():
 		m.suspend(a, s.GetForJobs(), suspended)
 	case !suspended && suspension.Holds(s):
-		return refuse("JOB_LENDS", subject, "job %d is %s", job.Id, job.Status.Sentence)
+		return txn.Refuse("JOB_LENDS", subject, "job %d is %s", job.Id, job.Status.Sentence)
 	}
 	return nil
 }

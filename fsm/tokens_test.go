@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -101,15 +102,15 @@ func TestATokenCreatesNoWiderOrLongerToken(t *testing.T) {
 		{"another user, by a user", alice, bob, &apiv1.CreateTokenRequest{}, permissionDenied},
 		{"another user, by an operator", olga, bob, &apiv1.CreateTokenRequest{}, permissionDenied},
 		{"another user, by root's user token", scoped, bob, &apiv1.CreateTokenRequest{}, permissionDenied},
-		{"a higher role", scoped, root, &apiv1.CreateTokenRequest{Role: roleCoordinator}, permissionDenied},
+		{"a higher role", scoped, root, &apiv1.CreateTokenRequest{Role: apiv1.Role_ROLE_COORDINATOR}, permissionDenied},
 		{"another account", scoped, root, &apiv1.CreateTokenRequest{Accounts: []string{"biology"}}, permissionDenied},
 		{"a later expiry", scoped, root, &apiv1.CreateTokenRequest{LifetimeS: 3601}, permissionDenied},
 		{"any token, read-only", reader, root, &apiv1.CreateTokenRequest{Role: roleReadOnly}, permissionDenied},
 		{"any token, by OIDC", oidc, alice, &apiv1.CreateTokenRequest{}, permissionDenied},
 		{"root's, on an untrusted host", userOn("n1", 0, "root"), root, &apiv1.CreateTokenRequest{Role: roleUser}, notTrusted},
 		{"an operator's with accounts", root, root, &apiv1.CreateTokenRequest{Role: roleOperator, Accounts: []string{"a"}}, "TOKEN_INVALID"},
-		{"91 days, by a user", alice, alice, &apiv1.CreateTokenRequest{LifetimeS: 91 * secondsPerDay}, "TOKEN_INVALID"},
-		{"91 days, by an admin", root, alice, &apiv1.CreateTokenRequest{LifetimeS: 91 * secondsPerDay, Name: "ci"}, ""},
+		{"91 days, by a user", alice, alice, &apiv1.CreateTokenRequest{LifetimeS: 91 * 86_400}, "TOKEN_INVALID"},
+		{"91 days, by an admin", root, alice, &apiv1.CreateTokenRequest{LifetimeS: 91 * 86_400, Name: "ci"}, ""},
 		{"a name that is taken", alice, alice, &apiv1.CreateTokenRequest{Name: "ci"}, "TOKEN_NAME_TAKEN"},
 	} {
 		r.wantRefusal(c.what, c.creator, r.tokenFor(c.user, c.request), c.reason)
@@ -215,7 +216,7 @@ func TestARestoreSuspendsTokensUntilAnAdminReinstatesThem(t *testing.T) {
 
 func TestAUsersStoredTokensAreBounded(t *testing.T) {
 	r := newTrustRig(t)
-	for range maxTokensPerUser {
+	for range identity.MaxTokensPerUser {
 		r.mint(alice, alice, &apiv1.CreateTokenRequest{LifetimeS: 10})
 	}
 	r.wantRefusal("one more", alice, r.tokenFor(alice, &apiv1.CreateTokenRequest{}), "TOKENS_TOO_MANY")

@@ -7,38 +7,19 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
 const jobDeadline = apiv1.JobState_JOB_STATE_DEADLINE
 
-// checkDeadline refuses a job that could not even end in time if it began as soon as it may.
-func checkDeadline(v *View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
-	if spec.Deadline == nil {
-		return nil
-	}
-	if spec.Deadline.CheckValid() != nil {
-		return refuse("DEADLINE_INVALID", "deadline", "the deadline is not a time")
-	}
-	least := int64(0)
-	if leastTime(spec) != Unlimited {
-		least = int64(leastTime(spec))
-	}
-	if begin := spec.BeginTime.GetSeconds(); begin > v.Now().GetSeconds() && spec.Deadline.Seconds-max(least, 1) < begin {
-		return refuse("DEADLINE_INVALID", "deadline", "the job can't end before its deadline: it begins no earlier than %s, and the deadline is %s",
-			clock(begin), clock(spec.Deadline.Seconds))
-	}
-	if spec.Deadline.Seconds-least < v.Now().GetSeconds() {
-		return refuse("DEADLINE_INVALID", "deadline", "the job can't end before its deadline: it asks for %s, and there are %d seconds left",
-			duration(leastTime(spec)), max(0, spec.Deadline.Seconds-v.Now().GetSeconds()))
-	}
-	return nil
-}
-
 // missDeadline ends a job that waits and can't end before its deadline any more.
 func (m *Machine) missDeadline(job *apiv1.Job) *apiv1.ErrorDetail {
 	if by, has := state.StartBy(job); !has || m.now().Seconds <= by {
-		return refuse("DEADLINE_AHEAD", jobSubject(job.Id), "job %d can still end before its deadline", job.Id)
+		return txn.Refuse("DEADLINE_AHEAD", txn.JobSubject(job.Id), "job %d can still end before its deadline", job.Id)
 	}
 	m.stopKeeping(m.lastAttempt(job))
 	m.changeJob(job, func(s *apiv1.JobStatus) {
@@ -61,7 +42,7 @@ func (m *Machine) reachedDeadline(job *apiv1.Job, a *apiv1.Attempt) bool {
 	if job.Spec.Deadline == nil || a.StartTime == nil {
 		return false
 	}
-	return a.TimeLimitS < job.Status.TimeLimitS || a.Suspension != nil && !later(job.Spec.Deadline, m.now())
+	return a.TimeLimitS < job.Status.TimeLimitS || a.Suspension != nil && !records.Later(job.Spec.Deadline, m.now())
 }
 
 func (m *Machine) setBeginTime(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.ErrorDetail {
@@ -69,11 +50,11 @@ func (m *Machine) setBeginTime(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1
 		return refusal
 	}
 	if at.CheckValid() != nil {
-		return refuse("SPEC_INVALID", "begin_time", "the begin time is not a time")
+		return txn.Refuse("SPEC_INVALID", "begin_time", "the begin time is not a time")
 	}
 	changed := state.CopyJobSpec(job.Spec)
 	changed.BeginTime = at
-	if refusal := checkDeadline(&m.s.View, changed); refusal != nil {
+	if refusal := admission.CheckDeadline(&m.s.View, changed); refusal != nil {
 		return refusal
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
@@ -81,7 +62,7 @@ func (m *Machine) setBeginTime(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1
 		if s.Reason = standing(s); s.Reason != apiv1.WaitReason_WAIT_REASON_UNSPECIFIED {
 			return
 		}
-		if s.EligibleTime = m.now(); later(at, m.now()) {
+		if s.EligibleTime = m.now(); records.Later(at, m.now()) {
 			s.Reason, s.EligibleTime = apiv1.WaitReason_WAIT_REASON_BEGIN_TIME, at
 		}
 	})
@@ -94,7 +75,7 @@ func (m *Machine) setDeadline(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.
 	}
 	changed := state.CopyJobSpec(job.Spec)
 	changed.Deadline = at
-	if refusal := checkDeadline(&m.s.View, changed); refusal != nil {
+	if refusal := admission.CheckDeadline(&m.s.View, changed); refusal != nil {
 		return refusal
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.Deadline = at })
@@ -103,7 +84,7 @@ func (m *Machine) setDeadline(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.
 
 func (m *Machine) setThrottle(job *apiv1.Job, most uint32) *apiv1.ErrorDetail {
 	if job.Status.ArrayJobId == 0 {
-		return refuse("ARRAY_INVALID", jobSubject(job.Id), "job %d is no array", job.Id)
+		return txn.Refuse("ARRAY_INVALID", txn.JobSubject(job.Id), "job %d is no array", job.Id)
 	}
 	if job.Spec.ArrayThrottle != most {
 		m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.ArrayThrottle = most })
@@ -124,13 +105,13 @@ func (m *Machine) putFirst(r *apiv1.UpdateJobRequest) *logv1.Result {
 	var choices []choice
 	for _, t := range all {
 		for _, id := range t.records {
-			job, refusal := m.ownedJob(id)
+			job, refusal := access.OwnedJob(m.tx(), id)
 			if refusal == nil && !t.many {
 				refusal = m.stillWaits(job, "nothing is before it")
 			}
 			switch {
 			case refusal == nil && len(choices) > 0 && !sameQueue(choices[0].job, job):
-				refusal = refuse("QUEUES_DIFFER", jobSubject(id), "job %d is of another user, partition, account or quality of service than job %d", id, choices[0].job.Id)
+				refusal = txn.Refuse("QUEUES_DIFFER", txn.JobSubject(id), "job %d is of another user, partition, account or quality of service than job %d", id, choices[0].job.Id)
 			case refusal == nil && job.Status.State == jobPending && topSkips(&m.s.View, job):
 				refusal = refuseTop(job)
 			case refusal == nil && job.Status.State == jobPending:

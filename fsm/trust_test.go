@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -72,7 +74,7 @@ func TestAnUntrustedHostAuthenticatesNoOperator(t *testing.T) {
 			r.wantRefusal(what, userOn("n3", uid, name), op, "")
 		}
 		r.wantRefusal("a configuration", userOn("n1", uid, name), &logv1.Configure{Configuration: testConfiguration()}, notTrusted)
-		if who := userOn("n1", uid, name); IsOperator(r.check(), who) || isAdmin(r.check(), who) {
+		if who := userOn("n1", uid, name); IsOperator(r.check(), who) || access.IsAdmin(r.check(), who) {
 			t.Errorf("%s on n1 counts as an operator", name)
 		}
 	}
@@ -134,7 +136,7 @@ func createToken(n int) *logv1.ChangeJoinToken {
 
 func TestJoinTokensAreBoundedAndExpiredOnesMakeRoom(t *testing.T) {
 	r := newTrustRig(t)
-	for n := range maxJoinTokens {
+	for n := range identity.MaxJoinTokens {
 		r.must(member, createToken(n))
 	}
 	r.wantRefusal("one token too many", member, createToken(-1), "JOIN_TOKENS_TOO_MANY")

@@ -9,6 +9,14 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
+	"github.com/muster-hpc/muster/fsm/internal/access"
+	"github.com/muster-hpc/muster/fsm/internal/admission"
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/notify"
+	"github.com/muster-hpc/muster/fsm/internal/outputs"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -18,7 +26,7 @@ import (
 func (m *Machine) updateJobs(op *logv1.UpdateJobs) *logv1.Result {
 	r := op.GetRequest()
 	if r.GetChange() == nil {
-		return refused(refuse("CHANGE_MISSING", "change", "the request does not say what to change"))
+		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to change"))
 	}
 	if r.GetTop() {
 		return m.putFirst(r)
@@ -38,12 +46,12 @@ func (m *Machine) updateJobs(op *logv1.UpdateJobs) *logv1.Result {
 func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.ErrorDetail {
 	if change, isRequeue := r.Change.(*apiv1.UpdateJobRequest_Requeue); isRequeue {
 		if !change.Requeue {
-			return refuse("CHANGE_MISSING", jobSubject(job.Id), "requeue is false: there is nothing to do")
+			return txn.Refuse("CHANGE_MISSING", txn.JobSubject(job.Id), "requeue is false: there is nothing to do")
 		}
 		return m.requeue(job, r)
 	}
 	if state.Ended(job.Status.State) {
-		return refuse("JOB_ENDED", jobSubject(job.Id), "job %d has ended already", job.Id)
+		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
 	}
 	switch change := r.Change.(type) {
 	case *apiv1.UpdateJobRequest_Hold:
@@ -86,7 +94,7 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 	case *apiv1.UpdateJobRequest_StepTimeLimit:
 		return m.setStepTimeLimit(job, change.StepTimeLimit)
 	default:
-		return refuse("CHANGE_MISSING", jobSubject(job.Id), "the request does not say what to change")
+		return txn.Refuse("CHANGE_MISSING", txn.JobSubject(job.Id), "the request does not say what to change")
 	}
 }
 
@@ -99,7 +107,7 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 	showRestoreHold(job.Status, next.Status)
 	m.s.PutJob(next)
 	m.noteMove(job, next)
-	m.emitJobEvents(job, next)
+	notify.JobChanged(m.tx(), job, next)
 	if a := m.s.Attempt(job.Id, job.Status.Attempt); a != nil && a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDED {
 		m.touchAttempt(a)
 	}
@@ -107,10 +115,10 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 
 func (m *Machine) hold(job *apiv1.Job) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait any more; it cannot be held", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it cannot be held", job.Id)
 	}
 	held, reason := uint32(heldByUser), apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER
-	if !isOwner(m.cmd.Principal, job) && IsOperator(&m.s.View, m.cmd.Principal) { // a coordinator's hold is a user's
+	if !access.IsOwner(m.cmd.Principal, job) && access.IsOperator(&m.s.View, m.cmd.Principal) { // a coordinator's hold is a user's
 		held, reason = heldByOperator, apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN
 	}
 	if job.Status.Held >= held {
@@ -126,10 +134,10 @@ func (m *Machine) hold(job *apiv1.Job) *apiv1.ErrorDetail {
 func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 	isHeldInCleanup := job.Status.Completing && job.Status.Held != 0 && willRunAgain(&m.s.View, job) && m.s.Level() >= level.ReleaseInCleanup
 	if job.Status.State != jobPending && !isHeldInCleanup {
-		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait; there is nothing to release", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait; there is nothing to release", job.Id)
 	}
-	if job.Status.Held == heldByOperator && !IsOperator(&m.s.View, m.cmd.Principal) {
-		return refuse("PERMISSION_DENIED", jobSubject(job.Id), "job %d is held by an operator; ask one to release it", job.Id)
+	if job.Status.Held == heldByOperator && !access.IsOperator(&m.s.View, m.cmd.Principal) {
+		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "job %d is held by an operator; ask one to release it", job.Id)
 	}
 	if job.Status.Held == 0 && job.Status.NotBefore == nil {
 		return nil
@@ -156,31 +164,31 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	hold := r.RequeueHold
 	attempt := m.lastAttempt(job)
 	if r.Attempt != 0 && (attempt == nil || r.Attempt != attempt.Number || attempt.State == attemptEnded) {
-		return refuse("ATTEMPT_STALE", jobSubject(job.Id), "attempt %d of job %d is over; it cannot queue the job again", r.Attempt, job.Id)
+		return txn.Refuse("ATTEMPT_STALE", txn.JobSubject(job.Id), "attempt %d of job %d is over; it cannot queue the job again", r.Attempt, job.Id)
 	}
 	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION {
-		return refuse("JOB_NOT_REQUEUEABLE", jobSubject(job.Id), "job %d is an interactive allocation; it cannot be queued again", job.Id)
+		return txn.Refuse("JOB_NOT_REQUEUEABLE", txn.JobSubject(job.Id), "job %d is an interactive allocation; it cannot be queued again", job.Id)
 	}
 	if job.Status.State == jobPending {
-		return refuse("JOB_PENDING", jobSubject(job.Id), "job %d waits already", job.Id)
+		return txn.Refuse("JOB_PENDING", txn.JobSubject(job.Id), "job %d waits already", job.Id)
 	}
 	if m.s.Level() >= level.Recovery && !job.Spec.Requeue {
-		return refuse("JOB_NOT_REQUEUEABLE", jobSubject(job.Id), "%s", neverAgain(job))
+		return txn.Refuse("JOB_NOT_REQUEUEABLE", txn.JobSubject(job.Id), "%s", neverAgain(job))
 	}
 	sentence := "requeued by " + m.cmd.Principal.Name
 	if state.Ended(job.Status.State) {
 		if limit := m.s.Settings().MaxActiveJobs; m.s.ActiveJobCount() >= int(limit) {
-			return refuse("JOBS_TOO_MANY", jobSubject(job.Id), "%d jobs wait or run, which is the limit of this cluster", limit)
+			return txn.Refuse("JOBS_TOO_MANY", txn.JobSubject(job.Id), "%d jobs wait or run, which is the limit of this cluster", limit)
 		}
-		if refusal := m.checkUserJobs(job.Owner); refusal != nil {
+		if refusal := admission.CheckUserJobs(m.tx(), job.Owner); refusal != nil {
 			return refusal
 		}
-		if refusal := m.checkReturn(job); refusal != nil {
+		if refusal := admission.CheckReturn(m.tx(), job); refusal != nil {
 			return refusal
 		}
 		m.changeJob(job, func(s *apiv1.JobStatus) {
 			m.requeueEndedJob(s, sentence, hold)
-			m.refreshInputs(job, s)
+			outputs.RefreshInputs(m.tx(), job, s)
 		})
 		return nil
 	}
@@ -188,12 +196,12 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	if m.s.Level() >= level.Recovery && r.Attempt != 0 {
 		notBefore = m.pace(job, attempt)
 	}
-	if isLive(attempt) {
+	if records.IsLive(attempt) {
 		m.finishAttempt(attempt, ending{class: classRequeued, sentence: sentence, hold: hold, notBefore: notBefore})
 		return nil
 	}
 	if m.s.Level() >= level.Recovery && attempt.FinalState == jobCancelled {
-		return refuse("JOB_ENDED", jobSubject(job.Id), "job %d has been cancelled; it can be queued again once its processes have ended", job.Id)
+		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has been cancelled; it can be queued again once its processes have ended", job.Id)
 	}
 	if attempt.FinalState == jobPending && !hold {
 		return nil
@@ -238,24 +246,24 @@ func (m *Machine) pace(job *apiv1.Job, a *apiv1.Attempt) *timestamppb.Timestamp 
 	}
 	wait := min(int64(1)<<min(job.Status.Restarts+1, 12), maxPace)
 	at := &timestamppb.Timestamp{Seconds: a.StartTime.Seconds + wait, Nanos: a.StartTime.Nanos}
-	if !later(at, m.now()) {
+	if !records.Later(at, m.now()) {
 		return nil
 	}
 	return at
 }
 
 func (m *Machine) setTimeLimit(job *apiv1.Job, limit uint32) *apiv1.ErrorDetail {
-	operator := IsOperator(&m.s.View, m.cmd.Principal)
+	operator := access.IsOperator(&m.s.View, m.cmd.Principal)
 	switch p := m.s.Partition(job.Status.Partition); {
 	case limit == 0:
-		return refuse("TIME_LIMIT_INVALID", jobSubject(job.Id), "a time limit of 0 seconds is none; to remove the limit use unlimited")
+		return txn.Refuse("TIME_LIMIT_INVALID", txn.JobSubject(job.Id), "a time limit of 0 seconds is none; to remove the limit use unlimited")
 	case limit > job.Status.TimeLimitS && !operator:
-		return refuse("PERMISSION_DENIED", jobSubject(job.Id), "only an operator can raise the time limit of job %d", job.Id)
+		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "only an operator can raise the time limit of job %d", job.Id)
 	case p != nil && p.MaxTimeS != 0 && limit > p.MaxTimeS && !operator:
-		return refuse("TIME_LIMIT_INVALID", jobSubject(job.Id), "partition %s allows %s", p.Name, duration(p.MaxTimeS))
+		return txn.Refuse("TIME_LIMIT_INVALID", txn.JobSubject(job.Id), "partition %s allows %s", p.Name, txn.FormatDuration(p.MaxTimeS))
 	}
 	if a := m.s.Attempt(job.Id, job.Status.Attempt); a != nil && a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDED {
-		if refusal := m.checkLonger(job, a, limit); refusal != nil {
+		if refusal := m.reservations.CheckLonger(&m.s.View, job, a, limit); refusal != nil {
 			return refusal
 		}
 		m.storeAttemptTimeLimit(a, limit)
@@ -263,7 +271,7 @@ func (m *Machine) setTimeLimit(job *apiv1.Job, limit uint32) *apiv1.ErrorDetail 
 	if job.Status.State == jobPending {
 		changed := state.CopyJobSpec(job.Spec)
 		changed.TimeLimitS = limit
-		if refusal := checkDeadline(&m.s.View, changed); refusal != nil {
+		if refusal := admission.CheckDeadline(&m.s.View, changed); refusal != nil {
 			return refusal
 		}
 	}
@@ -285,11 +293,11 @@ func (m *Machine) storeJobTimeLimit(job *apiv1.Job, limit uint32) {
 }
 
 func (m *Machine) setPriority(job *apiv1.Job, priority uint32) *apiv1.ErrorDetail {
-	if !IsOperator(&m.s.View, m.cmd.Principal) {
-		return refuse("PERMISSION_DENIED", jobSubject(job.Id), "only an operator can set the priority of job %d", job.Id)
+	if !access.IsOperator(&m.s.View, m.cmd.Principal) {
+		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "only an operator can set the priority of job %d", job.Id)
 	}
 	if job.Status.State != jobPending {
-		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait any more; its priority means nothing", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; its priority means nothing", job.Id)
 	}
 	// As in Slurm, priority 0 holds a job, and any other releases it.
 	if priority == 0 {
@@ -309,21 +317,21 @@ func (m *Machine) setPriority(job *apiv1.Job, priority uint32) *apiv1.ErrorDetai
 }
 
 func (m *Machine) setNice(job *apiv1.Job, nice int32) *apiv1.ErrorDetail {
-	if nice < job.Spec.Nice && !IsOperator(&m.s.View, m.cmd.Principal) {
-		return refuse("PERMISSION_DENIED", jobSubject(job.Id), "only an operator can lower the nice value of job %d", job.Id)
+	if nice < job.Spec.Nice && !access.IsOperator(&m.s.View, m.cmd.Principal) {
+		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "only an operator can lower the nice value of job %d", job.Id)
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		spec.Nice = nice
 		s.Priority = priorityOf(spec)
-		if m.s.Level() >= level.TopSparesOperators && IsOperator(&m.s.View, m.cmd.Principal) {
-			s.NiceByOperator = nice != 0 && !isOwner(m.cmd.Principal, job)
+		if m.s.Level() >= level.TopSparesOperators && access.IsOperator(&m.s.View, m.cmd.Principal) {
+			s.NiceByOperator = nice != 0 && !access.IsOwner(m.cmd.Principal, job)
 		}
 	})
 	return nil
 }
 
 func (m *Machine) setText(job *apiv1.Job, what, text string, set func(*apiv1.JobSpec)) *apiv1.ErrorDetail {
-	if refusal := checkText(what, text, maxNameBytes); refusal != nil {
+	if refusal := bounds.CheckText(what, text, bounds.MaxNameBytes); refusal != nil {
 		return refusal
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { set(spec) })
@@ -332,7 +340,7 @@ func (m *Machine) setText(job *apiv1.Job, what, text string, set func(*apiv1.Job
 
 func (m *Machine) setPartition(job *apiv1.Job, name string) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return refuse("JOB_NOT_PENDING", jobSubject(job.Id), "job %d does not wait any more; it stays in its partition", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it stays in its partition", job.Id)
 	}
 	moved := state.CopyJobSpec(job.Spec)
 	moved.Partitions = []string{name}
@@ -340,10 +348,10 @@ func (m *Machine) setPartition(job *apiv1.Job, name string) *apiv1.ErrorDetail {
 		moved.Partitions = strings.Split(name, ",")
 	}
 	// The owner's right to set a priority was checked when it was set.
-	if refusal, _ := ValidateSpec(&m.s.View, moved, &apiv1.Principal{Kind: memberKind}); refusal != nil {
+	if refusal, _ := admission.ValidateSpec(&m.s.View, moved, &apiv1.Principal{Kind: memberKind}); refusal != nil {
 		return refusal
 	}
-	move, refusal := m.relodge(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
+	move, refusal := admission.CheckMove(&m.s.View, job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		spec.Partitions, s.Partition, s.TimeLimitS = moved.Partitions, moved.Partitions[0], m.firstStatus(moved).TimeLimitS
 		s.Reason, s.Sentence = standing(s), ""
 	})
@@ -363,11 +371,11 @@ func (m *Machine) setResources(job *apiv1.Job, r *apiv1.ResourceRequest) *apiv1.
 	changed := state.CopyJobSpec(job.Spec)
 	changed.Resources = r
 	// The owner's right to what does not change was checked when it was set.
-	if refusal, _ := ValidateSpec(&m.s.View, changed, &apiv1.Principal{Kind: memberKind}); refusal != nil {
+	if refusal, _ := admission.ValidateSpec(&m.s.View, changed, &apiv1.Principal{Kind: memberKind}); refusal != nil {
 		return refusal
 	}
-	if why := quota.Refuse(&m.s.View, m.s.Sums().SubjectOf(job), r, 0, 0); why != "" && !IsOperator(&m.s.View, m.cmd.Principal) {
-		return refuse("LIMIT_EXCEEDED", jobSubject(job.Id), "%s", why)
+	if why := quota.Refuse(&m.s.View, m.s.Sums().SubjectOf(job), r, 0, 0); why != "" && !access.IsOperator(&m.s.View, m.cmd.Principal) {
+		return txn.Refuse("LIMIT_EXCEEDED", txn.JobSubject(job.Id), "%s", why)
 	}
 	m.stopKeeping(m.lastAttempt(job))
 	m.changeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
@@ -375,4 +383,46 @@ func (m *Machine) setResources(job *apiv1.Job, r *apiv1.ResourceRequest) *apiv1.
 		s.Reason, s.Sentence = standing(s), ""
 	})
 	return nil
+}
+
+// moveTo changes the reservation in which a waiting job runs; empty means none.
+func (m *Machine) moveTo(job *apiv1.Job, reservation string) *apiv1.ErrorDetail {
+	if job.Status.State != jobPending {
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it stays where it is", job.Id)
+	}
+	moved := state.CopyJobSpec(job.Spec)
+	moved.Reservation = reservation
+	if refusal := reservations.CheckWanted(&m.s.View, moved, &apiv1.Principal{Kind: userKind, Uid: job.Owner.Uid, Name: job.Owner.User}); refusal != nil {
+		return refusal
+	}
+	m.stopKeeping(m.lastAttempt(job))
+	m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.Reservation = reservation })
+	return nil
+}
+
+// setWho gives a waiting job another account or quality of service, as if its owner submitted it with that.
+func (m *Machine) setWho(job *apiv1.Job, change func(*apiv1.JobSpec)) *apiv1.ErrorDetail {
+	if job.Status.State != jobPending {
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it keeps its account and quality of service", job.Id)
+	}
+	owner := records.OwnerOf(job)
+	moved := state.CopyJobSpec(job.Spec)
+	change(moved)
+	moved.Account, moved.Qos = quota.Named(&m.s.View, moved, owner)
+	if refusal := admission.CheckRights(&m.s.View, moved, owner); refusal != nil {
+		return refusal
+	}
+	next := state.CopyJob(job)
+	next.Spec = moved
+	who := m.s.Sums().SubjectOf(next)
+	if m.s.Level() < level.LimitsPerPartition && who != m.s.Sums().SubjectOf(job) {
+		if why := quota.Refuse(&m.s.View, who, moved.Resources, admission.LeastTime(moved), 0); why != "" {
+			return txn.Refuse("LIMIT_EXCEEDED", "limits", "%s", why)
+		}
+	}
+	move, refusal := admission.CheckMove(&m.s.View, job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.Account, spec.Qos = moved.Account, moved.Qos })
+	if refusal == nil {
+		m.changeSpec(job, move)
+	}
+	return refusal
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/blobs"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -116,7 +117,7 @@ func TestAUsersStoredBytesAreBounded(t *testing.T) {
 
 	r.finish(job, fence, 0)
 	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job + 1}})
-	r.ms += 2 * blobGraceS * 1000
+	r.ms += 2 * blobs.BlobGraceS * 1000
 	r.must(member, &logv1.Prune{JobIds: []uint32{job, job + 1}, Blobs: []string{hashOf([]byte(large("a"))), environment.Sha256}})
 	r.must(alice, submissionOf(batchSpec(), large("b")))
 	r.check()

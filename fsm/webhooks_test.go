@@ -8,14 +8,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-func testWebhook(name string, eventTypes ...string) *apiv1.Webhook {
+func newestSequence(s *apiv1.WebhookStatus) uint64 { return s.Delivered + uint64(s.Backlog) }
+
+func testWebhook(name string, selectors ...string) *apiv1.Webhook {
 	secret := "whsec_" + base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
-	return &apiv1.Webhook{Name: name, Url: "https://localhost/hook", Secret: secret, EventTypes: eventTypes}
+	return &apiv1.Webhook{Name: name, Url: "https://localhost/hook", Secret: secret, EventTypes: selectors}
 }
 
 func webhookAddition(w *apiv1.Webhook, replace bool) *logv1.ChangeWebhook {
@@ -36,7 +39,7 @@ func (r *rig) expectEvents(name string, want ...string) {
 	v := r.check()
 	status := v.Webhook(name).Status
 	var got []string
-	for sequence := status.Delivered + 1; sequence <= lastSequence(status); sequence++ {
+	for sequence := status.Delivered + 1; sequence <= newestSequence(status); sequence++ {
 		event := v.WebhookEvent(name, sequence)
 		switch data := event.Data; {
 		case data.Job != nil:
@@ -50,7 +53,7 @@ func (r *rig) expectEvents(name string, want ...string) {
 	if !slices.Equal(got, want) {
 		r.t.Errorf("events of %s:\n got %q\nwant %q", name, got, want)
 	}
-	r.must(member, r.acknowledgement(name, lastSequence(status)))
+	r.must(member, r.acknowledgement(name, newestSequence(status)))
 }
 
 func (r *rig) storedEvents() int {
@@ -91,7 +94,7 @@ func TestEveryTransitionOfAJobIsAnEvent(t *testing.T) {
 
 	r.ms += 3_600_000
 	r.finish(job, r.start(job, r.placement(1, 0, 1)), 3)
-	last := r.m.s.WebhookEvent("all", lastSequence(r.m.s.Webhook("all").Status)).Data.Job
+	last := r.m.s.WebhookEvent("all", newestSequence(r.m.s.Webhook("all").Status)).Data.Job
 	if last.GetExitCode() != 3 || last.User != "alice" || last.Attempt != 2 || last.Restarts != 1 || last.NodeList != "n1" {
 		t.Errorf("the last event is about %v", last)
 	}
@@ -103,7 +106,7 @@ func TestEveryTransitionOfAJobIsAnEvent(t *testing.T) {
 }
 
 func TestARestartInPlaceIsAnEventAlthoughTheJobNeverWaits(t *testing.T) {
-	r, job, fence := gang(t, runSpec())
+	r, job, fence := startGang(t, runSpec())
 	r.must(root, webhookAddition(testWebhook("jobs", "job.*"), false))
 	r.fail(job)
 	r.report(1, job, fence, &logv1.AttemptReaped{})
@@ -231,14 +234,14 @@ func TestWebhooksNeedLevel8AnAdminAndValidSettings(t *testing.T) {
 		"another scheme":      func(w *apiv1.Webhook) { w.Url = "ftp://localhost/" },
 		"a short secret":      func(w *apiv1.Webhook) { w.Secret = "whsec_c2hvcnQ=" },
 		"a mistyped type":     func(w *apiv1.Webhook) { w.EventTypes = []string{"job.ended", "jobs.*"} },
-		"a huge backlog":      func(w *apiv1.Webhook) { w.MaxBacklog = maxWebhookBacklog + 1 },
-		"a huge CA":           func(w *apiv1.Webhook) { w.CaPem = strings.Repeat("x", maxWebhookBytes) },
+		"a huge backlog":      func(w *apiv1.Webhook) { w.MaxBacklog = notify.MaxWebhookBacklog + 1 },
+		"a huge CA":           func(w *apiv1.Webhook) { w.CaPem = strings.Repeat("x", notify.MaxWebhookBytes) },
 	} {
 		w := testWebhook("b")
 		spoil(w)
 		r.wantRefusal(what, root, webhookAddition(w, false), "WEBHOOK_INVALID")
 	}
-	for i := 1; i < maxWebhooks; i++ {
+	for i := 1; i < notify.MaxWebhooks; i++ {
 		r.must(root, webhookAddition(testWebhook(fmt.Sprint("w", i)), false))
 	}
 	r.wantRefusal("one too many", root, webhookAddition(testWebhook("b"), false), "WEBHOOKS_TOO_MANY")

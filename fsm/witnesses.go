@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -23,7 +25,7 @@ func (m *Machine) assignWitnesses(c *logv1.AssignWitnesses) *logv1.Result {
 		n := m.s.Node(change.Node)
 		if n == nil {
 			result.Refusals = append(result.Refusals,
-				refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", change.Node), "there is no node with the number %d", change.Node))
+				txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", change.Node), "there is no node with the number %d", change.Node))
 			continue
 		}
 		sets, refusal := changedWitnessSets(&m.s.View, n, change, m.rev)
@@ -45,7 +47,7 @@ func changedWitnessSets(v *View, n *apiv1.Node, change *logv1.WitnessChange, ver
 		sets = []*apiv1.WitnessSet{{PollsPeers: true}}
 	}
 	oldest, newest := sets[0], sets[len(sets)-1]
-	if change.Confirmed != nil && CompareRevisions(change.Confirmed, newest.Version) == 0 {
+	if change.Confirmed != nil && records.CompareRevisions(change.Confirmed, newest.Version) == 0 {
 		sets, oldest = []*apiv1.WitnessSet{newest}, newest
 	}
 	if change.Add == nil {
@@ -55,13 +57,13 @@ func changedWitnessSets(v *View, n *apiv1.Node, change *logv1.WitnessChange, ver
 	// A restore may have lost later sets. Those of an earlier incarnation therefore prove nothing, and one of them stands for all.
 	isStale := newest.Version.GetIncarnation() < v.Incarnation()
 	if len(sets) > 1 && !isStale {
-		return nil, refuse("WITNESSES_UNCONFIRMED", subject, "node %s has not confirmed its last witnesses yet", n.Spec.Name)
+		return nil, txn.Refuse("WITNESSES_UNCONFIRMED", subject, "node %s has not confirmed its last witnesses yet", n.Spec.Name)
 	}
 	if isStale && oldest.PollsPeers {
 		oldest = newest
 	}
 	if !isValidWitnessSet(v, n, change.Add) {
-		return nil, refuse("WITNESSES_INVALID", subject, "the witnesses of node %s must be up to %d other nodes, with a quorum and an extension",
+		return nil, txn.Refuse("WITNESSES_INVALID", subject, "the witnesses of node %s must be up to %d other nodes, with a quorum and an extension",
 			n.Spec.Name, maxWitnesses)
 	}
 	added := &apiv1.WitnessSet{

@@ -91,6 +91,8 @@ var rules = []rule{
 	{"proto/muster", []string{"proto/muster"}},
 	{"fsm/replica", []string{"proto", "fsm", "ops/atomicfile"}},
 	{"fsm/history", []string{"proto/muster/api"}},
+	{"fsm/internal/txn", []string{"proto", "fsm/state", "fsm/reserve"}},
+	{"fsm/internal/access", []string{"proto", "fsm/state", "fsm/quota", "fsm/accounts", "fsm/internal/txn", "fsm/internal/records"}},
 	{"fsm", []string{"proto", "fsm", "checkpoint"}},
 	{"sched/control", []string{"proto", "fsm", "sched", "checkpoint", "ops/subprocess", "ops/wake"}},
 	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint", "ops/pool/lifecycle"}},

@@ -84,6 +84,6 @@ var bugs = []bug{
 	{
 		name: "restart-never-starts", property: check.Progress, duration: "10s", faults: "none",
 		replacements: []replacement{{"fsm/attempt.go", "\tfor before := range m.s.Unconcluded(c.JobId) {\n",
-			"\tif BUG && a.Number > 1 { return refused(staleFence(c.JobId, c.Fence)) }\n\tfor before := range m.s.Unconcluded(c.JobId) {\n"}},
+			"\tif BUG && a.Number > 1 { return txn.Refused(staleFence(c.JobId, c.Fence)) }\n\tfor before := range m.s.Unconcluded(c.JobId) {\n"}},
 	},
 }

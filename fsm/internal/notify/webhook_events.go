@@ -1,0 +1,224 @@
+package notify
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
+)
+
+const jobRunning = apiv1.JobState_JOB_STATE_RUNNING
+
+// This file turns changes of jobs and nodes into webhook events. It needs no check of the feature level: below
+// level.Webhooks no webhook exists.
+
+const (
+	eventJobSubmitted  = "job.submitted"
+	eventJobPlaced     = "job.placed"
+	eventJobStarted    = "job.started"
+	eventJobSuspended  = "job.suspended"
+	eventJobResumed    = "job.resumed"
+	eventJobCompleting = "job.completing"
+	eventJobEnded      = "job.ended"
+	eventJobRequeued   = "job.requeued"
+	eventJobRestarted  = "job.restarted"
+	eventJobHeld       = "job.held"
+	eventJobReleased   = "job.released"
+	eventNodeJoined    = "node.joined"
+	eventNodeDown      = "node.down"
+	eventNodeReleased  = "node.released"
+	eventNodeDrained   = "node.drained"
+	eventNodeResumed   = "node.resumed"
+	eventNodeRemoved   = "node.removed"
+	// eventOverflow goes to a webhook whatever types it has selected.
+	eventOverflow = "webhook.overflow"
+)
+
+// eventTypes are the types that a webhook can select.
+var eventTypes = []string{
+	eventJobSubmitted, eventJobPlaced, eventJobStarted, eventJobSuspended, eventJobResumed, eventJobCompleting, eventJobEnded,
+	eventJobRequeued, eventJobRestarted, eventJobHeld, eventJobReleased,
+	eventNodeJoined, eventNodeDown, eventNodeReleased, eventNodeDrained, eventNodeResumed, eventNodeRemoved,
+}
+
+// maxEventText bounds each message and list in an event, so that the number of events bounds the bytes of a backlog.
+const maxEventText = 2048
+
+// Slurm's names for two states that JobState expresses by other fields.
+const (
+	stateCompleting = "COMPLETING"
+	stateSuspended  = "SUSPENDED"
+)
+
+// selectsEvent reports whether a selector, which is a type or "KIND.*", covers an event type.
+func selectsEvent(selector, eventType string) bool {
+	if strings.HasSuffix(selector, ".*") {
+		return strings.HasPrefix(eventType, strings.TrimSuffix(selector, "*"))
+	}
+	return selector == eventType
+}
+
+func selectsNoEvent(selector string) bool {
+	return !slices.ContainsFunc(eventTypes, func(eventType string) bool { return selectsEvent(selector, eventType) })
+}
+
+// subscribers returns the webhooks that want events of a type.
+func subscribers(v *state.View, eventType string) []*logv1.WebhookRecord {
+	var records []*logv1.WebhookRecord
+	for record := range v.Webhooks() {
+		selectors := record.Webhook.EventTypes
+		isSelected := slices.ContainsFunc(selectors, func(selector string) bool { return selectsEvent(selector, eventType) })
+		if isSelected || len(selectors) == 0 {
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+// emitEvent gives an event to the webhooks that want it. The event is built only if there is one.
+func emitEvent(tx txn.Tx, eventType string, describe func() *apiv1.WebhookEventData) {
+	records := subscribers(tx.View(), eventType)
+	if len(records) == 0 {
+		return
+	}
+	event := newEvent(tx, eventType, describe())
+	for _, record := range records {
+		enqueueEvent(tx, record, event)
+	}
+}
+
+func newEvent(tx txn.Tx, eventType string, data *apiv1.WebhookEventData) *apiv1.WebhookEvent {
+	data.Revision = tx.Revision
+	return &apiv1.WebhookEvent{Type: eventType, Timestamp: tx.Now(), Data: data}
+}
+
+// JobChanged emits the events of one change of a job; old is nil for a submission.
+func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
+	emit := func(eventType string) {
+		emitEvent(tx, eventType, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Job: describeJob(old, job)} })
+	}
+	if old == nil {
+		emit(eventJobSubmitted)
+		return
+	}
+	noteMailEvents(tx, old, job)
+	before, after := old.Status, job.Status
+	if after.Restarts > before.Restarts {
+		emit(eventJobRestarted)
+	}
+	if eventType, changed := stateChangeEvent(before, after); changed {
+		emit(eventType)
+	}
+	switch {
+	case state.Ended(after.State):
+	case before.Held == 0 && after.Held != 0:
+		emit(eventJobHeld)
+	case before.Held != 0 && after.Held == 0:
+		emit(eventJobReleased)
+	}
+}
+
+// stateChangeEvent returns the event type for a job's new state, if its state has changed.
+func stateChangeEvent(before, after *apiv1.JobStatus) (eventType string, changed bool) {
+	from, to := slurmStateName(before), slurmStateName(after)
+	switch {
+	case from == to:
+		return "", false
+	case state.Ended(after.State):
+		return eventJobEnded, true
+	case to == stateCompleting:
+		return eventJobCompleting, true
+	case to == stateSuspended:
+		return eventJobSuspended, true
+	case after.State == apiv1.JobState_JOB_STATE_PENDING:
+		return eventJobRequeued, true
+	case after.State == apiv1.JobState_JOB_STATE_CONFIGURING:
+		return eventJobPlaced, true
+	case from == stateSuspended:
+		return eventJobResumed, true
+	}
+	return eventJobStarted, true
+}
+
+func slurmStateName(s *apiv1.JobStatus) string {
+	switch {
+	case s.Completing && !state.Ended(s.State):
+		return stateCompleting
+	case s.State == jobRunning && suspension.Holds(s.Suspension):
+		return stateSuspended
+	}
+	return strings.TrimPrefix(apiv1.JobState_name[int32(s.State)], "JOB_STATE_")
+}
+
+func describeJob(old, job *apiv1.Job) *apiv1.WebhookJob {
+	s := job.Status
+	described := &apiv1.WebhookJob{
+		Id: job.Id, Name: job.Spec.Name, User: job.Owner.User, Uid: job.Owner.Uid, Account: job.Spec.Account, Partition: s.Partition,
+		State: slurmStateName(s), Attempt: s.Attempt, Restarts: s.Restarts, NodeList: omitLongList(s.NodeList),
+		ArrayJobId: s.ArrayJobId, ArrayIndexes: omitLongList(s.ArrayIndexes), Message: ShortenText(s.Sentence),
+	}
+	if old != nil {
+		described.PreviousState = slurmStateName(old.Status)
+	}
+	if state.Ended(s.State) {
+		described.ExitCode, described.ExitSignal = proto.Uint32(s.ExitCode), s.ExitSignal
+	}
+	return described
+}
+
+// NodeChanged emits the events of one change of a node; old is nil for a new node.
+func NodeChanged(tx txn.Tx, old, n *apiv1.Node) {
+	emit := func(eventType string) {
+		emitEvent(tx, eventType, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Node: describeNode(n)} })
+	}
+	wasUp := old.GetState() == apiv1.NodeState_NODE_STATE_UP
+	switch {
+	case state.Removed(n):
+		emit(eventNodeRemoved)
+		return
+	case n.State == apiv1.NodeState_NODE_STATE_UP && (!wasUp || n.Epoch != old.Epoch):
+		emit(eventNodeJoined)
+	case state.SwitchedOff(n):
+		if old != nil && !state.SwitchedOff(old) {
+			emit(eventNodeReleased)
+		}
+	case n.State == apiv1.NodeState_NODE_STATE_DOWN && wasUp:
+		emit(eventNodeDown)
+	}
+	switch {
+	case n.Drain && !old.GetDrain():
+		emit(eventNodeDrained)
+	case !n.Drain && old.GetDrain():
+		emit(eventNodeResumed)
+	}
+}
+
+func describeNode(n *apiv1.Node) *apiv1.WebhookNode {
+	stateName := strings.TrimPrefix(apiv1.NodeState_name[int32(n.State)], "NODE_STATE_")
+	if state.Removed(n) {
+		stateName = "REMOVED"
+	}
+	return &apiv1.WebhookNode{Name: n.Spec.Name, State: stateName, Drain: n.Drain, Message: ShortenText(n.Reason)}
+}
+
+// omitLongList leaves a long list out whole, because a part of it would look complete.
+func omitLongList(list string) string {
+	if len(list) > maxEventText {
+		return ""
+	}
+	return list
+}
+
+// ShortenText cuts a stored message to a bounded length.
+func ShortenText(text string) string {
+	if len(text) <= maxEventText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxEventText], "")
+}

@@ -1,0 +1,490 @@
+package reservations
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/quota"
+	"github.com/muster-hpc/muster/fsm/reserve"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+const (
+	// maxReservations bounds the reservations: they are looked through when one is made.
+	maxReservations = 1000
+	// maxEntitled bounds the names in each list of who may use a reservation.
+	maxEntitled = 1000
+)
+
+// BookOf returns all reservations of a view.
+func BookOf(v *state.View) *reserve.Book {
+	return reserve.Open(func(yield func(*apiv1.Reservation) bool) {
+		for e := range v.Entries(state.EntryReservation) {
+			if !yield(e.GetReservation()) {
+				return
+			}
+		}
+	})
+}
+
+// Table changes the reservations in a state, and caches their book. The zero value is ready. A state that is replaced needs a new Table.
+type Table struct {
+	// book is nil if a reservation changed since it was made.
+	book *reserve.Book
+}
+
+// Book returns the book of the present state. It is made anew when a reservation has changed.
+func (t *Table) Book(v *state.View) *reserve.Book {
+	if t.book == nil {
+		t.book = BookOf(v)
+	}
+	return t.book
+}
+
+func (t *Table) putReservation(tx txn.Tx, r *apiv1.Reservation) {
+	t.book = nil
+	tx.State.PutEntry(&logv1.Entry{Key: state.EntryReservation.Key(r.Name), Revision: tx.Revision, Item: &logv1.Entry_Reservation{Reservation: r}})
+}
+
+func (t *Table) removeReservation(tx txn.Tx, name string) {
+	t.book = nil
+	tx.State.RemoveEntry(state.EntryReservation.Key(name))
+}
+
+// Change makes, changes, removes a reservation, or leaves out a time of it.
+func (t *Table) Change(tx txn.Tx, c *logv1.ChangeReservation) *logv1.Result {
+	request := c.GetRequest()
+	name := request.GetCreate().GetName() + request.GetUpdate().GetName() + request.GetRemove() + request.GetSkip()
+	subject := "reservation " + name
+	old := t.Book(tx.View()).Named(name)
+	if c.Expected != nil && records.CompareRevisions(c.Expected, tx.State.Entry(state.EntryReservation.Key(name)).GetRevision()) != 0 {
+		return txn.Refused(txn.Refuse("RESERVATION_CHANGED", subject, "reservation %s was changed meanwhile; look at it again", name))
+	}
+	if request.GetCreate() != nil {
+		if old != nil {
+			return txn.Refused(txn.Refuse("RESERVATION_EXISTS", subject, "there is a reservation %s already; update it, or choose another name", name))
+		}
+		return t.setReservation(tx, request.GetCreate(), nil, c.Nodes)
+	}
+	if request.GetChange() != nil && old == nil {
+		return txn.Refused(txn.Refuse("RESERVATION_UNKNOWN", subject, "there is no reservation %s", name))
+	}
+	switch change := request.GetChange().(type) {
+	case *apiv1.ChangeReservationRequest_Update:
+		return t.setReservation(tx, change.Update, old, c.Nodes)
+	case *apiv1.ChangeReservationRequest_Remove:
+		t.removeReservation(tx, name)
+	case *apiv1.ChangeReservationRequest_Skip:
+		span, _ := reserve.At(old, tx.Now().Seconds)
+		next, again := reserve.At(old, span.End)
+		if !again {
+			return txn.Refused(txn.Refuse("RESERVATION_ONCE", subject, "reservation %s does not come again; delete it instead of leaving out a time", name))
+		}
+		t.putReservation(tx, during(old, next))
+	default:
+		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to do with the reservation"))
+	}
+	return &logv1.Result{}
+}
+
+// during is a reservation at another time.
+func during(r *apiv1.Reservation, s reserve.Span) *apiv1.Reservation {
+	next := copyReservation(r)
+	next.StartTime, next.EndTime = &timestamppb.Timestamp{Seconds: s.Begin}, &timestamppb.Timestamp{Seconds: s.End}
+	return next
+}
+
+// copyReservation returns a shallow copy.
+func copyReservation(r *apiv1.Reservation) *apiv1.Reservation {
+	return &apiv1.Reservation{
+		Name: r.Name, StartTime: r.StartTime, EndTime: r.EndTime, Recurrence: r.Recurrence, Nodes: r.Nodes, NodeList: r.NodeList, NodeCount: r.NodeCount,
+		Constraint: r.Constraint, Partition: r.Partition, OneBlock: r.OneBlock, Users: r.Users, Accounts: r.Accounts, Qos: r.Qos, Maintenance: r.Maintenance,
+		Overlap: r.Overlap, Flex: r.Flex, Magnetic: r.Magnetic, Spares: r.Spares, Lend: r.Lend, Licenses: r.Licenses, Owner: r.Owner, Comment: r.Comment,
+		IgnoreJobs: r.IgnoreJobs, UtcOffsetS: r.UtcOffsetS,
+	}
+}
+
+// setReservation stores a reservation that can be honoured. chosen are its nodes if it does not name them.
+func (t *Table) setReservation(tx txn.Tx, asked, old *apiv1.Reservation, chosen []uint32) *logv1.Result {
+	if asked.GetStartTime().CheckValid() != nil || asked.GetEndTime().CheckValid() != nil {
+		return txn.Refused(txn.Refuse("RESERVATION_INVALID", "reservation "+asked.Name, "reservation %s needs a begin and an end", asked.Name))
+	}
+	r := copyReservation(asked)
+	r.StartTime = &timestamppb.Timestamp{Seconds: asked.GetStartTime().GetSeconds()}
+	r.EndTime = &timestamppb.Timestamp{Seconds: asked.GetEndTime().GetSeconds()}
+	if old == nil || r.Owner == "" {
+		r.Owner = tx.Caller().Name
+	}
+	if refusal := cmp.Or(checkReservation(r, tx.Now().Seconds, tx.State.Level()), checkEntitled(tx.View(), r)); refusal != nil {
+		return txn.Refused(refusal)
+	}
+	if old == nil && t.Book(tx.View()).Len() >= maxReservations {
+		return txn.Refused(txn.Refuse("RESERVATIONS_TOO_MANY", "reservation "+r.Name, "there are %d reservations, which is the limit; delete some", maxReservations))
+	}
+	if refusal := setNodes(tx.View(), r, chosen); refusal != nil {
+		return txn.Refused(refusal)
+	}
+	h := newHonour(tx.View(), t.Book(tx.View()), r, old)
+	for _, n := range r.Nodes {
+		h.look(n)
+	}
+	if h.hindered > 0 {
+		return txn.Refused(txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s has %d nodes from %s on: %s; %s", r.Name, len(r.Nodes),
+			txn.FormatTime(h.begin), h.why(), h.remedy()))
+	}
+	t.putReservation(tx, r)
+	return &logv1.Result{}
+}
+
+// checkEntitled refuses accounts and qualities of service that the cluster does not have, if it has any: a slip of the pen would keep everybody out.
+func checkEntitled(v *state.View, r *apiv1.Reservation) *apiv1.ErrorDetail {
+	for _, list := range []struct {
+		kind  state.EntryKind
+		what  string
+		names []string
+	}{{state.EntryAccount, "account", r.Accounts}, {state.EntryQos, "QOS", r.Qos}} {
+		for range v.Entries(list.kind) { // There are some.
+			for _, name := range list.names {
+				namesNoQos := list.kind == state.EntryQos && name == quota.Normal && v.Level() >= level.ClosedLists
+				if v.Entry(list.kind.Key(name)) == nil && name != state.RootAccount && !namesNoQos {
+					return txn.Refuse("RESERVATION_INVALID", "reservation "+r.Name, "there is no %s %s, so that nobody could use reservation %s by it", list.what, name, r.Name)
+				}
+			}
+			break
+		}
+	}
+	return nil
+}
+
+// checkReservation checks what can be seen without the state.
+func checkReservation(r *apiv1.Reservation, now int64, clusterLevel uint32) *apiv1.ErrorDetail {
+	bad := func(sentence string, args ...any) *apiv1.ErrorDetail {
+		return txn.Refuse("RESERVATION_INVALID", "reservation "+r.Name, sentence, args...)
+	}
+	if !bounds.IsName(r.Name) {
+		return bad("%q is no name for a reservation: letters, digits, '_', '-' and '.' are allowed", r.Name)
+	}
+	first := reserve.First(r)
+	period := reserve.Period(r)
+	switch {
+	case first.Begin <= 0 || first.End <= first.Begin:
+		return bad("reservation %s ends at %s, which is not after its begin at %s", r.Name, txn.FormatTime(first.End), txn.FormatTime(first.Begin))
+	case first.End <= now:
+		return bad("reservation %s would be over: it ends at %s, and it is %s", r.Name, txn.FormatTime(first.End), txn.FormatTime(now))
+	case period > 0 && first.End-first.Begin > period:
+		return bad("reservation %s is longer than the time after which it comes again", r.Name)
+	case !reserve.Falls(r, first.Begin):
+		return bad("reservation %s does not begin on a day on which it comes again: %s", r.Name, txn.FormatTime(first.Begin))
+	case r.UtcOffsetS < -86_400 || r.UtcOffsetS > 86_400:
+		return bad("an offset of %d s from UTC is more than a day", r.UtcOffsetS)
+	case r.Maintenance && len(r.Users)+len(r.Accounts)+len(r.Qos) > 0 && clusterLevel < level.MaintenanceUsers:
+		return bad("nobody may use nodes during maintenance; leave out users, accounts and QOS, or the flag MAINT")
+	case r.Maintenance && (r.Magnetic || r.Flex || r.Lend || r.Spares > 0):
+		return bad("nothing runs during maintenance: MAGNETIC, FLEX, lending and spares mean nothing there")
+	case !r.Maintenance && len(r.Users)+len(r.Accounts)+len(r.Qos) == 0:
+		return bad("nobody could use reservation %s: name users, accounts or QOS, or give it the flag MAINT", r.Name)
+	case len(r.Licenses) > 0:
+		return bad("licences can't be reserved yet; leave them out")
+	}
+	for _, list := range [][]string{r.Users, r.Accounts, r.Qos} {
+		if len(list) > maxEntitled {
+			return bad("a list of who may use a reservation has %d names; at most %d are possible", len(list), maxEntitled)
+		}
+		for _, name := range list {
+			if name == "" || len(name) > bounds.MaxNameBytes || strings.HasPrefix(name, "-") {
+				return bad("%q is nobody who could use a reservation; those who may are listed, and nobody else", name)
+			}
+		}
+	}
+	return bounds.CheckText("comment", r.Comment, bounds.MaxNameBytes)
+}
+
+// setNodes fills in the nodes of a reservation: those chosen, those named, or those of its partition.
+func setNodes(v *state.View, r *apiv1.Reservation, chosen []uint32) *apiv1.ErrorDetail {
+	subject := "reservation " + r.Name
+	var members *state.NodeSet
+	if r.Partition != "" {
+		if members = v.PartitionNodes(r.Partition); members == nil {
+			return records.RefuseUnknownPartition(v, r.Partition)
+		}
+	}
+	whole := r.NodeList == state.AllNodes || r.NodeList == "" && r.NodeCount == 0 && r.Constraint == ""
+	switch {
+	case len(chosen) > 0:
+		r.Nodes = slices.Clone(chosen)
+	case whole && members != nil:
+		r.Nodes = slices.Collect(members.All())
+	case r.NodeList == state.AllNodes:
+		r.Nodes = nil
+		for n := range v.Nodes() {
+			r.Nodes = append(r.Nodes, n.Number)
+		}
+	case r.NodeList != "":
+		names, err := notation.Expand(r.NodeList)
+		if err != nil {
+			return txn.Refuse("RESERVATION_INVALID", subject, "%s", err.Error())
+		}
+		r.Nodes = nil
+		for _, name := range names {
+			n := v.NodeByName(name)
+			if n == nil {
+				return txn.Refuse("NODE_UNKNOWN", "node "+name, "there is no node %s in this cluster", name)
+			}
+			r.Nodes = append(r.Nodes, n.Number)
+		}
+	default:
+		return txn.Refuse("RESERVATION_INVALID", subject, "reservation %s has no nodes: name them, or say how many it is to have", r.Name)
+	}
+	slices.Sort(r.Nodes)
+	r.Nodes = slices.Compact(r.Nodes)
+	return checkNodes(v, r, members)
+}
+
+// checkNodes checks that the nodes of a reservation are what it asks for, and names them.
+func checkNodes(v *state.View, r *apiv1.Reservation, members *state.NodeSet) *apiv1.ErrorDetail {
+	subject := "reservation " + r.Name
+	suits, refusal := suitable(r)
+	if refusal != nil {
+		return refusal
+	}
+	var names []string
+	block := ""
+	for i, number := range r.Nodes {
+		n := v.Node(number)
+		switch {
+		case n == nil:
+			return txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
+		case members != nil && !members.Has(number):
+			return txn.Refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", n.Spec.Name, r.Partition)
+		case !suits(n):
+			return txn.Refuse("RESERVATION_INVALID", subject, "node %s does not have the features %s", n.Spec.Name, r.Constraint)
+		case r.OneBlock && (n.Spec.Block == "" || i > 0 && n.Spec.Block != block):
+			return txn.Refuse("RESERVATION_INVALID", subject, "the nodes of reservation %s are not all in one block", r.Name)
+		}
+		block = n.Spec.Block
+		names = append(names, n.Spec.Name)
+	}
+	switch {
+	case len(names) == 0:
+		return txn.Refuse("RESERVATION_INVALID", subject, "reservation %s has no nodes: the cluster has none that it asks for", r.Name)
+	case r.NodeCount > 0 && int(r.NodeCount) != len(names):
+		return txn.Refuse("RESERVATION_INVALID", subject, "reservation %s is to have %d nodes, and %d are named", r.Name, r.NodeCount, len(names))
+	case int(r.Spares) >= len(names):
+		return txn.Refuse("RESERVATION_INVALID", subject, "reservation %s has %d nodes; %d of them can't be spares", r.Name, len(names), r.Spares)
+	}
+	notation.Sort(names)
+	r.NodeList = notation.Fold(names)
+	return nil
+}
+
+// Advance removes reservations that are over, and moves those that come again to their next time.
+func (t *Table) Advance(tx txn.Tx) {
+	if tx.State.Level() < level.Reservations {
+		return
+	}
+	now := tx.Now().Seconds
+	for _, e := range slices.Collect(tx.State.Entries(state.EntryReservation)) {
+		r := e.GetReservation()
+		if now < r.EndTime.Seconds {
+			continue
+		}
+		if next, again := reserve.At(r, now); again {
+			t.putReservation(tx, during(r, next))
+		} else {
+			t.removeReservation(tx, r.Name)
+		}
+	}
+}
+
+// accountsAbove returns an account and those above it.
+func accountsAbove(v *state.View, name string) []string {
+	return slices.Collect(iter.Seq[string](v.Sums().Above(name)))
+}
+
+// JobIn says who a job is for reservations.
+func JobIn(v *state.View, j *apiv1.Job) reserve.Job {
+	return reserve.Job{User: j.Owner.User, Accounts: accountsAbove(v, j.Spec.Account), Qos: qosInLists(v, j.Spec.Qos)}
+}
+
+// qosInLists returns the name by which a reservation lists a job's QOS.
+func qosInLists(v *state.View, qos string) string {
+	if v.Level() < level.ClosedLists {
+		return qos
+	}
+	return quota.Called(v, qos)
+}
+
+// Scope tells which nodes a job may have, as far as reservations matter.
+type Scope struct {
+	book *reserve.Book
+	in   *apiv1.Reservation
+	run  reserve.Span
+}
+
+// ScopeOf says in which reservation a job is placed, or refuses it. old is the attempt if it gets another placement: that stays where it was.
+func (t *Table) ScopeOf(v *state.View, p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) (*Scope, *apiv1.ErrorDetail) {
+	if v.Level() < level.Reservations {
+		return nil, nil
+	}
+	subject := txn.JobSubject(job.Id)
+	c := &Scope{book: t.Book(v), run: runOf(v.Now().Seconds, job.Status.TimeLimitS)}
+	c.in = c.book.Named(p.Reservation)
+	wanted := WantedReservations(job.Spec)
+	switch {
+	case old != nil && p.Reservation != old.Reservation:
+		return nil, txn.Refuse("RESERVATION_FOREIGN", subject, "attempt %d of job %d is in reservation %q and stays there", old.Number, job.Id, old.Reservation)
+	case old != nil:
+		return c, nil
+	case p.Reservation == "" && len(wanted) > 0:
+		return nil, txn.Refuse("RESERVATION_MISSING", subject, "job %d runs in reservation %s only", job.Id, job.Spec.Reservation)
+	case p.Reservation == "":
+		return c, nil
+	case c.in == nil:
+		return nil, txn.Refuse("RESERVATION_UNKNOWN", "reservation "+p.Reservation, "there is no reservation %s", p.Reservation)
+	case len(wanted) == 0 && !c.in.Magnetic || len(wanted) > 0 && !slices.Contains(wanted, p.Reservation):
+		return nil, txn.Refuse("RESERVATION_FOREIGN", subject, "job %d did not ask for reservation %s", job.Id, p.Reservation)
+	case !reserve.Allows(c.in, JobIn(v, job)):
+		return nil, txn.Refuse("RESERVATION_FOREIGN", subject, "job %d may not use reservation %s", job.Id, p.Reservation)
+	}
+	c.run = limitToReservation(v, job, c.in, c.run)
+	if !reserve.Fits(c.in, c.run) {
+		return nil, txn.Refuse("RESERVATION_TIME", subject, "job %d would not run within the time of reservation %s", job.Id, p.Reservation)
+	}
+	return c, nil
+}
+
+// limitToReservation is the time that a job has which begins now in a reservation. One that ran there before has what is left of the reservation, though its
+// limit may be longer: after a failure it would not find its way back otherwise.
+func limitToReservation(v *state.View, job *apiv1.Job, r *apiv1.Reservation, run reserve.Span) reserve.Span {
+	last := v.Attempt(job.Id, job.Status.Attempt)
+	if r == nil || r.Flex || last == nil || last.Reservation != r.Name {
+		return run
+	}
+	if s, more := reserve.At(r, run.Begin); more && s.Begin <= run.Begin && s.End < run.End {
+		run.End = s.End
+	}
+	return run
+}
+
+// TimeLimitOf is the time limit of an attempt in seconds that is placed now.
+func (t *Table) TimeLimitOf(v *state.View, p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) uint32 {
+	if p.Reservation == "" || v.Level() < level.Reservations {
+		return job.Status.TimeLimitS
+	}
+	if old != nil {
+		return old.TimeLimitS
+	}
+	run := runOf(v.Now().Seconds, job.Status.TimeLimitS)
+	if within := limitToReservation(v, job, t.Book(v).Named(p.Reservation), run); within != run {
+		return uint32(min(within.End-within.Begin, int64(state.Unlimited)-1))
+	}
+	return job.Status.TimeLimitS
+}
+
+// WantedReservations returns the names of the reservations that a job asks for, in its order.
+func WantedReservations(spec *apiv1.JobSpec) []string {
+	if spec.GetReservation() == "" {
+		return nil
+	}
+	return strings.Split(spec.Reservation, ",")
+}
+
+// runOf is the longest time that a job may run which begins now.
+func runOf(now int64, limitS uint32) reserve.Span {
+	if limitS == state.Unlimited || limitS == 0 {
+		return reserve.Span{Begin: now, End: reserve.Ever}
+	}
+	return reserve.Span{Begin: now, End: now + int64(limitS)}
+}
+
+// CheckNode says why a job may not have a node; nil if it may. A nil Scope allows every node.
+func (c *Scope) CheckNode(n *apiv1.Node) *apiv1.ErrorDetail {
+	if c == nil {
+		return nil
+	}
+	subject := "node " + n.Spec.Name
+	if c.in != nil && !c.in.Flex && !c.book.Has(c.in, n.Number) {
+		return txn.Refuse("NODE_NOT_IN_RESERVATION", subject, "node %s is not in reservation %s", n.Spec.Name, c.in.Name)
+	}
+	if keeper := c.book.Keeper(n.Number, c.in, c.run); keeper != nil {
+		at, _ := reserve.At(keeper, c.run.Begin)
+		return txn.Refuse("NODE_RESERVED", subject, "node %s is in reservation %s from %s to %s", n.Spec.Name, keeper.Name, txn.FormatTime(at.Begin), txn.FormatTime(at.End))
+	}
+	return nil
+}
+
+// CheckWanted checks that the reservations which a job asks for exist, and that its owner may use them.
+func CheckWanted(v *state.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	wanted := WantedReservations(spec)
+	if len(wanted) == 0 {
+		return nil
+	}
+	if refusal := bounds.CheckText("reservation", spec.Reservation, bounds.MaxNameBytes); refusal != nil {
+		return refusal
+	}
+	account, qos := quota.Named(v, spec, owner)
+	who := reserve.Job{User: owner.GetName(), Accounts: accountsAbove(v, account), Qos: qosInLists(v, qos)}
+	for _, name := range wanted {
+		r := v.Entry(state.EntryReservation.Key(name)).GetReservation()
+		switch {
+		case r == nil:
+			return txn.Refuse("RESERVATION_UNKNOWN", "reservation "+name, "there is no reservation %q; `scontrol show reservation` lists them", name)
+		case r.Maintenance && audience(r) == "":
+			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "reservation %s is for maintenance: nothing runs there", name)
+		case owner.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER && !reserve.Allows(r, who):
+			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "the job may not use reservation %s: it is for %s", name, audience(r))
+		}
+	}
+	return nil
+}
+
+// audience says who may use a reservation.
+func audience(r *apiv1.Reservation) string {
+	var parts []string
+	for _, list := range []struct {
+		what  string
+		names []string
+	}{{"users", r.Users}, {"accounts", r.Accounts}, {"QOS", r.Qos}} {
+		if len(list.names) > 0 {
+			parts = append(parts, list.what+" "+listed(list.names))
+		}
+	}
+	return strings.Join(parts, " with ")
+}
+
+// CheckLonger checks that a job with nodes may run for longer without meeting a reservation there.
+func (t *Table) CheckLonger(v *state.View, job *apiv1.Job, a *apiv1.Attempt, limitS uint32) *apiv1.ErrorDetail {
+	if v.Level() < level.Reservations || !records.IsLive(a) || limitS <= a.TimeLimitS {
+		return nil
+	}
+	longer := &apiv1.Attempt{PlaceTime: a.PlaceTime, StartTime: a.StartTime, TimeLimitS: limitS, Suspension: a.Suspension}
+	c := &Scope{book: t.Book(v), run: reserve.Span{Begin: v.Now().Seconds, End: endOfRun(longer)}}
+	c.in = c.book.Named(a.Reservation)
+	before := reserve.Span{Begin: c.run.Begin, End: endOfRun(a)}
+	for _, number := range records.NodesOf(a.Placement) {
+		if c.book.Keeper(number, c.in, before) != nil { // It was there first.
+			continue
+		}
+		if keeper := c.book.Keeper(number, c.in, c.run); keeper != nil {
+			at, _ := reserve.At(keeper, c.run.Begin)
+			return txn.Refuse("NODE_RESERVED", txn.JobSubject(job.Id), "job %d would still run on node %s when reservation %s begins there, at %s", job.Id,
+				v.Node(number).Spec.Name, keeper.Name, txn.FormatTime(at.Begin))
+		}
+	}
+	if c.in != nil && !reserve.Fits(c.in, c.run) && reserve.Fits(c.in, before) {
+		return txn.Refuse("RESERVATION_TIME", txn.JobSubject(job.Id), "job %d would still run when the time of reservation %s ends", job.Id, c.in.Name)
+	}
+	return nil
+}

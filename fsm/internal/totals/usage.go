@@ -1,0 +1,59 @@
+package totals
+
+import (
+	"github.com/muster-hpc/muster/fsm/accounts"
+	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/priority"
+	"github.com/muster-hpc/muster/fsm/quota"
+	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/fsm/tally"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// AddUsage adds seconds of use to the account and the qualities of service of a job; it reports whether there was any to which it could be added.
+func AddUsage(tx txn.Tx, job *apiv1.Job, use tally.Use, seconds int64) bool {
+	who := tx.State.Sums().SubjectOf(job)
+	known := quota.AccountOf(tx.View(), who.Account) != nil
+	if known {
+		price := priority.Price(tx.State.Settings(), use.CPUs, use.GPUs, use.MemoryMB)
+		if q := quota.QosOf(tx.View(), who.Qos); q != nil && q.UsageFactor != nil {
+			price = price * uint64(*q.UsageFactor) / 1000
+		}
+		addToEntry(tx, who.Account+"/"+who.User, &apiv1.Usage{Account: who.Account, User: who.User}, use, price, seconds)
+	}
+	for _, qos := range []string{who.Qos, who.PartitionQos} {
+		if quota.QosOf(tx.View(), qos) != nil {
+			addToEntry(tx, accounts.QosUsage+"/"+qos, &apiv1.Usage{Qos: qos}, use, 0, seconds)
+			known = true
+		}
+	}
+	return known
+}
+
+func addToEntry(tx txn.Tx, name string, first *apiv1.Usage, use tally.Use, price uint64, seconds int64) {
+	key := state.EntryUsage.Key(name)
+	old := tx.State.Entry(key).GetUsage()
+	if old == nil {
+		old = first
+	}
+	halfLife := priority.HalfLife(tx.State.Settings())
+	at := priority.Grid(tx.Now().Seconds, halfLife)
+	if old.Time != nil && old.Time.Seconds > at.Seconds {
+		at = old.Time
+	}
+	next := &apiv1.Usage{
+		Account: old.Account, User: old.User, Qos: old.Qos, Time: at, Billed: addPerSecond(priority.At(old, at.Seconds, halfLife), price, seconds),
+		GpuS: addPerSecond(old.GpuS, use.GPUs, seconds), CpuS: addPerSecond(old.CpuS, use.CPUs, seconds),
+	}
+	tx.State.PutEntry(&logv1.Entry{Key: key, Revision: tx.Revision, Item: &logv1.Entry_Usage{Usage: next}})
+}
+
+// addPerSecond adds some for each second, or takes it off for each negative one; never below nothing.
+func addPerSecond(sum, each uint64, seconds int64) uint64 {
+	if seconds < 0 {
+		return sum - min(sum, each*uint64(-seconds))
+	}
+	return bounds.SaturatingAdd(sum, each*uint64(seconds))
+}
