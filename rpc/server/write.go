@@ -171,10 +171,13 @@ func (s *Server) commit(ctx context.Context, command *logv1.Command, repeatable 
 	return result, nil
 }
 
+// detailedError is a refusal by the scheduler.
+type detailedError interface{ ErrorDetail() *apiv1.ErrorDetail }
+
 // translate turns errors of the replica and of control into refusals.
 func (s *Server) translate(err error) error {
 	name := s.self.GetName()
-	var refusal interface{ ErrorDetail() *apiv1.ErrorDetail } // of control
+	var refusal detailedError
 	switch {
 	case err == nil:
 		return nil

@@ -1,0 +1,22 @@
+package main
+
+import (
+	"github.com/muster-hpc/muster/node/serve"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// Package serve finds these interfaces by type assertion, and goes without a service or a safety check if one is missing.
+// node/serve/optional_test.go checks the private ones; a wrapper, which that test cannot see, needs a copy here.
+var (
+	_ serve.OperatorDirectory = hostWithOperators{}
+	_ interface {
+		serve.HostDirectory
+		GPULoad() []*nodev1.GpuLoad
+		AddControllers(*nodev1.AnnounceControllersRequest) error
+	} = hostWithOperators{}
+	_ interface {
+		serve.HostDirectory
+		UserJobs(uid uint32) []uint32
+		RestoredIncarnation() uint64
+	} = host{}
+)

@@ -1,0 +1,12 @@
+package serve
+
+import "github.com/muster-hpc/muster/node"
+
+// A Host that lacks one of these interfaces still compiles, so the real agents are checked here. cmd/muster-agent checks its wrappers.
+var (
+	_ gpuSampler         = (*node.Agent)(nil)
+	_ userJobLister      = (*node.Agent)(nil)
+	_ controllerFollower = (*node.Agent)(nil)
+	_ restoreWitness     = (*node.Agent)(nil)
+	_ restoreWitness     = (*node.LoginAgent)(nil)
+)
