@@ -97,6 +97,8 @@ var rules = []rule{
 	{"sched", []string{"sched", "proto/wiring", "proto/constraint", "proto/fabric", "proto/notation"}},
 	{"checkpoint/store", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint", "ops/subprocess"}},
 	{"checkpoint", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint"}},
+	{"rpc/server/internal/core", []string{"proto", "fsm", "rpc", "ops/jobtrace", "ops/wake"}},
+	{"rpc/server/internal/desired", []string{"proto", "fsm", "checkpoint"}},
 	{"rpc/server", []string{"proto", "rpc", "fsm", "checkpoint", "ops/archive", "ops/filepattern", "ops/jobtrace", "ops/nss", "ops/pki", "ops/telemetry", "ops/version", "ops/wake", "ops/subprocess"}},
 	{"rpc/internal/joblog", []string{"proto", "rpc", "fsm", "ops/filepattern"}},
 	{"rpc/internal/admission", []string{"ops/wake"}},

@@ -28,6 +28,12 @@ var frozenSwitches = map[string][]string{
 	"sched/control": {"GrantWithoutCommit", "StartUnprepared", "PlaceTwice"},
 }
 
+// switchesOf returns the switches that a package may read: an internal package has those of its parent.
+func switchesOf(pkg string) []string {
+	parent, _, _ := strings.Cut(pkg, "/internal/")
+	return frozenSwitches[parent]
+}
+
 // sourceFile is a parsed file of the product, which excludes tests and e2e.
 type sourceFile struct {
 	pkg, name string
@@ -54,7 +60,7 @@ func filesWithSwitches(t *testing.T) []sourceFile {
 			}
 			declares := strings.Contains(string(text), "Faults struct")
 			imports := strings.Contains(string(text), module+"fsm/planted")
-			if frozenSwitches[path] == nil && !declares && !imports {
+			if switchesOf(path) == nil && !declares && !imports {
 				continue
 			}
 			if file.syntax, err = parser.ParseFile(file.positions, name, text, parser.SkipObjectResolution); err != nil {
@@ -102,7 +108,7 @@ func isActiveCall(node ast.Node) bool {
 
 func (f sourceFile) isSwitch(node ast.Node) bool {
 	selector, ok := node.(*ast.SelectorExpr)
-	return ok && slices.Contains(frozenSwitches[f.pkg], selector.Sel.Name)
+	return ok && slices.Contains(switchesOf(f.pkg), selector.Sel.Name)
 }
 
 func TestSwitchesAreReadOnlyThroughPlantedActive(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
 // maxPriorities keeps one answer about all waiting jobs under 20 MB.
@@ -22,11 +24,11 @@ type accountService struct{ *Server }
 
 // ListAccounts lists accounts, users and qualities of service. The root account is among them as soon as anything was changed.
 func (s accountService) ListAccounts(ctx context.Context, request *apiv1.ListAccountsRequest) (*apiv1.ListAccountsResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListAccountsResponse{Changed: fsm.AccountsChanged(view), Info: s.info(view)}
+	response := &apiv1.ListAccountsResponse{Changed: fsm.AccountsChanged(view), Info: s.core.ReadInfo(view)}
 	if request.OnlyUser != "" {
 		if user := view.Entry(state.EntryUser.Key(request.OnlyUser)).GetUser(); user != nil {
 			response.Users = append(response.Users, user)
@@ -52,14 +54,14 @@ func accountEntries(view *state.View) (accounts []*apiv1.Account, users []*apiv1
 
 // ChangeAccounts changes them. Apply checks everything.
 func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.ChangeAccountsRequest) (*apiv1.ChangeAccountsResponse, error) {
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
 	inner := proto.CloneOf(request)
 	inner.RequestId = ""
 	command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: inner}}
-	result, err := s.commit(ctx, command, false)
+	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
@@ -73,11 +75,11 @@ func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.Chang
 
 // ListShares says who used how much of a share.
 func (s accountService) ListShares(ctx context.Context, request *apiv1.ListSharesRequest) (*apiv1.ListSharesResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListSharesResponse{Info: s.info(view)}
+	response := &apiv1.ListSharesResponse{Info: s.core.ReadInfo(view)}
 	for _, share := range priority.SharesAt(view, view.StateTime().Unix()).List() {
 		if len(request.Users) > 0 && share.User != "" && !slices.Contains(request.Users, share.User) {
 			continue
@@ -95,16 +97,16 @@ func (s accountService) ListShares(ctx context.Context, request *apiv1.ListShare
 
 // ListPriorities says what the priorities of waiting jobs are made of: a line for each partition to which a job may go.
 func (s accountService) ListPriorities(ctx context.Context, request *apiv1.ListPrioritiesRequest) (*apiv1.ListPrioritiesResponse, error) {
-	if err := tooMany("job ids", len(request.JobIds), maxIDsPerCommand); err != nil {
+	if err := intake.CheckCount("job ids", len(request.JobIds), intake.MaxIDsPerCommand); err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListPrioritiesResponse{Info: s.info(view)}
+	response := &apiv1.ListPrioritiesResponse{Info: s.core.ReadInfo(view)}
 	scale := priority.ScaleAt(view, nil, view.StateTime().Unix())
-	viewer := viewerOf(ctx, view)
+	viewer := jobview.ViewerOf(ctx, view)
 	add := func(j *apiv1.Job) {
 		if !viewer.Sees(j) {
 			return
@@ -130,24 +132,4 @@ func (s accountService) ListPriorities(ctx context.Context, request *apiv1.ListP
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.JobId, b.JobId))
 	})
 	return response, nil
-}
-
-// presentPriorities returns what gives waiting jobs the priority that they have now: the state keeps the part of it that does not move.
-func presentPriorities(view *fsm.View) func(*apiv1.Job) *apiv1.Job {
-	if !priority.Weighed(view.Settings()) {
-		return func(job *apiv1.Job) *apiv1.Job { return job }
-	}
-	var scale *priority.Scale
-	return func(job *apiv1.Job) *apiv1.Job {
-		if job.Status.GetState() != apiv1.JobState_JOB_STATE_PENDING {
-			return job
-		}
-		if scale == nil {
-			scale = priority.ScaleAt(view, nil, view.StateTime().Unix())
-		}
-		shown := state.CopyJob(job)
-		shown.Status = state.CopyJobStatus(job.Status)
-		shown.Status.Priority = scale.Of(job)
-		return shown
-	}
 }

@@ -17,7 +17,7 @@ import (
 // protectedFrom is the number of agents at a controller from which their renewals come first. Fewer get through any crowd in time.
 const protectedFrom = 64
 
-func (s *Server) hasManyAgents() bool { return s.sessions.count() >= protectedFrom }
+func (s *Server) hasManyAgents() bool { return s.agents.Count() >= protectedFrom }
 
 // admissionClassOf returns false for a call that is always admitted: renewals, what running jobs and operators need, and the
 // controllers' own calls, which were admitted where they arrived.

@@ -10,6 +10,8 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/archive/store"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -24,13 +26,20 @@ const (
 	archiveSilence = 30 * time.Second
 )
 
+// Archive is this controller's history store. *archive.Keeper is one; its documentation says what the methods do.
+type Archive interface {
+	Store(context.Context, *fsm.View) (*store.Store, error)
+	Status(ctx context.Context, view *fsm.View, awaitBatch int64) int64
+	Export(ctx context.Context, view *fsm.View, afterBatch int64, w io.Writer) error
+}
+
 // archiveService is peerv1connect.ArchiveServiceHandler. Both calls take a linearizable view: a controller that has yet to learn of
 // a restore would answer for a history that the cluster has left.
 type archiveService struct{ *Server }
 
 // GetArchiveStatus says what this controller's store holds.
 func (s archiveService) GetArchiveStatus(ctx context.Context, request *peerv1.GetArchiveStatusRequest) (*peerv1.GetArchiveStatusResponse, error) {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -44,19 +53,19 @@ func (s archiveService) GetArchiveStatus(ctx context.Context, request *peerv1.Ge
 // FetchArchive streams an export to a controller that is a member.
 func (s archiveService) FetchArchive(ctx context.Context, request *peerv1.FetchArchiveRequest,
 	stream peerv1connect.ArchiveServiceFetchArchiveServerStream) error {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return err
 	}
 	caller := rpc.PrincipalOf(ctx)
-	if !slices.ContainsFunc(s.members(view), func(m *apiv1.Member) bool { return m.Name == caller.Name }) {
+	if !slices.ContainsFunc(s.core.Members(view), func(m *apiv1.Member) bool { return m.Name == caller.Name }) {
 		return rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, rpc.Caller(caller),
 			fmt.Sprintf("controller %s is not a member of the cluster, and only members get its history", caller.Name))
 	}
 	if s.archive == nil {
-		return s.historyError(errors.New("it was built without a history store"))
+		return s.archived.Translate(errors.New("it was built without a history store"))
 	}
-	return s.historyError(s.archive.Export(ctx, view, request.AfterBatch, archiveSender{stream, s.serving}))
+	return s.archived.Translate(s.archive.Export(ctx, view, request.AfterBatch, archiveSender{stream, s.core.Serving}))
 }
 
 // archiveSender sends until the controller shuts down.
@@ -79,8 +88,8 @@ func (w archiveSender) Write(data []byte) (int, error) {
 
 // ProposeAsLeader has a command of this controller applied. It fails on a follower.
 func (s *Server) ProposeAsLeader(ctx context.Context, command *logv1.Command) (*logv1.Result, error) {
-	command.Principal = s.principal()
-	return s.apply(ctx, command)
+	command.Principal = s.core.Principal()
+	return s.core.Apply(ctx, command)
 }
 
 // ArchiveStatus asks a member through which batch its history store is complete.
@@ -117,11 +126,11 @@ func (s *Server) FetchArchive(ctx context.Context, member string, afterBatch int
 }
 
 func (s *Server) archiveOf(member string) (peerv1connect.ArchiveServiceClient, error) {
-	address := s.peers.announced(member)
+	address := s.peers.AddressOf(member)
 	if address == "" {
 		return nil, fmt.Errorf("member %s has not announced its address", member)
 	}
-	return peerv1connect.NewArchiveServiceClient(s.peers.client.Peer(address)), nil
+	return peerv1connect.NewArchiveServiceClient(s.peers.Client.Peer(address)), nil
 }
 
 type archiveReceiver struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/requestid"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 // auditTimeout outlasts the election that a change of members may cause.
@@ -93,14 +94,11 @@ func (s *Server) commitAuditRecord(ctx context.Context, record *logv1.RecordAudi
 }
 
 func (s *Server) proposeAuditRecord(ctx context.Context, record *logv1.RecordAudit) error {
-	command, err := stamp(ctx, requestid.New(), record)
+	command, err := intake.Stamp(ctx, requestid.New(), record)
 	if err != nil {
 		return err
 	}
-	command.Principal, command.Op = s.principal(), &logv1.Command_RecordAudit{RecordAudit: record}
-	result, err := s.propose(ctx, command, false)
-	if err != nil {
-		return err
-	}
-	return rpc.FromDetail(result.Refusal)
+	command.Principal, command.Op = s.core.Principal(), &logv1.Command_RecordAudit{RecordAudit: record}
+	_, err = s.core.Commit(ctx, command, false)
+	return err
 }

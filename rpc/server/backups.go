@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 // maxManualBackups bounds the backups that one controller streams at once. Each takes a CPU and keeps an old view in memory.
@@ -40,7 +41,7 @@ func newBackupService(s *Server) backupService {
 // CreateBackup streams an archive of a linearizable view.
 func (s backupService) CreateBackup(ctx context.Context, request *apiv1.CreateBackupRequest,
 	stream apiv1connect.BackupServiceCreateBackupServerStream) error {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -60,12 +61,12 @@ func (s backupService) CreateBackup(ctx context.Context, request *apiv1.CreateBa
 			fmt.Sprintf("%s is already writing %d backups; try again when one has ended", subject, maxManualBackups))
 	}
 	s.log.Info("writing a backup", "for", rpc.Caller(rpc.PrincipalOf(ctx)), "recipient", key.Recipient)
-	err = s.backups.WriteBackup(backupStream{stream: stream, serving: s.serving}, view, key)
+	err = s.backups.WriteBackup(backupStream{stream: stream, serving: s.core.Serving}, view, key)
 	switch {
 	case err == nil:
 		return nil
-	case s.serving.Err() != nil:
-		return s.leaving()
+	case s.core.Serving.Err() != nil:
+		return s.core.RefuseAsLeaving()
 	}
 	return rpc.Refuse(connect.CodeFailedPrecondition, "BACKUP_FAILED", subject, fmt.Sprintf("%s could not write the backup: %v", subject, err))
 }
@@ -105,11 +106,11 @@ func (w backupStream) Write(data []byte) (int, error) {
 
 // GetBackupStatus describes key, schedule and last backups.
 func (s backupService) GetBackupStatus(ctx context.Context, request *apiv1.GetBackupStatusRequest) (*apiv1.GetBackupStatusResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	members := s.members(view)
+	members := s.core.Members(view)
 	return &apiv1.GetBackupStatusResponse{
 		Recipient: view.Backups().GetKey().GetRecipient(),
 		Schedule:  view.BackupSchedule(),
@@ -118,7 +119,7 @@ func (s backupService) GetBackupStatus(ctx context.Context, request *apiv1.GetBa
 		Alarms:    backupAlarms(view, members, time.Now()),
 		Level:     view.Level(),
 		ClusterId: view.ClusterID(),
-		Info:      s.info(view),
+		Info:      s.core.ReadInfo(view),
 	}, nil
 }
 
@@ -127,11 +128,11 @@ func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeB
 	if refusal := fsm.CheckBackupChange(request); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +144,7 @@ func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeB
 	inner := proto.CloneOf(request)
 	inner.RequestId = ""
 	command.Op = &logv1.Command_ChangeBackups{ChangeBackups: &logv1.ChangeBackups{Change: &logv1.ChangeBackups_Request{Request: inner}}}
-	result, err := s.commit(ctx, command, false)
+	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
@@ -152,15 +153,15 @@ func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeB
 
 // BackupView returns a linearizable view for a scheduled backup. A quarantined controller has none.
 func (s *Server) BackupView(ctx context.Context) (*fsm.View, error) {
-	if err := s.refuse(apiv1connect.BackupServiceCreateBackupProcedure); err != nil {
+	if err := s.core.RefuseIfQuarantined(apiv1connect.BackupServiceCreateBackupProcedure); err != nil {
 		return nil, err
 	}
-	return s.view(ctx, nil)
+	return s.core.View(ctx, nil)
 }
 
 // ReportBackup records the outcome of a scheduled backup in the state.
 func (s *Server) ReportBackup(ctx context.Context, destination *apiv1.BackupDestination, outcome *apiv1.BackupOutcome) error {
 	report := &logv1.ChangeBackups{Change: &logv1.ChangeBackups_Outcome{Outcome: outcome}, Destination: destination}
-	_, err := s.commit(ctx, &logv1.Command{Principal: s.principal(), Op: &logv1.Command_ChangeBackups{ChangeBackups: report}}, true)
+	_, err := s.core.Commit(ctx, &logv1.Command{Principal: s.core.Principal(), Op: &logv1.Command_ChangeBackups{ChangeBackups: report}}, true)
 	return err
 }

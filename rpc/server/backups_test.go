@@ -107,7 +107,7 @@ func TestFailingAndOverdueBackupsAndFullDisksRaiseAlarms(t *testing.T) {
 	expect := func(after time.Duration, want ...string) {
 		t.Helper()
 		view := leader.View()
-		alarms := backupAlarms(view, leader.server.members(view), time.Now().Add(after))
+		alarms := backupAlarms(view, leader.server.core.Members(view), time.Now().Add(after))
 		if !slices.EqualFunc(alarms, want, strings.Contains) {
 			t.Errorf("after %v the alarms are %q, want %q", after, alarms, want)
 		}

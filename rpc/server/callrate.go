@@ -24,6 +24,7 @@ const recordsPerCall = 20
 
 // callRates has two budgets for each user, so that a loop of squeue cannot starve the srun of the same user's running job.
 type callRates struct {
+	replica          Replica
 	listings, others callrate.Limiter
 }
 
@@ -37,11 +38,11 @@ func isListing(procedure string) bool {
 }
 
 // callLimitOf returns the calls per second that a caller may make; 0 if there is no limit.
-func (s *Server) callLimitOf(caller *apiv1.Principal) uint32 {
+func (r *callRates) callLimitOf(caller *apiv1.Principal) uint32 {
 	if caller.Kind != apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
 		return 0
 	}
-	view := s.replica.View()
+	view := r.replica.View()
 	limit := view.UserLimits().CallsPerS
 	if limit == 0 || fsm.IsOperator(view, caller) {
 		return 0
@@ -50,17 +51,17 @@ func (s *Server) callLimitOf(caller *apiv1.Principal) uint32 {
 }
 
 // limitCallRate is an interceptor that refuses the calls of a user beyond user_calls_per_s.
-func (s *Server) limitCallRate(next connect.ServerFunc) connect.ServerFunc {
+func (r *callRates) limitCallRate(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
 		caller := rpc.PrincipalOf(ctx)
-		limit := s.callLimitOf(caller)
+		limit := r.callLimitOf(caller)
 		if limit == 0 {
 			return next(ctx, spec, stream)
 		}
-		budget := &s.rates.others
+		budget := &r.others
 		if isListing(spec.Procedure) {
-			budget = &s.rates.listings
-			stream = chargedStream{stream, func(records int) { s.chargeListing(caller, records) }}
+			budget = &r.listings
+			stream = chargedStream{stream, func(records int) { r.chargeListing(caller, records) }}
 		}
 		if wait := budget.Admit(time.Now(), caller.Uid, limit); wait > 0 {
 			return refuseCallRate(caller, limit, wait)
@@ -80,9 +81,9 @@ func refuseCallRate(caller *apiv1.Principal, limit uint32, wait time.Duration) e
 }
 
 // chargeListing charges a caller for the records of an answer.
-func (s *Server) chargeListing(caller *apiv1.Principal, records int) {
-	if limit := s.callLimitOf(caller); limit > 0 && records >= recordsPerCall {
-		s.rates.listings.Charge(time.Now(), caller.Uid, limit, records/recordsPerCall)
+func (r *callRates) chargeListing(caller *apiv1.Principal, records int) {
+	if limit := r.callLimitOf(caller); limit > 0 && records >= recordsPerCall {
+		r.listings.Charge(time.Now(), caller.Uid, limit, records/recordsPerCall)
 	}
 }
 

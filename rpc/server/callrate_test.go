@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/errdetail"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobquery"
 )
 
 // post calls a procedure as ann with plain HTTP, which retries nothing.
@@ -45,7 +46,7 @@ func TestAListingCostsByItsSizeAndStarvesNobodyElse(t *testing.T) {
 			g := newGuarded(t, 8)
 			g.changeSettings(func(s *apiv1.Settings) { s.UserCallsPerS = proto.Uint32(1) })
 			many := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID()}
-			for range 2 * smallListingJobs {
+			for range 2 * jobquery.SmallListingJobs {
 				many.Jobs = append(many.Jobs, batch("job"))
 			}
 			if _, err := g.root.Jobs().SubmitJobs(t.Context(), many); err != nil {

@@ -14,6 +14,10 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
+	"github.com/muster-hpc/muster/rpc/server/internal/restoregate"
 )
 
 // checkpointService is apiv1connect.CheckpointServiceHandler.
@@ -21,19 +25,19 @@ type checkpointService struct{ *Server }
 
 // ListCheckpoints returns the ledger of a job to its owner and to operators: paths say what people work on.
 func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.ListCheckpointsRequest) (*apiv1.ListCheckpointsResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	if err := awaitLostJobs(view, request.JobId); err != nil {
+	if err := restoregate.CheckLostJobs(view, request.JobId); err != nil {
 		return nil, err
 	}
-	if view, err = s.viewWithJob(ctx, view, request.JobId); err != nil {
+	if view, err = s.archived.ViewWithJob(ctx, view, request.JobId); err != nil {
 		return nil, err
 	}
-	job := visibleJob(ctx, view, request.JobId)
+	job := jobview.VisibleJob(ctx, view, request.JobId)
 	if job == nil {
-		return nil, jobUnknown(request.JobId)
+		return nil, jobview.JobUnknown(request.JobId)
 	}
 	if refusal := fsm.CheckJobHost(view, rpc.PrincipalOf(ctx), job); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
@@ -43,7 +47,7 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 			"%s may not see the checkpoints of job %d: it belongs to %s", rpc.Caller(principal), job.Id, job.Owner.GetUser()))
 	}
 	ledger := fsm.AttributedLedger(view, job)
-	response := &apiv1.ListCheckpointsResponse{Checkpoints: ledger, Info: s.info(view)}
+	response := &apiv1.ListCheckpointsResponse{Checkpoints: ledger, Info: s.core.ReadInfo(view)}
 	stored := view.Ledger(job.Id) // origins that are not stored do not change what Apply chooses
 	if best := checkpoint.Candidates(stored, job.Spec.GetCheckpoint()); len(best) > 0 {
 		response.Resume = ledger[slices.Index(stored, best[0])]
@@ -56,11 +60,11 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 	entry := request.Checkpoint
 	switch {
 	case entry == nil:
-		return nil, malformed("checkpoint", "the request has no checkpoint")
+		return nil, intake.Malformed("checkpoint", "the request has no checkpoint")
 	case path.Clean(entry.Path) != entry.Path: // one entry for each path: it must have one spelling
-		return nil, malformed("checkpoint.path", "the path %q is not canonical; use %q", entry.Path, path.Clean(entry.Path))
+		return nil, intake.Malformed("checkpoint.path", "the path %q is not canonical; use %q", entry.Path, path.Clean(entry.Path))
 	}
-	if err := s.awaitAttemptAdoption(ctx, s.replica.View(), entry.JobId, entry.GetFence().GetAttempt()); err != nil {
+	if err := s.gate.CheckAttempt(ctx, s.replica.View(), entry.JobId, entry.GetFence().GetAttempt()); err != nil {
 		return nil, err
 	}
 	job := s.replica.View().Job(entry.JobId)
@@ -69,11 +73,11 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 			"%s is, or contains, a --checkpoint-dir of job %d and cannot be a checkpoint itself: save into a directory or file below it, and name that",
 			entry.Path, job.Id))
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
-	entry = checkpointAtLevel(s.replica.View().Level(), entry)
+	entry = intake.CheckpointAtLevel(s.replica.View().Level(), entry)
 	command.Op = &logv1.Command_CommitCheckpoint{CommitCheckpoint: &logv1.CommitCheckpoint{Checkpoint: entry, Final: request.Final}}
 	stored, revision, err := s.enter(ctx, command, entry.JobId, entry.Path)
 	if err != nil {
@@ -85,16 +89,16 @@ func (s checkpointService) CommitCheckpoint(ctx context.Context, request *apiv1.
 // UpdateCheckpoint pins an entry, or takes it out of the choice.
 func (s checkpointService) UpdateCheckpoint(ctx context.Context, request *apiv1.UpdateCheckpointRequest) (*apiv1.UpdateCheckpointResponse, error) {
 	if request.Change == nil {
-		return nil, malformed("change", "the request specifies no change to the checkpoint")
+		return nil, intake.Malformed("change", "the request specifies no change to the checkpoint")
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
-	if err := awaitLostJobs(s.replica.View(), request.JobId); err != nil {
+	if err := restoregate.CheckLostJobs(s.replica.View(), request.JobId); err != nil {
 		return nil, err
 	}
-	if err := s.recallJob(ctx, request.JobId); err != nil {
+	if err := s.changes.RecallJob(ctx, request.JobId); err != nil {
 		return nil, err
 	}
 	inner := proto.CloneOf(request)
@@ -109,13 +113,13 @@ func (s checkpointService) UpdateCheckpoint(ctx context.Context, request *apiv1.
 
 // enter proposes a change of a ledger and returns the entry as it is afterwards; nil if it was forgotten meanwhile.
 func (s *Server) enter(ctx context.Context, command *logv1.Command, job uint32, path string) (*apiv1.Checkpoint, *apiv1.Revision, error) {
-	ctx, cancel := deadline(ctx)
+	ctx, cancel := core.WithDeadline(ctx)
 	defer cancel()
-	result, err := s.commit(ctx, command, false)
+	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, nil, err
 	}
-	view, err := s.viewAt(ctx, result.Revision)
+	view, err := s.core.ViewAt(ctx, result.Revision)
 	if err != nil {
 		return nil, nil, err
 	}

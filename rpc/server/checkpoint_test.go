@@ -194,26 +194,3 @@ func TestTheTimeOfJobsIsSplitFromTheirCommittedTimes(t *testing.T) {
 		t.Errorf("bob's jobs alone: %v, %v", answer, err)
 	}
 }
-
-func TestAQuestionAboutGoodputWaitsForItsTurn(t *testing.T) {
-	c := newCluster(t, 1)
-	alice := c.user(1000, "alice")
-	turns := c.members[0].server.goodputs.turns
-	for range maxGoodputs {
-		turns <- struct{}{}
-	}
-	answered := make(chan error, 1)
-	go func() {
-		_, err := alice.Goodput().GetGoodput(t.Context(), &apiv1.GetGoodputRequest{})
-		answered <- err
-	}()
-	select {
-	case err := <-answered:
-		t.Fatalf("it was answered while %d others were worked on: %v", maxGoodputs, err)
-	case <-time.After(100 * time.Millisecond):
-	}
-	<-turns
-	if err := <-answered; err != nil {
-		t.Error(err)
-	}
-}

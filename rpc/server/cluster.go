@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +20,9 @@ import (
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
 // clusterService is apiv1connect.ClusterServiceHandler.
@@ -28,14 +30,14 @@ type clusterService struct{ *Server }
 
 // ListNodes returns nodes, in natural order of their names, and all partitions.
 func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesRequest) (*apiv1.ListNodesResponse, error) {
-	if err := tooMany("node names", len(request.Names), maxNames); err != nil {
+	if err := intake.CheckCount("node names", len(request.Names), intake.MaxNames); err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListNodesResponse{Partitions: view.Configuration().GetPartitions(), Info: s.info(view)}
+	response := &apiv1.ListNodesResponse{Partitions: view.Configuration().GetPartitions(), Info: s.core.ReadInfo(view)}
 	if len(request.Names) == 0 {
 		response.Nodes = slices.Collect(view.Nodes())
 	}
@@ -47,7 +49,7 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 		}
 		response.Nodes = append(response.Nodes, node)
 	}
-	viewer := viewerOf(ctx, view)
+	viewer := jobview.ViewerOf(ctx, view)
 	for i, node := range response.Nodes {
 		response.Nodes[i] = viewer.Node(node)
 	}
@@ -64,20 +66,20 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 
 // UpdateNodes drains, resumes or declares nodes dead.
 func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNodesRequest) (*apiv1.UpdateNodesResponse, error) {
-	if err := tooMany("node names", len(request.Names), maxNames); err != nil {
+	if err := intake.CheckCount("node names", len(request.Names), intake.MaxNames); err != nil {
 		return nil, err
 	}
 	if request.Change == nil {
-		return nil, malformed("change", "the request specifies no change to the nodes")
+		return nil, intake.Malformed("change", "the request specifies no change to the nodes")
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
 	inner := proto.CloneOf(request)
 	inner.RequestId = ""
 	command.Op = &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: inner}}
-	result, err := s.commit(ctx, command, false)
+	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
@@ -87,9 +89,9 @@ func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNo
 // Configure replaces the configuration.
 func (s clusterService) Configure(ctx context.Context, request *apiv1.ConfigureRequest) (*apiv1.ConfigureResponse, error) {
 	if request.Configuration == nil {
-		return nil, malformed("configuration", "the request has no configuration")
+		return nil, intake.Malformed("configuration", "the request has no configuration")
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +99,7 @@ func (s clusterService) Configure(ctx context.Context, request *apiv1.ConfigureR
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +124,7 @@ func (s clusterService) Configure(ctx context.Context, request *apiv1.ConfigureR
 
 // GetCluster describes the cluster. Members that do not answer in time have no applied index.
 func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetClusterRequest) (*apiv1.GetClusterResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
@@ -131,21 +133,21 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		Level:         view.Level(),
 		Term:          s.replica.Leader().Term,
 		Digest:        fmt.Sprintf("%016x", view.Digest()),
-		Info:          s.info(view),
+		Info:          s.core.ReadInfo(view),
 		AnsweredBy:    s.replica.ID(),
 		JobsByState:   map[string]uint64{},
 		UserLimits:    describeUserLimits(view),
 		ControllerUid: proto.Uint32(uint32(os.Geteuid())),
 	}
 	_, response.AccessWarnings = fsm.CheckPartitionLists(view, view.Configuration())
-	response.CertificateWarnings = s.certificateWarnings(view, time.Now())
+	response.CertificateWarnings = s.identity.CertificateWarnings(view, time.Now())
 	for state, n := range view.JobCounts() {
 		response.JobsByState[strings.TrimPrefix(state.String(), "JOB_STATE_")] = uint64(n)
 	}
 	if s.replica.Leader().IsSelf {
 		response.Scheduler = s.control.Status()
 	}
-	response.Members = s.members(view)
+	response.Members = s.core.Members(view)
 	if leaders := s.askMembers(ctx, response.Members); response.Scheduler == nil {
 		response.Scheduler = leaders
 	}
@@ -153,38 +155,14 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		response.Calls = s.gatherCalls(ctx, view, response.Members)
 	}
 	addStorageAlarms(response, view)
-	response.Scheduler = viewerOf(ctx, view).Scheduler(response.Scheduler)
+	response.Scheduler = jobview.ViewerOf(ctx, view).Scheduler(response.Scheduler)
 	return response, nil
-}
-
-// members lists the controllers as Raft and the state know them: by name, then id.
-func (s *Server) members(view *fsm.View) []*apiv1.Member {
-	leader := s.replica.Leader()
-	byID := map[string]*apiv1.Member{}
-	for member := range view.Members() {
-		byID[member.Id] = proto.CloneOf(member)
-	}
-	var list []*apiv1.Member
-	for _, server := range s.replica.Servers() {
-		member := byID[server.ID]
-		if member == nil { // it has not announced itself yet
-			member = &apiv1.Member{Id: server.ID, RaftAddress: server.Address}
-		}
-		member.Voter = server.Voter
-		member.Leader = server.ID == leader.ID
-		list = append(list, member)
-	}
-	slices.SortFunc(list, func(a, b *apiv1.Member) int {
-		return cmp.Or(notation.Compare(a.Name, b.Name), cmp.Compare(a.Id, b.Id))
-	})
-	s.setPresentAddresses(list)
-	return list
 }
 
 // askMembers fills in what only the members themselves know, and what is wrong with them. It returns what the leader
 // says of its scheduler; nil if that is this member, or did not answer.
 func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (scheduler *apiv1.SchedulerStatus) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
 	defer cancel()
 	reached := map[string]string{} // where Raft reaches each
 	for _, server := range s.replica.Servers() {
@@ -200,8 +178,8 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 			}
 			group.Go(func() {
 				announced := s.replica.View().Member(member.Id).GetApiAddress() // member has the address of this process
-				if address := s.twin(ctx, []string{announced}); address != "" {
-					member.Troubles = append(member.Troubles, "a duplicate of it is running at "+address)
+				if s.hasTwinAt(ctx, announced) {
+					member.Troubles = append(member.Troubles, "a duplicate of it is running at "+announced)
 				}
 			})
 			continue
@@ -211,7 +189,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 			continue
 		}
 		group.Go(func() {
-			status, err := s.peers.at(member.ApiAddress).Status(ctx, &peerv1.StatusRequest{})
+			status, err := s.peers.At(member.ApiAddress).Status(ctx, &peerv1.StatusRequest{})
 			switch {
 			case errors.Is(err, rpc.ErrWrongPeer):
 				member.Troubles = append(member.Troubles, "its certificate is not accepted: "+rpc.Sentence(err))
@@ -262,7 +240,7 @@ func (s *Server) changed(ctx context.Context) *apiv1.ChangeMemberResponse {
 			break
 		}
 	}
-	members := s.members(s.replica.View())
+	members := s.core.Members(s.replica.View())
 	s.askMembers(ctx, members)
 	return &apiv1.ChangeMemberResponse{Members: members}
 }
@@ -270,7 +248,7 @@ func (s *Server) changed(ctx context.Context) *apiv1.ChangeMemberResponse {
 // ChangeMember adds, promotes or removes a controller, moves leadership or raises the level. Each of these may be asked
 // for again without harm.
 func (s clusterService) ChangeMember(ctx context.Context, request *apiv1.ChangeMemberRequest) (*apiv1.ChangeMemberResponse, error) {
-	if err := known(request); err != nil {
+	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
 	principal := rpc.PrincipalOf(ctx)
@@ -283,24 +261,23 @@ func (s clusterService) ChangeMember(ctx context.Context, request *apiv1.ChangeM
 		return s.raiseLevel(ctx, raise.RaiseLevel, request.DryRun)
 	}
 	if request.DryRun {
-		return nil, malformed("dry_run", "only a raise of the feature level has a dry run")
+		return nil, intake.Malformed("dry_run", "only a raise of the feature level has a dry run")
 	}
 	if request.GetRemove() == s.replica.ID() && s.stepAside(ctx) {
-		return nil, s.notLeader()
+		return nil, s.core.RefuseAsFollower()
 	}
 	// Moving leadership to "any other" must not be done again by the other: it is done once somebody else leads.
 	change, isTransfer := request.Change.(*apiv1.ChangeMemberRequest_Transfer)
 	first, toAny := s.replica.Leader().ID, isTransfer && change.Transfer == "-"
 	moved := func() bool { now := s.replica.Leader().ID; return toAny && first != "" && now != "" && now != first }
-	err := s.onLeader(ctx, "the membership change",
-		func(err error) bool { return s.unsent(err) || unclear(err) },
+	err := s.core.OnLeader(ctx, "the membership change", s.core.MayRetry,
 		func(ctx context.Context) (err error) {
 			if !moved() {
 				_, err = s.changeMember(ctx, request)
 			}
 			return err
 		},
-		func(ctx context.Context, leader leaderClient) error {
+		func(ctx context.Context, leader core.PeerClient) error {
 			if moved() {
 				return nil
 			}
@@ -315,12 +292,12 @@ func (s clusterService) ChangeMember(ctx context.Context, request *apiv1.ChangeM
 
 // raiseLevel raises the feature level, and warns of users who lose access by that.
 func (s *Server) raiseLevel(ctx context.Context, target uint32, dryRun bool) (*apiv1.ChangeMemberResponse, error) {
-	before, err := s.view(ctx, nil)
+	before, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	if !dryRun {
-		_, err := s.commit(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx),
+		_, err := s.core.Commit(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx),
 			Op: &logv1.Command_RaiseLevel{RaiseLevel: &logv1.RaiseLevel{Level: target}}}, true)
 		if err != nil {
 			return nil, err
@@ -333,14 +310,14 @@ func (s *Server) raiseLevel(ctx context.Context, target uint32, dryRun bool) (*a
 
 // PutBlob stores a piece of a blob.
 func (s clusterService) PutBlob(ctx context.Context, request *apiv1.PutBlobRequest) (*apiv1.PutBlobResponse, error) {
-	if err := known(request); err != nil {
+	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
 	if len(request.Data) > rpc.MaxBlobPieceBytes {
 		return nil, rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, "data", fmt.Sprintf(
 			"the chunk has %d bytes; the limit is %d", len(request.Data), rpc.MaxBlobPieceBytes))
 	}
-	stored, err := s.putPiece(ctx, rpc.PrincipalOf(ctx), request)
+	stored, err := s.changes.PutPiece(ctx, rpc.PrincipalOf(ctx), request)
 	if err != nil {
 		return nil, err
 	}
@@ -355,9 +332,9 @@ func (s clusterService) GetBlob(ctx context.Context, request *apiv1.GetBlobReque
 	if blob := view.Blob(request.Sha256); blob != nil && checkBlobAccess(view, principal, request) == nil {
 		return &apiv1.GetBlobResponse{Data: blob.Data}, nil
 	}
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err == nil && principal.Kind == apiv1.PrincipalKind_PRINCIPAL_KIND_USER { // no node runs an archived job
-		view, err = s.viewWithJob(ctx, view, request.JobId)
+		view, err = s.archived.ViewWithJob(ctx, view, request.JobId)
 	}
 	if err != nil {
 		return nil, err
@@ -365,7 +342,7 @@ func (s clusterService) GetBlob(ctx context.Context, request *apiv1.GetBlobReque
 	if err := checkBlobAccess(view, principal, request); err != nil {
 		return nil, err
 	}
-	blob, err := s.findBlob(ctx, view, request.Sha256)
+	blob, err := s.archived.FindBlob(ctx, view, request.Sha256)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 const (
@@ -29,7 +30,7 @@ type configurationService struct{ *Server }
 
 // GetConfiguration returns the configuration and the accounts at one revision.
 func (s configurationService) GetConfiguration(ctx context.Context, request *apiv1.GetConfigurationRequest) (*apiv1.GetConfigurationResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +39,7 @@ func (s configurationService) GetConfiguration(ctx context.Context, request *api
 		ConfigurationRevision: view.ConfigurationRevision(),
 		AccountsRevision:      fsm.AccountsChanged(view),
 		History:               fsm.ConfigurationHistory(view),
-		Info:                  s.info(view),
+		Info:                  s.core.ReadInfo(view),
 	}
 	response.Accounts, response.Users, response.Qos = accountEntries(view)
 	return response, nil
@@ -51,18 +52,18 @@ func (s configurationService) ApplyConfiguration(ctx context.Context, request *a
 		return nil, err
 	}
 	if request.DryRun {
-		if err := known(request); err != nil {
+		if err := intake.CheckKnown(request); err != nil {
 			return nil, err
 		}
-		if err := printable(request); err != nil {
+		if err := intake.CheckPrintable(request); err != nil {
 			return nil, err
 		}
 		return s.changeConfiguration(ctx, &logv1.Command{Principal: rpc.PrincipalOf(ctx)}, change, true)
 	}
 	if change.Configuration == nil && change.Accounts == nil {
-		return nil, malformed("configuration", "the request has neither a configuration nor accounts")
+		return nil, intake.Malformed("configuration", "the request has neither a configuration nor accounts")
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func changeOf(configuration *apiv1.Configuration, expected *apiv1.Revision, acco
 	}
 	version, err := fsm.ParseRevision(configuration.Version)
 	if err != nil {
-		return nil, malformed("version", "version: %v; keep the printed value, or remove it", err)
+		return nil, intake.Malformed("version", "version: %v; keep the printed value, or remove it", err)
 	}
 	change.Configuration.Version = ""
 	if expected == nil {
@@ -91,7 +92,7 @@ func changeOf(configuration *apiv1.Configuration, expected *apiv1.Revision, acco
 
 // changeConfiguration previews a change, and unless it is a dry run proposes it. command has no operation yet.
 func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command, change *logv1.Configure, dryRun bool) (*apiv1.ApplyConfigurationResponse, error) {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +118,7 @@ func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command
 	}
 	if !dryRun {
 		// The preview's refusal does not count: a repeated request looks stale, and Apply remembers its answer.
-		result, err := s.propose(ctx, command, false)
+		result, err := s.core.Propose(ctx, command, false)
 		if err != nil {
 			return nil, err
 		}
@@ -164,7 +165,7 @@ func (s *Server) explainConflict(ctx context.Context, refusal *apiv1.ErrorDetail
 	default:
 		return refusal
 	}
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return refusal
 	}

@@ -19,7 +19,7 @@ func newSiteWithPool(t *testing.T) site {
 	withPool.NodePools = []*apiv1.NodePool{{
 		Name: "p", Nodes: "p1", Shape: &apiv1.NodeShape{Cpus: 1, MemoryMb: 1}, Provider: &apiv1.NodePool_Local{Local: &apiv1.LocalProvider{}},
 	}}
-	s.apply(s.members[0].server.principal(), &logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: withPool}}})
+	s.apply(s.members[0].server.core.Principal(), &logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: withPool}}})
 	return s
 }
 
@@ -28,7 +28,7 @@ func (s site) changePowerOfP1(change *logv1.ChangePower) []uint64 {
 	s.t.Helper()
 	leader := s.members[0]
 	change.Nodes = []uint32{leader.View().NodeByName("p1").Number}
-	s.apply(leader.server.principal(), &logv1.Command{Op: &logv1.Command_ChangePower{ChangePower: change}})
+	s.apply(leader.server.core.Principal(), &logv1.Command{Op: &logv1.Command_ChangePower{ChangePower: change}})
 	return []uint64{leader.View().NodeByName("p1").Power.Request}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -60,7 +59,7 @@ func newSite(t *testing.T, controllers int, featureLevel uint32) site {
 func (s site) reloadCertificates() {
 	s.t.Helper()
 	for _, member := range s.members {
-		if err := member.server.identity.Reload(); err != nil {
+		if err := member.config.Identity.Reload(); err != nil {
 			s.t.Fatal(err)
 		}
 	}
@@ -478,7 +477,7 @@ func TestAJoiningControllerAcceptsAKeyThatItsSnapshotPredates(t *testing.T) {
 	s.enrollHost(s.newMachine(), "c2", enroll.TokenOptions{Role: enroll.Controller})
 	laterKey := s.issue("c2", pki.RoleController).Certificate.Leaf
 	wantReason(t, "a current controller", s.members[0].server.CheckRaftPeer(laterKey), rpc.ReasonHostRemoved)
-	joining := &Server{replica: newcomer{s.members[0]}}
+	joining := New(Config{Replica: newcomer{s.members[0]}})
 	wantReason(t, "a joining controller", joining.CheckRaftPeer(laterKey), "")
 }
 
@@ -531,39 +530,5 @@ func TestARestoredControllerRegistersItsNewKeys(t *testing.T) {
 	wantReason(t, "root on the restored host", err, "")
 	if !fsm.RequiresTrust(s.members[0].View()) {
 		t.Error("trust is not required")
-	}
-}
-
-func TestEnrollmentsAreBoundedInSizeAndNumber(t *testing.T) {
-	entered, release := make(chan struct{}), make(chan struct{})
-	handler := limitEnrollments(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == apiv1connect.EnrollmentServiceEnrollProcedure {
-			entered <- struct{}{}
-			<-release
-		}
-	}))
-	post := func(ctx context.Context, path string, body io.Reader) int {
-		recorder := httptest.NewRecorder()
-		handler.ServeHTTP(recorder, httptest.NewRequestWithContext(ctx, http.MethodPost, path, body))
-		return recorder.Code
-	}
-	const authority = apiv1connect.EnrollmentServiceGetAuthorityProcedure
-	if code := post(t.Context(), authority, bytes.NewReader(make([]byte, maxEnrollmentBytes+1))); code != http.StatusBadRequest {
-		t.Errorf("a large request got %d", code)
-	}
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer close(release)
-	for range maxEnrollments {
-		running.Go(func() { post(t.Context(), apiv1connect.EnrollmentServiceEnrollProcedure, nil) })
-		<-entered
-	}
-	impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-	defer cancel()
-	if code := post(impatient, authority, nil); code != http.StatusServiceUnavailable {
-		t.Errorf("one enrolment too many got %d", code)
-	}
-	if code := post(t.Context(), apiv1connect.JobServiceListJobsProcedure, nil); code != http.StatusOK {
-		t.Errorf("another call got %d", code)
 	}
 }

@@ -32,7 +32,7 @@ func newFitRig(t testing.TB, featureLevel uint32, partitions ...*apiv1.Partition
 		Replica: c.leader, Self: c.leader.self(), Peers: NewPeers(client.OpenDirect(client.Direct{}), c.leader, nil),
 		Control: &fakeControl{replica: c.leader},
 	})
-	t.Cleanup(server.end)
+	t.Cleanup(server.core.Stop)
 	c.apply(memberPrincipal, &logv1.Command{Level: featureLevel, Op: &logv1.Command_Bootstrap{Bootstrap: &logv1.Bootstrap{
 		ClusterId: "cluster-1", Incarnation: 1, Configuration: &apiv1.Configuration{ClusterName: "test", Partitions: partitions}}}})
 	return &fitRig{cluster: c, server: server, ctx: rpc.WithPrincipal(t.Context(), fitUser)}
@@ -83,7 +83,7 @@ func (r *fitRig) submit(specs ...*apiv1.JobSpec) []*apiv1.SubmitResult {
 	for _, spec := range specs {
 		request.Jobs = append(request.Jobs, &apiv1.JobSubmission{Spec: spec})
 	}
-	response, err := r.server.submit(r.ctx, request)
+	response, err := r.server.changes.SubmitJobs(r.ctx, request)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -89,7 +90,7 @@ func TestEveryWayToSubmitOrChangeAJobAsksThePlanner(t *testing.T) {
 			array := &apiv1.JobSubmission{Script: []byte("#!/bin/sh\n"), Spec: runJob(tooMuchMemory())}
 			array.Spec.Kind, array.Spec.Array = apiv1.JobKind_JOB_KIND_BATCH, "1-3"
 			for _, validateOnly := range []bool{false, true} {
-				response, err := r.server.submit(r.ctx, &apiv1.SubmitJobsRequest{
+				response, err := r.server.changes.SubmitJobs(r.ctx, &apiv1.SubmitJobsRequest{
 					RequestId: client.NewRequestID(), ValidateOnly: validateOnly, Jobs: []*apiv1.JobSubmission{array}})
 				if err != nil {
 					t.Fatal(err)
@@ -111,7 +112,7 @@ func TestEveryWayToSubmitOrChangeAJobAsksThePlanner(t *testing.T) {
 				results[2].JobId: {Change: &apiv1.UpdateJobRequest_Partition{Partition: "main"}},
 			} {
 				update.RequestId, update.JobIds = client.NewRequestID(), []uint32{job}
-				response, err := jobService{r.server}.UpdateJob(r.ctx, update)
+				response, err := r.server.changes.UpdateJob(r.ctx, update)
 				if err != nil || len(response.Refusals) != 1 {
 					t.Fatalf("%v: %v, %v", update, response, err)
 				}
@@ -121,21 +122,33 @@ func TestEveryWayToSubmitOrChangeAJobAsksThePlanner(t *testing.T) {
 	}
 }
 
+// holdingReplica keeps the updates that are proposed instead of applying them.
+type holdingReplica struct {
+	*fakeReplica
+	updates []*logv1.UpdateJobs
+}
+
+func (r *holdingReplica) Propose(_ context.Context, command *logv1.Command) (*logv1.Result, error) {
+	r.updates = append(r.updates, command.GetUpdateJobs())
+	return &logv1.Result{}, nil
+}
+
 func TestUpdatesThatFitOnlyApartAreNotCombined(t *testing.T) {
 	r := newFitRig(t, fsm.MaxLevel, mainPartition(), &apiv1.Partition{Name: "first", Nodes: "n1"})
 	r.registerGPUNodes(2)
 	job := []uint32{r.submit(runJob(&resources{}))[0].JobId}
-	var reviewed []*logv1.UpdateJobs
+	held := &holdingReplica{fakeReplica: r.leader}
+	server := New(Config{Replica: held, Self: held.self(), Peers: NewPeers(client.OpenDirect(client.Direct{}), held, nil), Control: r.server.control})
 	for _, update := range []*apiv1.UpdateJobRequest{
 		{JobIds: job, Change: &apiv1.UpdateJobRequest_Partition{Partition: "first"}},
 		{JobIds: job, Change: &apiv1.UpdateJobRequest_Resources{Resources: &resources{NodesMin: 2}}},
 	} {
-		op, _, err := r.server.reviewUpdate(r.ctx, update)
-		if err != nil {
+		update.RequestId = client.NewRequestID()
+		if _, err := server.changes.UpdateJob(r.ctx, update); err != nil {
 			t.Fatal(err)
 		}
-		reviewed = append(reviewed, op)
 	}
+	reviewed := held.updates
 	r.apply(fitUser, &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: reviewed[0]}})
 	refusals := r.apply(fitUser, &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: reviewed[1]}}).Refusals
 	if len(refusals) != 1 || refusals[0].Reason != "JOB_CHANGED" {

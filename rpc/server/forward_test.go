@@ -15,12 +15,10 @@ import (
 // Clients prefer the leader, so an operation that followers cannot pass on would fail only now and then.
 func TestEveryOperationThatAHandlerProposesCanBeForwarded(t *testing.T) {
 	operation := regexp.MustCompile(`&logv1\.Command_(\w+)\{`)
-	files, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
+	own, _ := filepath.Glob("*.go") // the patterns are well-formed
+	parts, _ := filepath.Glob("internal/*/*.go")
 	found := 0
-	for _, file := range files {
+	for _, file := range slices.Concat(own, parts) {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -296,7 +297,7 @@ func TestUnfinishedUploadsAreSharedAmongUsers(t *testing.T) {
 			var group sync.WaitGroup
 			for i := range 80 {
 				group.Go(func() {
-					piece := &apiv1.PutBlobRequest{Sha256: blobOf(fmt.Append(nil, i)).Sha256, Size: size, Data: []byte("x")}
+					piece := &apiv1.PutBlobRequest{Sha256: fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, i))), Size: size, Data: []byte("x")}
 					if _, err := g.bea.Cluster().PutBlob(t.Context(), piece); err == nil {
 						taken.Add(1)
 					}

@@ -54,6 +54,7 @@ type fakeReplica struct {
 	server  *Server
 	address string
 	control *fakeControl
+	config  Config // of server
 
 	mu          sync.Mutex
 	machine     *fsm.Machine
@@ -416,7 +417,7 @@ func (c *cluster) serve(r *fakeReplica, faults ...Faults) {
 			c.t.Fatal(err)
 		}
 	}
-	r.server = New(config)
+	r.config, r.server = config, New(config)
 	http := httptest.NewUnstartedServer(nil)
 	http.Config = NewHTTPServer(r.server.Handler(), slog.New(slog.DiscardHandler))
 	http.Listener.Close()

@@ -12,7 +12,7 @@ import (
 // unready says why this controller should not be sent calls, or "".
 func (s *Server) unready() string {
 	select {
-	case <-s.serving.Done():
+	case <-s.core.Serving.Done():
 		return "leaving"
 	default:
 	}
@@ -46,6 +46,6 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 // registerHealth serves grpc.health.v1 for load balancers and probes: serving while /readyz says ready.
 func (s *Server) registerHealth(services *connect.Server) {
 	grpcstandard.RegisterHealth(services, grpcstandard.Health{
-		Ready: func() bool { return s.unready() == "" }, Draining: s.serving.Done(), Leaving: s.leaving,
+		Ready: func() bool { return s.unready() == "" }, Draining: s.core.Serving.Done(), Leaving: s.core.RefuseAsLeaving,
 	})
 }

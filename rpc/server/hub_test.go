@@ -10,35 +10,32 @@ func TestOnlyTouchedNodesWake(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.members[0]
 	const n = 200
-	var waiters []*waiter
+	var waiters []<-chan struct{}
 	for i := range n {
 		number, _ := c.join(fmt.Sprintf("n%d", i+1))
-		w, done := leader.server.hub.node(number)
+		w, done := leader.server.hub.Node(number)
 		defer done()
 		waiters = append(waiters, w)
 	}
 	id := submitOne(t, c.user(1000, "alice"), "a")
-	job, done := leader.server.hub.job(id)
+	job, done := leader.server.hub.Job(id)
 	defer done()
 	// The hub must have seen the joins before the placement is made; a waiter of its own tells.
 	settle := func() {
 		t.Helper()
-		for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
-			leader.server.hub.mu.Lock()
-			last := leader.server.hub.last
-			leader.server.hub.mu.Unlock()
-			if last.GetIndex() == leader.View().Revision().GetIndex() {
-				return
-			}
-			if time.Now().After(deadline) {
-				t.Fatal("the hub does not follow")
-			}
+		next, done := leader.server.hub.Job(leader.View().NextJobID())
+		defer done() // waits until the hub has woken everybody
+		submitOne(t, c.user(1000, "alice"), "marker")
+		select {
+		case <-next:
+		case <-time.After(5 * time.Second):
+			t.Fatal("the hub does not follow")
 		}
 	}
 	settle()
-	for _, w := range append([]*waiter{job}, waiters...) {
+	for _, w := range append([]<-chan struct{}{job}, waiters...) {
 		select {
-		case <-w.wake:
+		case <-w:
 		default:
 		}
 	}
@@ -47,7 +44,7 @@ func TestOnlyTouchedNodesWake(t *testing.T) {
 	settle()
 	for i, w := range waiters {
 		select {
-		case <-w.wake:
+		case <-w:
 			if i+1 != 3 && i+1 != 5 {
 				t.Errorf("node %d was woken", i+1)
 			}
@@ -58,11 +55,8 @@ func TestOnlyTouchedNodesWake(t *testing.T) {
 		}
 	}
 	select {
-	case <-job.wake:
+	case <-job:
 	default:
 		t.Error("the waiter of the job was not woken")
-	}
-	if len(leader.server.hub.nodes) != n {
-		t.Errorf("%d nodes wait", len(leader.server.hub.nodes))
 	}
 }

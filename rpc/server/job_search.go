@@ -8,6 +8,8 @@ import (
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/jobsearch"
+	"github.com/muster-hpc/muster/rpc/server/internal/identity"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 // jobSearchService is queryv1connect.JobSearchServiceHandler.
@@ -26,7 +28,7 @@ func newJobSearchService(s *Server) jobSearchService {
 			return s.archive.Store(ctx, view)
 		},
 		UIDOf: func(name string) (uint32, bool) {
-			user, err := lookUpUser(name)
+			user, err := identity.LookUpUser(name)
 			return user.UID, err == nil
 		},
 	})}
@@ -35,9 +37,9 @@ func newJobSearchService(s *Server) jobSearchService {
 // SearchJobs returns one page of the jobs that match a filter.
 func (s jobSearchService) SearchJobs(ctx context.Context, request *queryv1.SearchJobsRequest) (*queryv1.SearchJobsResponse, error) {
 	if field, message := jobsearch.Validate(request); field != "" {
-		return nil, malformed(field, "%s", message)
+		return nil, intake.Malformed(field, "%s", message)
 	}
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
@@ -46,9 +48,9 @@ func (s jobSearchService) SearchJobs(ctx context.Context, request *queryv1.Searc
 		return nil, ctx.Err()
 	}
 	if err != nil {
-		return nil, s.historyError(err)
+		return nil, s.archived.Translate(err)
 	}
-	info := s.info(result.View)
+	info := s.core.ReadInfo(result.View)
 	info.AgeMs += uint64(result.Age.Milliseconds())
 	shared := result.Response
 	return &queryv1.SearchJobsResponse{

@@ -63,7 +63,7 @@ func (s *Server) checkLineage(next connect.ServerFunc) connect.ServerFunc {
 		}
 		view, caller := s.replica.View(), rpc.PrincipalOf(ctx)
 		if caller.Kind != apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER {
-			if err := s.refuseIfSuperseded(view, theirs.Incarnation); err != nil {
+			if err := s.core.RefuseIfSuperseded(view, theirs.Incarnation); err != nil {
 				return err
 			}
 		} else if isReplacedCaller(view, spec.Procedure, theirs, present) {
@@ -99,13 +99,4 @@ func refuseFormerMember(view *fsm.View, id string) error {
 		return refuseReplaced(restore.FormerMembers[i].Name, restore)
 	}
 	return nil
-}
-
-// refuseIfSuperseded refuses a node or command that has seen a restore which this state has not. The caller tries other controllers.
-func (s *Server) refuseIfSuperseded(view *fsm.View, restored uint64) error {
-	if !view.Bootstrapped() || restored <= view.Incarnation() {
-		return nil
-	}
-	return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonSuperseded, "controller "+s.self.GetName(), fmt.Sprintf(
-		"controller %s is in incarnation %d, and a restore has replaced it with incarnation %d", s.self.GetName(), view.Incarnation(), restored))
 }

@@ -33,19 +33,3 @@ func TestARepeatedListingShowsEveryChange(t *testing.T) {
 		}
 	}
 }
-
-func TestAnEncodingServesOnlyItsOwnRecord(t *testing.T) {
-	var cache briefCache
-	job := &apiv1.Job{Id: 1, Revision: &apiv1.Revision{Index: 5}}
-	cache.keep(job, []byte("brief"))
-	if string(cache.find(job)) != "brief" {
-		t.Error("the record's encoding is not found")
-	}
-	if cache.find(&apiv1.Job{Id: 1, Revision: job.Revision}) != nil {
-		t.Error("another record with the same revision has the encoding")
-	}
-	job.Revision.Index++
-	if cache.find(job) != nil {
-		t.Error("memory that was used again has the encoding")
-	}
-}

@@ -16,9 +16,10 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/internal/fairqueue"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobquery"
 )
 
-const longQueueJobs = smallListingJobs + 100
+const longQueueJobs = jobquery.SmallListingJobs + 100
 
 func newClusterWithLongQueue(t *testing.T) (*cluster, *client.Client) {
 	c := newCluster(t, 1)
@@ -62,8 +63,11 @@ func TestALargeListingIsTheSameInEveryProtocolAndEncoding(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			match, _ := newMatcher(server.replica.View(), nil, nil)
-			want := jobQuery{ListJobsRequest: request}.buildPage(match, got.Info)
+			want, err := server.queries.ListJobs(rpc.WithPrincipal(t.Context(), fitUser), request) // as a message, never encoded
+			if err != nil {
+				t.Fatal(err)
+			}
+			want.Info = got.Info
 			if !proto.Equal(got, want) || len(got.Jobs) != longQueueJobs-1 || got.NextToken == "" || got.Info.GetRevision() == nil {
 				t.Errorf("%s, brief %v: the page of %d jobs differs", name, brief, len(got.Jobs))
 			}
@@ -78,8 +82,8 @@ func TestALargeListingIsTheSameInEveryProtocolAndEncoding(t *testing.T) {
 func TestOnlyLargeListingsWaitForATurn(t *testing.T) {
 	c, alice := newClusterWithLongQueue(t)
 	listings := c.members[0].server.listings
-	listings.turns = fairqueue.New(fairqueue.Config{Slots: 1, Cores: 1, HasOtherWork: listings.hasOtherWork})
-	release, err := listings.turns.Acquire(t.Context(), 2000)
+	listings.Turns = fairqueue.New(fairqueue.Config{Slots: 1, Cores: 1, HasOtherWork: func() bool { return listings.HasOtherWork(time.Now()) }})
+	release, err := listings.Turns.Acquire(t.Context(), 2000)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +92,7 @@ func TestOnlyLargeListingsWaitForATurn(t *testing.T) {
 		page, _ := alice.Jobs().ListJobs(context.WithoutCancel(t.Context()), &apiv1.ListJobsRequest{})
 		listed <- len(page.GetJobs())
 	}()
-	for !listings.hasRequests() {
+	for listings.CountRequests() == 0 {
 		select {
 		case <-listed:
 			t.Fatal("the large listing did not wait for its turn")
@@ -112,44 +116,16 @@ func TestOnlyLargeListingsWaitForATurn(t *testing.T) {
 	}
 }
 
-func TestAPageIsSharedOnlyWithRequestsThatCameBeforeIt(t *testing.T) {
-	listings := newLargeListings(nil)
-	key := pageKey{request: "all jobs"}
-	pages := 0
-	var lateArrival uint64
-	makePage := func() (*jobPage, error) {
-		pages++
-		if pages == 1 {
-			// This caller may have submitted a job after the page's view was taken.
-			_, lateArrival = listings.join(key)
-		}
-		return &jobPage{}, nil
-	}
-	group, first := listings.join(key)
-	_, second := listings.join(key)
-	for _, step := range []struct {
-		arrival   *uint64
-		wantPages int
-	}{{&first, 1}, {&second, 1}, {&lateArrival, 2}} {
-		if _, err := listings.pageFor(group, *step.arrival, makePage); err != nil || pages != step.wantPages {
-			t.Errorf("after request %d: %d pages were made, want %d (%v)", *step.arrival, pages, step.wantPages, err)
-		}
-		listings.leave(key, group)
-	}
-	if len(listings.groups) != 0 || listings.sharedPages != 0 {
-		t.Errorf("%d groups and %d pages are kept without a request", len(listings.groups), listings.sharedPages)
-	}
-}
-
 func TestSubmissionsAtAnyControllerAndOtherCallsCompeteWithListings(t *testing.T) {
 	c := newCluster(t, 2)
 	leader, follower := c.members[0], c.members[1]
+	now := time.Now()
 	competes := func(action func()) bool {
 		listings := follower.server.listings
-		listings.hasOtherWork()
-		listings.lastOtherWork = listings.lastOtherWork.Add(-otherWorkMemory)
+		listings.HasOtherWork(now)
+		now = now.Add(time.Minute) // earlier work is forgotten
 		action()
-		return listings.hasOtherWork()
+		return listings.HasOtherWork(now)
 	}
 	reader := c.user(1000, "alice", follower)
 	if competes(func() { _, _ = reader.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{}) }) {
@@ -163,20 +139,4 @@ func TestSubmissionsAtAnyControllerAndOtherCallsCompeteWithListings(t *testing.T
 	if !competes(func() { submitOne(t, c.user(1000, "alice", leader), "elsewhere") }) {
 		t.Error("a submission at the leader does not count as other work at the follower")
 	}
-}
-
-func TestEncodingAPageAllocatesNothingPerJob(t *testing.T) {
-	c, _ := newClusterWithLongQueue(t)
-	match, _ := newMatcher(c.members[0].View(), nil, nil)
-	query := jobQuery{ListJobsRequest: &apiv1.ListJobsRequest{Brief: true}}
-	allocations := testing.AllocsPerRun(5, func() { _, _ = query.encodePage(match, nil) })
-	if allocations > longQueueJobs/2 { // The count includes what the running cluster allocates meanwhile.
-		t.Errorf("%v allocations for %d jobs", allocations, longQueueJobs)
-	}
-}
-
-func (l *largeListings) hasRequests() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.groups) > 0
 }

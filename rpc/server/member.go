@@ -2,18 +2,17 @@ package server
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
 )
 
 // announce lets the cluster know this controller's addresses and abilities, once it belongs to the cluster, and again
@@ -22,14 +21,13 @@ func (s *Server) announce(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := s.replica.Changed() // before View, so that no publication is missed
 		view := s.replica.View()
-		if !s.belongs() || view.ClusterID() == "" || s.replica.Quarantined() != "" {
+		if !s.core.IsMember() || view.ClusterID() == "" || s.replica.Quarantined() != "" {
 			if !wake.SleepOrWake(ctx, announcePause, changed) {
 				return
 			}
 			continue
 		}
-		member := &apiv1.Member{Id: s.replica.ID(), Name: s.self.GetName(), RaftAddress: s.self.GetRaftAddress(),
-			ApiAddress: s.self.GetApiAddress(), SupportedLevel: s.self.GetSupportedLevel(), Version: s.self.GetVersion()}
+		member := s.ownMemberWithVersion()
 		if view.Level() >= level.ConsoleLogins {
 			member.ConsoleUrl = s.self.GetConsoleUrl()
 		}
@@ -40,7 +38,7 @@ func (s *Server) announce(ctx context.Context) {
 			}
 			continue
 		}
-		if address := s.twin(ctx, []string{view.Member(s.replica.ID()).GetApiAddress()}); address != "" {
+		if address := view.Member(s.replica.ID()).GetApiAddress(); s.hasTwinAt(ctx, address) {
 			s.log.Error("not announced: another process uses this controller's id, so one of the two has a copied data directory",
 				"id", s.replica.ID(), "address", address)
 			if !wake.Sleep(ctx, time.Minute) {
@@ -48,8 +46,8 @@ func (s *Server) announce(ctx context.Context) {
 			}
 			continue
 		}
-		trying, cancel := context.WithTimeout(ctx, silenceOfLeader)
-		result, err := s.propose(trying, &logv1.Command{Principal: s.principal(),
+		trying, cancel := context.WithTimeout(ctx, core.SilenceOfLeader)
+		result, err := s.core.Propose(trying, &logv1.Command{Principal: s.core.Principal(),
 			Op: &logv1.Command_AnnounceMember{AnnounceMember: &logv1.AnnounceMember{Member: member}}}, true)
 		cancel()
 		switch {
@@ -60,7 +58,7 @@ func (s *Server) announce(ctx context.Context) {
 				"sentence", result.Refusal.Sentence)
 		default:
 			s.log.Info("announced", "id", member.Id, "address", member.ApiAddress)
-			if _, err := s.viewAt(ctx, result.Revision); err != nil {
+			if _, err := s.core.ViewAt(ctx, result.Revision); err != nil {
 				return
 			}
 			continue
@@ -71,19 +69,18 @@ func (s *Server) announce(ctx context.Context) {
 	}
 }
 
-// belongs reports whether this controller is a member of the cluster, as far as it knows.
-func (s *Server) belongs() bool {
-	return slices.ContainsFunc(s.replica.Servers(), func(server replica.Server) bool { return server.ID == s.replica.ID() })
+func (s *Server) ownMemberWithVersion() *apiv1.Member {
+	member := s.ownMember()
+	member.SupportedLevel, member.Version = s.self.GetSupportedLevel(), s.self.GetVersion()
+	return member
 }
 
 // JoinCluster asks the controllers that c knows to add this one as a learner, again and again, until this controller has
 // heard of it through Raft or ctx ends. It returns at once if this controller is a member already.
 func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
-	for !s.belongs() {
+	for !s.core.IsMember() {
 		trying, cancel := context.WithTimeout(ctx, client.DefaultTimeout)
-		_, err := c.Cluster().ChangeMember(trying, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_AddLearner{
-			AddLearner: &apiv1.Member{Id: s.replica.ID(), Name: s.self.GetName(), RaftAddress: s.self.GetRaftAddress(),
-				ApiAddress: s.self.GetApiAddress(), SupportedLevel: s.self.GetSupportedLevel(), Version: s.self.GetVersion()}}})
+		_, err := c.Cluster().ChangeMember(trying, &apiv1.ChangeMemberRequest{Change: &apiv1.ChangeMemberRequest_AddLearner{AddLearner: s.ownMemberWithVersion()}})
 		cancel()
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -95,7 +92,7 @@ func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
 			}
 			continue
 		}
-		for deadline := time.Now().Add(silenceOfLeader); !s.belongs() && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(core.SilenceOfLeader); !s.core.IsMember() && time.Now().Before(deadline); {
 			if !wake.SleepOrWake(ctx, catchUpCheck, s.replica.Changed()) {
 				return ctx.Err()
 			}

@@ -2,17 +2,11 @@ package server
 
 import (
 	"net/http"
-	"time"
 
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
-)
-
-const (
-	metricsPath = "/metrics"
-	// scrapeQuorumWait covers an election, and leaves most of Prometheus's default timeout of 10 s.
-	scrapeQuorumWait = 2 * time.Second
+	"github.com/muster-hpc/muster/rpc/server/internal/identity"
 )
 
 // Scraper answers an authorised scrape of metrics, with or without the series of single jobs.
@@ -29,7 +23,7 @@ func (s *Server) HandlerWithMetrics(scraper Scraper) http.Handler {
 		scraper.ServeScrape(w, request, fsm.SeesAllJobs(s.replica.View(), caller))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if request.URL.Path == metricsPath && request.Method == http.MethodGet {
+		if request.URL.Path == identity.MetricsPath && request.Method == http.MethodGet {
 			serveMetrics(w, request)
 			return
 		}

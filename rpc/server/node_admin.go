@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 // nodeAdminService is apiv1connect.NodeAdminServiceHandler.
@@ -28,7 +29,7 @@ func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.Remove
 		return nil, err
 	}
 	response := &apiv1.RemoveNodesResponse{Refusals: result.Refusals, Revision: result.Revision}
-	if view, err := s.viewAt(ctx, result.Revision); err == nil { // The nodes are removed even if this controller lags.
+	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil { // The nodes are removed even if this controller lags.
 		response.References = findReferences(view, request.Names)
 	}
 	return response, nil
@@ -77,13 +78,13 @@ type nodeRequest interface {
 }
 
 func (s nodeAdminService) administer(ctx context.Context, request nodeRequest, all bool, op *logv1.AdministerNodes) (*logv1.Result, error) {
-	if err := tooMany("node names", len(request.GetNames()), maxNames); err != nil {
+	if err := intake.CheckCount("node names", len(request.GetNames()), intake.MaxNames); err != nil {
 		return nil, err
 	}
 	if len(request.GetNames()) == 0 && !all {
-		return nil, malformed("names", "the request names no node")
+		return nil, intake.Malformed("names", "the request names no node")
 	}
-	command, err := accept(ctx, request.GetRequestId(), request)
+	command, err := intake.Accept(ctx, request.GetRequestId(), request)
 	if err != nil {
 		return nil, err
 	}
@@ -91,12 +92,12 @@ func (s nodeAdminService) administer(ctx context.Context, request nodeRequest, a
 		return nil, err
 	}
 	command.Op = &logv1.Command_AdministerNodes{AdministerNodes: op}
-	return s.commit(ctx, command, false)
+	return s.core.Commit(ctx, command, false)
 }
 
 // checkNodeAdminLevel keeps the operation from a leader of an older release, which could not name the remedy.
 func (s nodeAdminService) checkNodeAdminLevel(ctx context.Context) error {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil || view.Level() >= level.NodeAdministration {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/rpc/internal/nodeindex"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
 // nodeMapService is queryv1connect.NodeMapServiceHandler.
@@ -19,25 +21,25 @@ type nodeMapService struct {
 
 // GetNodeMap returns the status and use of nodes, grouped by topology.
 func (s *nodeMapService) GetNodeMap(ctx context.Context, request *queryv1.GetNodeMapRequest) (*queryv1.GetNodeMapResponse, error) {
-	if err := tooMany("statuses", len(request.Statuses), len(queryv1.NodeStatus_name)); err != nil {
+	if err := intake.CheckCount("statuses", len(request.Statuses), len(queryv1.NodeStatus_name)); err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
 	var job *apiv1.Job
 	if request.JobId != 0 {
-		job = visibleJob(ctx, view, request.JobId)
+		job = jobview.VisibleJob(ctx, view, request.JobId)
 		if job == nil {
-			job = s.visibleArchivedJob(ctx, request.JobId)
+			job = s.archived.VisibleJob(ctx, request.JobId)
 		}
 		if job == nil {
-			return nil, jobUnknown(request.JobId)
+			return nil, jobview.JobUnknown(request.JobId)
 		}
 	}
 	cache := &s.current
-	source := nodeindex.Source{View: view, Info: s.info(view), ListSilent: func() []*apiv1.SilentNode {
+	source := nodeindex.Source{View: view, Info: s.core.ReadInfo(view), ListSilent: func() []*apiv1.SilentNode {
 		// The snapshot is shared, so a caller who hangs up must not leave it incomplete.
 		listed := &apiv1.ListNodesResponse{Nodes: slices.Collect(view.Nodes())}
 		s.askLiveness(context.WithoutCancel(ctx), listed, false)
@@ -48,9 +50,9 @@ func (s *nodeMapService) GetNodeMap(ctx context.Context, request *queryv1.GetNod
 		source.ListSilent = func() []*apiv1.SilentNode { return nil }
 	}
 	snapshot := cache.Get(time.Now(), request.Read.GetAtLeast(), source)
-	response, err := snapshot.Query(request, job.GetStatus().GetNodeList(), viewerOf(ctx, view))
+	response, err := snapshot.Query(request, job.GetStatus().GetNodeList(), jobview.ViewerOf(ctx, view))
 	if err != nil {
-		return nil, malformed("nodes", "%s", err)
+		return nil, intake.Malformed("nodes", "%s", err)
 	}
 	return response, nil
 }

@@ -9,11 +9,9 @@ import (
 )
 
 // A Config whose parts lack one of these interfaces still compiles, so the real types are checked here. cmd/muster-controller checks
-// the exported interfaces and its wrappers.
+// the exported interfaces and its wrappers, and the tests of core and agents their own.
 var (
-	_ inventoryTaker = (*control.Control)(nil)
 	_ loadSource     = (*control.Control)(nil)
-	_ detailedError  = (*control.RefusedError)(nil)
 	_ movableReplica = (*replica.Replica)(nil)
 	_ gpuuse.Agents  = (*client.Peers)(nil)
 	_ joblog.Agents  = (*client.Peers)(nil)

@@ -15,6 +15,8 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 // peerService is peerv1connect.PeerServiceHandler. All its callers are controllers; see the authorisation table.
@@ -23,10 +25,10 @@ type peerService struct{ *Server }
 // Propose has the commands of a follower applied. It never passes them on: a chain of controllers that each take the
 // next one for the leader would never end.
 func (s peerService) Propose(ctx context.Context, request *peerv1.ProposeRequest) (*peerv1.ProposeResponse, error) {
-	if err := known(request); err != nil {
+	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
-	if err := tooMany("commands", len(request.Commands), rpc.MaxJobsPerSubmit); err != nil {
+	if err := intake.CheckCount("commands", len(request.Commands), rpc.MaxJobsPerSubmit); err != nil {
 		return nil, err
 	}
 	for _, command := range request.Commands {
@@ -37,16 +39,16 @@ func (s peerService) Propose(ctx context.Context, request *peerv1.ProposeRequest
 	response := &peerv1.ProposeResponse{Results: make([]*logv1.Result, len(request.Commands))}
 	errs := make([]error, len(request.Commands))
 	if len(request.Commands) == 1 {
-		response.Results[0], errs[0] = s.apply(ctx, request.Commands[0])
+		response.Results[0], errs[0] = s.core.Apply(ctx, request.Commands[0])
 	} else {
 		var group sync.WaitGroup
 		for i, command := range request.Commands {
-			group.Go(func() { response.Results[i], errs[i] = s.apply(ctx, command) })
+			group.Go(func() { response.Results[i], errs[i] = s.core.Apply(ctx, command) })
 		}
 		group.Wait()
 	}
 	if err := errors.Join(errs...); err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return response, nil
 }
@@ -92,7 +94,7 @@ func forwardable(sender *apiv1.Principal, command *logv1.Command) error {
 func (s peerService) ReadIndex(ctx context.Context, _ *peerv1.ReadIndexRequest) (*peerv1.ReadIndexResponse, error) {
 	index, err := s.replica.ReadIndex(ctx)
 	if err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return &peerv1.ReadIndexResponse{Index: index}, nil
 }
@@ -101,19 +103,19 @@ func (s peerService) ReadIndex(ctx context.Context, _ *peerv1.ReadIndexRequest) 
 func (s peerService) ReportLiveness(ctx context.Context, request *peerv1.ReportLivenessRequest) (*peerv1.ReportLivenessResponse, error) {
 	response, err := s.control.ReportLiveness(ctx, request.Beats)
 	if err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return response, nil
 }
 
 // JoinNode takes in the join of an agent that asked a follower.
 func (s peerService) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequest) (*peerv1.JoinNodeResponse, error) {
-	if err := known(request); err != nil {
+	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
 	response, err := s.control.JoinNode(ctx, request)
 	if err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return &peerv1.JoinNodeResponse{Join: response}, nil
 }
@@ -147,7 +149,7 @@ func (s peerService) Quarantine(ctx context.Context, request *peerv1.QuarantineR
 func (s peerService) ChangeMember(ctx context.Context, request *peerv1.ChangeMemberRequest) (*peerv1.ChangeMemberResponse, error) {
 	response, err := s.changeMember(ctx, request.GetChange())
 	if err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return &peerv1.ChangeMemberResponse{Change: response}, nil
 }
@@ -162,7 +164,7 @@ func (s *Server) changeMember(ctx context.Context, request *apiv1.ChangeMemberRe
 	case *apiv1.ChangeMemberRequest_AddLearner:
 		m := change.AddLearner
 		if m.GetId() == "" || m.GetRaftAddress() == "" {
-			return nil, malformed("add_learner", "a new controller needs an id and the address of its Raft port")
+			return nil, intake.Malformed("add_learner", "a new controller needs an id and the address of its Raft port")
 		}
 		if err := refuseFormerMember(s.replica.View(), m.Id); err != nil {
 			return nil, err
@@ -187,28 +189,28 @@ func (s *Server) changeMember(ctx context.Context, request *apiv1.ChangeMemberRe
 			err = s.replica.Transfer(ctx, change.Transfer)
 		}
 	case *apiv1.ChangeMemberRequest_RaiseLevel:
-		return nil, malformed("change", "raising the feature level must be a separate request")
+		return nil, intake.Malformed("change", "raising the feature level must be a separate request")
 	case nil:
-		return nil, malformed("change", "the request specifies no change")
+		return nil, intake.Malformed("change", "the request specifies no change")
 	default:
-		return nil, malformed("change", "unknown change of kind %T: upgrade this controller", change)
+		return nil, intake.Malformed("change", "unknown change of kind %T: upgrade this controller", change)
 	}
 	if err != nil {
 		return nil, s.memberError(err)
 	}
-	return &apiv1.ChangeMemberResponse{Members: s.members(s.replica.View())}, nil
+	return &apiv1.ChangeMemberResponse{Members: s.core.Members(s.replica.View())}, nil
 }
 
 // mayLead refuses to hand over to a member that says that its disk is full: it could store nothing. Who does not answer the question
 // may still take over.
 func (s *Server) mayLead(ctx context.Context, id string) error {
-	address := s.peers.announced(id)
+	address := s.peers.AddressOf(id)
 	if address == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
 	defer cancel()
-	status, err := s.peers.at(address).Status(ctx, &peerv1.StatusRequest{})
+	status, err := s.peers.At(address).Status(ctx, &peerv1.StatusRequest{})
 	if err != nil || status.GetMember().GetId() != id || !status.DiskFull {
 		return nil
 	}
@@ -239,7 +241,7 @@ func (s *Server) forgetRemoved(ctx context.Context) error {
 		if members[member.Id] {
 			continue
 		}
-		result, err := s.replica.Propose(ctx, &logv1.Command{Principal: s.principal(), Op: &logv1.Command_AnnounceMember{
+		result, err := s.replica.Propose(ctx, &logv1.Command{Principal: s.core.Principal(), Op: &logv1.Command_AnnounceMember{
 			AnnounceMember: &logv1.AnnounceMember{Member: &apiv1.Member{Id: member.Id, Name: member.Name}, Remove: true}}})
 		if err != nil {
 			return err
@@ -259,25 +261,13 @@ func (s *Server) TransferLeadership(ctx context.Context) error {
 	return s.replica.Transfer(ctx, "-")
 }
 
-func (s *Server) principal() *apiv1.Principal {
-	return &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER, Name: s.self.GetName()}
-}
-
 // Status tells how this controller is.
 func (s peerService) Status(ctx context.Context, request *peerv1.StatusRequest) (*peerv1.StatusResponse, error) {
 	view, leader := s.replica.View(), s.replica.Leader()
+	member := s.ownMemberWithVersion()
+	member.Leader, member.AppliedIndex, member.Quarantine = leader.IsSelf, view.Revision().GetIndex(), s.replica.Quarantined()
 	response := &peerv1.StatusResponse{
-		Member: &apiv1.Member{
-			Id:             s.replica.ID(),
-			Name:           s.self.GetName(),
-			RaftAddress:    s.self.GetRaftAddress(),
-			ApiAddress:     s.self.GetApiAddress(),
-			SupportedLevel: s.self.GetSupportedLevel(),
-			Version:        s.self.GetVersion(),
-			Leader:         leader.IsSelf,
-			AppliedIndex:   view.Revision().GetIndex(),
-			Quarantine:     s.replica.Quarantined(),
-		},
+		Member:   member,
 		Term:     leader.Term,
 		Revision: view.Revision(),
 		DiskFull: s.replica.DiskFull(),

@@ -8,6 +8,9 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
 // planService is apiv1connect.PlanServiceHandler. Only the leader has a plan: others ask it.
@@ -23,7 +26,7 @@ func (s planService) ListStarts(ctx context.Context, request *apiv1.ListStartsRe
 func (s planService) ExplainJob(ctx context.Context, request *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse, error) {
 	answer, err := s.askPlan(ctx, &peerv1.AskPlanRequest{Question: &peerv1.AskPlanRequest_Explain{Explain: request}})
 	if rpc.Reason(err) == "JOB_UNKNOWN" {
-		if job := s.visibleArchivedJob(ctx, request.JobId); job != nil {
+		if job := s.archived.VisibleJob(ctx, request.JobId); job != nil {
 			state := strings.TrimPrefix(job.Status.State.String(), "JOB_STATE_")
 			return &apiv1.ExplainJobResponse{Sentence: "it is not pending: it is " + state, Reason: job.Status.Reason}, nil
 		}
@@ -33,21 +36,17 @@ func (s planService) ExplainJob(ctx context.Context, request *apiv1.ExplainJobRe
 
 // TryJob says when and where a job would begin, if it would be taken.
 func (s planService) TryJob(ctx context.Context, request *apiv1.TryJobRequest) (*apiv1.TryJobResponse, error) {
-	if err := known(request); err != nil {
+	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
-	view, err := s.recent(ctx)
+	spec, refusal, err := s.changes.PrepareTrial(ctx, request.Spec)
 	if err != nil {
 		return nil, err
 	}
-	job, err := s.prepare(ctx, view, func() (*fsm.View, error) { return s.view(ctx, nil) }, 0, &apiv1.JobSubmission{Spec: request.Spec}, false)
-	if err != nil {
-		return nil, err
+	if refusal != nil {
+		return &apiv1.TryJobResponse{Refusal: refusal}, nil
 	}
-	if job.refusal != nil {
-		return &apiv1.TryJobResponse{Refusal: job.refusal}, nil
-	}
-	request = &apiv1.TryJobRequest{Spec: job.spec} // The site's program may have changed it.
+	request = &apiv1.TryJobRequest{Spec: spec} // The site's program may have changed it.
 	answer, err := s.askPlan(ctx, &peerv1.AskPlanRequest{Question: &peerv1.AskPlanRequest_Try{Try: request}})
 	return answer.GetTry(), err
 }
@@ -55,7 +54,7 @@ func (s planService) TryJob(ctx context.Context, request *apiv1.TryJobRequest) (
 // PlanDrain says what it would cost to take nodes out of service.
 func (s planService) PlanDrain(ctx context.Context, request *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, error) {
 	if request.Nodes == "" {
-		return nil, malformed("nodes", "the request names no nodes, switch or block")
+		return nil, intake.Malformed("nodes", "the request names no nodes, switch or block")
 	}
 	answer, err := s.askPlan(ctx, &peerv1.AskPlanRequest{Question: &peerv1.AskPlanRequest_Drain{Drain: request}})
 	return answer.GetDrain(), err
@@ -68,9 +67,9 @@ func (s *Server) askPlan(ctx context.Context, question *peerv1.AskPlanRequest) (
 	if err != nil {
 		return nil, err
 	}
-	viewer := viewerOf(ctx, view)
-	if explain := question.GetExplain(); viewer != nil && explain != nil && visibleJob(ctx, view, explain.JobId) == nil {
-		return nil, jobUnknown(explain.JobId)
+	viewer := jobview.ViewerOf(ctx, view)
+	if explain := question.GetExplain(); viewer != nil && explain != nil && jobview.VisibleJob(ctx, view, explain.JobId) == nil {
+		return nil, jobview.JobUnknown(explain.JobId)
 	}
 	answer, err := s.askLeaderAboutPlan(ctx, question)
 	if err != nil {
@@ -82,29 +81,39 @@ func (s *Server) askPlan(ctx context.Context, question *peerv1.AskPlanRequest) (
 
 // askLeaderAboutPlan returns the answer unredacted.
 func (s *Server) askLeaderAboutPlan(ctx context.Context, question *peerv1.AskPlanRequest) (answer *peerv1.AskPlanResponse, err error) {
-	err = s.onLeader(ctx, aRead, func(err error) bool { return s.unsent(err) || unclear(err) },
+	err = s.core.OnLeader(ctx, core.ARead, s.core.MayRetry,
 		func(ctx context.Context) (err error) {
 			answer, err = s.control.AskPlan(ctx, question)
 			return err
 		},
-		func(ctx context.Context, leader leaderClient) (err error) {
+		func(ctx context.Context, leader core.PeerClient) (err error) {
 			answer, err = leader.AskPlan(ctx, question)
 			return err
 		})
 	if err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return answer, nil
 }
 
 // AskPlan answers for a follower.
 func (s peerService) AskPlan(ctx context.Context, request *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error) {
-	if err := known(request); err != nil {
+	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
 	answer, err := s.control.AskPlan(ctx, request)
 	if err != nil {
-		return nil, s.translate(err)
+		return nil, s.core.Translate(err)
 	}
 	return answer, nil
+}
+
+// planView returns the view by which an answer of the leader's planner is redacted. It is linearizable only if jobs are hidden from
+// the caller, because a view that lags would hide the caller's own new jobs too.
+func (s *Server) planView(ctx context.Context) (*fsm.View, error) {
+	view, err := s.core.RecentView(ctx)
+	if err != nil || fsm.SeesAllJobs(view, rpc.PrincipalOf(ctx)) {
+		return view, err
+	}
+	return s.core.View(ctx, nil)
 }

@@ -20,7 +20,7 @@ func (s *Server) poolWarnings(ctx context.Context, configs []*apiv1.NodePool) []
 		return nil
 	}
 	var warnings []*apiv1.ErrorDetail
-	if _, err := s.loadCA(ctx); err != nil {
+	if _, err := s.identity.LoadCA(ctx); err != nil {
 		warnings = append(warnings, &apiv1.ErrorDetail{Subject: "pool " + configs[0].Name, Sentence: "no pool can start a node: " + rpc.Sentence(err)})
 	}
 	for _, config := range configs {

@@ -12,6 +12,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
 )
 
 // poolService is apiv1connect.PoolServiceHandler.
@@ -19,12 +21,12 @@ type poolService struct{ *Server }
 
 // ListPools returns the pools with their defaults filled in.
 func (s poolService) ListPools(ctx context.Context, request *apiv1.ListPoolsRequest) (*apiv1.ListPoolsResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	viewer := viewerOf(ctx, view)
-	response := &apiv1.ListPoolsResponse{Info: s.info(view)}
+	viewer := jobview.ViewerOf(ctx, view)
+	response := &apiv1.ListPoolsResponse{Info: s.core.ReadInfo(view)}
 	for _, pool := range pools.All(view) {
 		summary := &apiv1.PoolSummary{
 			Pool: pool.Config, Status: viewer.PoolStatus(pool.Status), BackingOff: pool.IsBackingOff(time.Now()),
@@ -42,21 +44,21 @@ func (s poolService) ListPools(ctx context.Context, request *apiv1.ListPoolsRequ
 
 // PowerNodes requests or releases nodes for an operator.
 func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRequest) (*apiv1.PowerNodesResponse, error) {
-	if err := tooMany("node names", len(request.Names), maxNames); err != nil {
+	if err := intake.CheckCount("node names", len(request.Names), intake.MaxNames); err != nil {
 		return nil, err
 	}
 	if len(request.Names) == 0 {
-		return nil, malformed("names", "the request names no node")
+		return nil, intake.Malformed("names", "the request names no node")
 	}
 	change, err := newPowerChange(request.Action)
 	if err != nil {
 		return nil, err
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -65,10 +67,10 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 		return nil, err
 	}
 	if len(change.Nodes) == 0 {
-		return &apiv1.PowerNodesResponse{Revision: s.info(view).Revision}, nil
+		return &apiv1.PowerNodesResponse{Revision: s.core.ReadInfo(view).Revision}, nil
 	}
 	command.Op = &logv1.Command_ChangePower{ChangePower: change}
-	result, err := s.commit(ctx, command, false)
+	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +86,7 @@ func newPowerChange(action apiv1.PowerAction) (*logv1.ChangePower, error) {
 		release := &logv1.ReleasePower{Cause: cause, WhenIdle: action == apiv1.PowerAction_POWER_ACTION_DOWN_WHEN_IDLE}
 		return &logv1.ChangePower{Step: &logv1.ChangePower_Release{Release: release}}, nil
 	}
-	return nil, malformed("action", "the request does not say whether to power the nodes up or down")
+	return nil, intake.Malformed("action", "the request does not say whether to power the nodes up or down")
 }
 
 // selectPoolNodes returns the numbers of the named nodes, without those that are already where the action would take them. After
@@ -121,4 +123,13 @@ func selectPoolNodes(view *fsm.View, request *apiv1.PowerNodesRequest) ([]uint32
 // isPoolNodeStopping reports whether the machine of a pool's node is being handed back.
 func (s *Server) isPoolNodeStopping(name string) bool {
 	return s.replica.View().NodeByName(name).GetPower().GetState() == pools.Stopping
+}
+
+// ChangePowerInTerm commits a step that the provider loop of the leader of the term has decided. A refusal is an error.
+func (s *Server) ChangePowerInTerm(ctx context.Context, term uint64, change *logv1.ChangePower) error {
+	result, err := s.core.ApplyInTerm(ctx, term, &logv1.Command{Op: &logv1.Command_ChangePower{ChangePower: change}})
+	if err == nil && len(result.Refusals) > 0 {
+		return rpc.FromDetail(result.Refusals[0])
+	}
+	return err
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"regexp"
@@ -277,7 +279,7 @@ func listTogether(t *testing.T, g guarded, callers []*client.Client, list func(*
 	listings := g.members[0].server.listings
 	var releases []func(time.Duration)
 	for range max(1, runtime.GOMAXPROCS(0)/2) {
-		release, err := listings.turns.Acquire(t.Context(), 9999)
+		release, err := listings.Turns.Acquire(t.Context(), 9999)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -286,7 +288,7 @@ func listTogether(t *testing.T, g guarded, callers []*client.Client, list func(*
 	var group sync.WaitGroup
 	for waiting, caller := range callers {
 		group.Go(func() { list(caller) })
-		for deadline := time.Now().Add(10 * time.Second); countWaitingListings(listings) <= waiting && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(10 * time.Second); listings.CountRequests() <= waiting && time.Now().Before(deadline); {
 			time.Sleep(time.Millisecond)
 		}
 	}
@@ -294,15 +296,6 @@ func listTogether(t *testing.T, g guarded, callers []*client.Client, list func(*
 		release(0)
 	}
 	group.Wait()
-}
-
-func countWaitingListings(listings *largeListings) (waiting int) {
-	listings.mu.Lock()
-	defer listings.mu.Unlock()
-	for _, group := range listings.groups {
-		waiting += group.members
-	}
-	return waiting
 }
 
 func TestTheBriefCacheKeepsRedactedAndWholeRecordsApart(t *testing.T) {
@@ -346,4 +339,9 @@ func TestAWatchReportsOnlyTheRemovalsOfVisibleJobs(t *testing.T) {
 	if err != nil || !slices.Equal(message.Removed, []uint32{beasJob}) {
 		t.Errorf("the watch reports the removal of %v: %v", message.GetRemoved(), err)
 	}
+}
+
+// encodeToken returns the token of a page that begins at a job id.
+func encodeToken(from uint32) string {
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, from))
 }

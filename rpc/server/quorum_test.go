@@ -17,12 +17,12 @@ import (
 func TestAnElectionIsNotTakenForALackOfQuorum(t *testing.T) {
 	c := newCluster(t, 3)
 	c.elect(nil)
-	if said := c.members[0].server.missing(t.Context()); said != "" {
+	if said := c.members[0].server.core.ExplainLostQuorum(t.Context()); said != "" {
 		t.Errorf("it says: %s", said)
 	}
 	c.members[1].Quarantine("a test says so")
 	c.members[2].Quarantine("a test says so")
-	if said := c.members[0].server.missing(t.Context()); said == "" {
+	if said := c.members[0].server.core.ExplainLostQuorum(t.Context()); said == "" {
 		t.Error("members that are set aside do not vote")
 	}
 }

@@ -256,7 +256,7 @@ func TestEverythingAcknowledgedExistsOnceAfterTheLeaderDies(t *testing.T) {
 	group.Wait()
 	t.Logf("%d jobs; to the next acknowledgement of a new request: %s", len(acknowledged), gap.Round(time.Millisecond))
 	c.nodes = followers
-	view, err := c.leader().server.view(t.Context(), nil)
+	view, err := c.leader().server.core.View(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func TestReadAtARevisionWaitsForIt(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	_, err = follower.server.view(ctx, &apiv1.ReadOptions{AtLeast: &apiv1.Revision{Incarnation: 1, Index: 1 << 40}})
+	_, err = follower.server.core.View(ctx, &apiv1.ReadOptions{AtLeast: &apiv1.Revision{Incarnation: 1, Index: 1 << 40}})
 	if rpc.Reason(err) != rpc.ReasonBehind {
 		t.Errorf("a revision that is not there: %v", err)
 	}
@@ -61,7 +61,7 @@ func TestConcurrentReadsShareQuestionsToTheLeader(t *testing.T) {
 	var group sync.WaitGroup
 	for range 200 {
 		group.Go(func() {
-			if _, err := c.members[1].server.view(t.Context(), nil); err != nil {
+			if _, err := c.members[1].server.core.View(t.Context(), nil); err != nil {
 				t.Error(err)
 			}
 		})
@@ -80,7 +80,7 @@ func TestReadNeverUsesAnIndexFromBeforeIt(t *testing.T) {
 		group.Go(func() {
 			for j := range 10 {
 				id := submitOne(t, alice, fmt.Sprintf("w%d.%d", i, j))
-				view, err := c.members[1].server.view(t.Context(), nil)
+				view, err := c.members[1].server.core.View(t.Context(), nil)
 				if err != nil {
 					t.Error(err)
 				} else if view.Job(id) == nil {

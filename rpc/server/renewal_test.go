@@ -13,12 +13,13 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/identity"
 )
 
 // issuer is a controller with the CA's key, whose handlers the tests call directly. The cluster has a node n1.
 type issuer struct {
 	*cluster
-	service renewalService
+	service *identity.Service
 }
 
 func newIssuer(t *testing.T, featureLevel uint32) issuer {
@@ -31,13 +32,13 @@ func newIssuer(t *testing.T, featureLevel uint32) issuer {
 	if err := c.ca.Save(dir); err != nil {
 		t.Fatal(err)
 	}
-	identity, err := pki.Open(dir, "c1", pki.RoleController)
+	live, err := pki.Open(dir, "c1", pki.RoleController)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := c.members[0]
-	s := New(Config{Replica: r, Control: r.control, Self: r.self(), Peers: r.server.peers, Identity: identity, Log: slog.New(slog.DiscardHandler)})
-	return issuer{c, renewalService{s}}
+	s := New(Config{Replica: r, Control: r.control, Self: r.self(), Peers: r.config.Peers, Identity: live, Log: slog.New(slog.DiscardHandler)})
+	return issuer{c, s.identity}
 }
 
 // certify returns an agent's certificate and a signing request for its key. A negative lifetime makes an expired one.
@@ -135,7 +136,7 @@ func TestExpiredCertificateIsRenewedOnlyForAKnownHostThatHasItsKey(t *testing.T)
 		"cannot be decoded":    {},
 		"not from a CA":        request(i.certify(foreign, "n1", -time.Hour)),
 		"no such host":         request(i.certify(i.ca, "n9", -time.Hour)),
-		"more than a year ago": request(i.certify(i.ca, "n1", -expiredGrace-time.Hour)),
+		"more than a year ago": request(i.certify(i.ca, "n1", -365*24*time.Hour-time.Hour)),
 		"is valid until":       request(i.certify(i.ca, "n1", time.Hour)),
 	} {
 		if _, err := i.service.RenewExpired(t.Context(), bad); err == nil || !strings.Contains(rpc.Sentence(err), want) {
@@ -151,7 +152,7 @@ func TestOverdueCertificatesAndAnExpiringCAAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	warningsAt := func(now time.Time) string {
-		return strings.Join(i.service.certificateWarnings(i.members[0].View(), now), "\n")
+		return strings.Join(i.service.CertificateWarnings(i.members[0].View(), now), "\n")
 	}
 	if got := warningsAt(pki.RenewalTime(cert)); got != "" {
 		t.Errorf("a warning about a certificate that has just become due: %s", got)

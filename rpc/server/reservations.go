@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,9 +13,11 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
 // warnedJobs is how many jobs a warning names.
@@ -25,14 +28,14 @@ type reservationService struct{ *Server }
 
 // ListReservations lists reservations by begin, then name.
 func (s reservationService) ListReservations(ctx context.Context, request *apiv1.ListReservationsRequest) (*apiv1.ListReservationsResponse, error) {
-	if err := tooMany("names", len(request.Names), maxNames); err != nil {
+	if err := intake.CheckCount("names", len(request.Names), intake.MaxNames); err != nil {
 		return nil, err
 	}
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListReservationsResponse{Info: s.info(view)}
+	response := &apiv1.ListReservationsResponse{Info: s.core.ReadInfo(view)}
 	for _, name := range request.Names {
 		r := reservationOf(view, name)
 		if r == nil {
@@ -65,9 +68,9 @@ func reservationOf(view *fsm.View, name string) *apiv1.Reservation {
 // ChangeReservation makes, changes or removes a reservation. Where the request leaves the nodes open they are chosen here; Apply checks them.
 func (s reservationService) ChangeReservation(ctx context.Context, request *apiv1.ChangeReservationRequest) (*apiv1.ChangeReservationResponse, error) {
 	if request.Change == nil {
-		return nil, malformed("change", "the request specifies no change to the reservation")
+		return nil, intake.Malformed("change", "the request specifies no change to the reservation")
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +80,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	asked := cmp.Or(request.GetCreate(), request.GetUpdate())
 	var warnings []string
 	if asked != nil {
-		view, err := s.view(ctx, nil)
+		view, err := s.core.View(ctx, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -86,18 +89,18 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 		var mistyped *apiv1.ErrorDetail
 		mistyped, warnings = fsm.CheckReservationLists(view, asked)
 		refusal = cmp.Or(mistyped, refusal)
-		if refusal != nil && view.Request(requestKey(request.RequestId)) == nil {
+		if refusal != nil && view.Request(intake.RequestKey(request.RequestId)) == nil {
 			return nil, rpc.FromDetail(refusal)
 		}
 		change.Nodes = nodes
 	}
 	command.Op = &logv1.Command_ChangeReservation{ChangeReservation: change}
-	result, err := s.commit(ctx, command, false)
+	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
 	response := &apiv1.ChangeReservationResponse{Revision: result.Revision}
-	if view, err := s.viewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {
+	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {
 		response.Reservation = reservationOf(view, cmp.Or(asked.GetName(), request.GetSkip()))
 		response.Warnings = slices.Concat(overrun(view, response.Reservation), warnings, unknownUsers(asked.GetUsers()))
 	}
@@ -126,4 +129,21 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 			"or terminated if they cannot be requeued: %s", len(there), named)}
 	}
 	return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts, and will continue: %s", len(there), named)}
+}
+
+// unknownUsers warns of users of a reservation whom this controller's name service does not know.
+func unknownUsers(users []string) []string {
+	var unknown []string
+	for _, name := range users[:min(len(users), intake.MaxUserLookups)] {
+		_, err := nss.System.UserByName(name)
+		if errors.Is(err, nss.ErrNotFound) {
+			unknown = append(unknown, name)
+		} else if err != nil {
+			break // the directory is unavailable; each further lookup would wait as long
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the controller knows no user named %s; names are case-sensitive", strings.Join(unknown, ", "))}
 }

@@ -61,7 +61,7 @@ func TestARestoredRotationWithoutItsKeyNamesTheRemedy(t *testing.T) {
 	start := &logv1.ChangeCertificates_Start{Start: &apiv1.CaRotation{OldCas: [][]byte{[]byte("old")}, NewCa: []byte("new")}}
 	i.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_ChangeCertificates{ChangeCertificates: &logv1.ChangeCertificates{Change: start}}})
 	advisesAbort := func() bool {
-		return slices.ContainsFunc(i.service.certificateWarnings(i.members[0].View(), time.Now()), func(warning string) bool {
+		return slices.ContainsFunc(i.service.CertificateWarnings(i.members[0].View(), time.Now()), func(warning string) bool {
 			return strings.Contains(warning, "rotate-ca --abort")
 		})
 	}

@@ -28,7 +28,7 @@ func TestNoCheckpointIsDeletedUntilARestoreIsSettled(t *testing.T) {
 		}
 	}
 	countPrunable := func() int {
-		order := desired(c.members[0].View(), 1, nil)[0]
+		order := Desired(c.members[0].View(), 1)[0]
 		return len(order.Prunable) + len(order.Retention.GetPrunable())
 	}
 	before := countPrunable()

@@ -13,6 +13,7 @@ import (
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/callcount"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
 )
 
 // loadSource is a Control that keeps the nodes' samples.
@@ -31,7 +32,7 @@ func (s *Server) ownNodeLoads() []*apiv1.NodeLoad {
 // askLiveness adds what only the leader knows about the listed nodes that are up; nothing if it cannot be asked.
 func (s *Server) askLiveness(ctx context.Context, response *apiv1.ListNodesResponse, withLoads bool) {
 	status := &peerv1.StatusResponse{}
-	leader, service := s.peers.leader(ctx)
+	leader, service := s.peers.FindLeader(ctx)
 	switch {
 	case leader.IsSelf:
 		status.Silent = slices.Clone(s.control.Silent())
@@ -39,7 +40,7 @@ func (s *Server) askLiveness(ctx context.Context, response *apiv1.ListNodesRespo
 			status.Loads = s.ownNodeLoads()
 		}
 	case service != nil:
-		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+		ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
 		defer cancel()
 		var err error
 		if status, err = service.Status(ctx, &peerv1.StatusRequest{SilentNodes: true, NodeLoads: withLoads}); err != nil {
@@ -80,7 +81,7 @@ func (s *Server) countCalls(next connect.ServerFunc) connect.ServerFunc {
 
 // gatherCalls adds up the counters of the controllers that answer. With private jobs, a user sees no other user's line.
 func (s *Server) gatherCalls(ctx context.Context, view *fsm.View, members []*apiv1.Member) *apiv1.CallStatistics {
-	asking, cancel := context.WithTimeout(ctx, statusTimeout)
+	asking, cancel := context.WithTimeout(ctx, core.StatusTimeout)
 	defer cancel()
 	all := make([]*apiv1.CallStatistics, len(members))
 	var group sync.WaitGroup
@@ -90,7 +91,7 @@ func (s *Server) gatherCalls(ctx context.Context, view *fsm.View, members []*api
 			all[i] = s.calls.Statistics()
 		case member.ApiAddress != "" && member.AppliedIndex != 0: // it has just answered askMembers
 			group.Go(func() {
-				status, err := s.peers.at(member.ApiAddress).Status(asking, &peerv1.StatusRequest{Calls: true})
+				status, err := s.peers.At(member.ApiAddress).Status(asking, &peerv1.StatusRequest{Calls: true})
 				if err != nil {
 					s.log.Debug("could not get a controller's counters of calls", "controller", member.Name, "error", err)
 				}

@@ -49,7 +49,7 @@ func (s *Server) submitStreams(services *connect.Server) http.HandlerFunc {
 		}
 		defer release()
 		// Drain stops the reading of calls, so that the HTTP server can shut down; so does the token's end. Calls that were read are answered.
-		open, stop := s.guard.WhileTokenHolds(s.serving, request.Header.Get("Authorization"))
+		open, stop := s.guard.WhileTokenHolds(s.core.Serving, request.Header.Get("Authorization"))
 		defer stop()
 		defer context.AfterFunc(open, func() { request.Body.Close() })()
 		server.Serve(w, request)

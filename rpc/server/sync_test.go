@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
+	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -175,11 +177,8 @@ func TestOlderSyncIsAnsweredEmptyAndNewerOneEndsTheHold(t *testing.T) {
 		held <- answer
 	}()
 	for { // until the old one is being held
-		s := c.members[0].server.sessions.of(old)
-		s.mu.Lock()
-		begun := s.sequence == old.Sequence
-		s.mu.Unlock()
-		if begun {
+		beats, _ := c.members[0].control.seen()
+		if slices.ContainsFunc(beats, func(b *peerv1.Beat) bool { return b.Sequence == old.Sequence }) {
 			break
 		}
 		time.Sleep(time.Millisecond)
@@ -303,80 +302,6 @@ func TestLeaderThatDoesNotAnswerGrantsNothingAndTheNextOneDoes(t *testing.T) {
 	}
 	c.elect(c.members[2])
 	a.settle()
-}
-
-func TestBeatsTravelInBatches(t *testing.T) {
-	c := newCluster(t, 2)
-	block := make(chan struct{})
-	leader := c.members[0].control
-	leader.mu.Lock()
-	leader.block = block
-	leader.mu.Unlock()
-	batcher := c.members[1].server.liveness
-	for i := range 100 {
-		request := &nodev1.SyncRequest{Node: uint32(i%50 + 1), Sequence: uint64(i + 1), Instance: &apiv1.Instance{}}
-		batcher.add(request, c.members[1].server.sessions.of(request))
-	}
-	close(block)
-	deadline := time.Now().Add(5 * time.Second)
-	for {
-		batcher.mu.Lock()
-		idle := batcher.inFlight == 0
-		batcher.mu.Unlock()
-		if idle {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the batches do not end")
-		}
-		time.Sleep(time.Millisecond)
-	}
-	beats, batches := leader.seen()
-	newest := map[uint32]uint64{}
-	for _, b := range beats {
-		newest[b.Node] = max(newest[b.Node], b.Sequence)
-	}
-	for n := uint32(1); n <= 50; n++ {
-		if newest[n] != uint64(n)+50 {
-			t.Errorf("node %d: newest beat %d", n, newest[n])
-		}
-	}
-	if batches > 5 {
-		t.Errorf("%d batches", batches)
-	}
-}
-
-func TestReadinessDoesNotWaitForTheBatchBefore(t *testing.T) {
-	c := newCluster(t, 2)
-	block := make(chan struct{})
-	defer close(block)
-	leader := c.members[0].control
-	leader.mu.Lock()
-	leader.block = block
-	leader.mu.Unlock()
-	server := c.members[1].server
-	plain := &nodev1.SyncRequest{Node: 1, Sequence: 1, Instance: &apiv1.Instance{},
-		Actual: []*nodev1.ActualAttempt{{JobId: 5, State: nodev1.WorkState_WORK_STATE_RUNNING}}}
-	ready := &nodev1.SyncRequest{Node: 2, Sequence: 1, Instance: &apiv1.Instance{},
-		Actual: []*nodev1.ActualAttempt{{JobId: 7, State: nodev1.WorkState_WORK_STATE_PREPARED}}}
-	server.liveness.add(plain, server.sessions.of(plain))
-	server.liveness.add(ready, server.sessions.of(ready))
-	deadline := time.Now().Add(5 * time.Second)
-	for {
-		beats, _ := leader.seen()
-		if len(beats) == 2 {
-			for _, b := range beats {
-				if b.Node == 1 && len(b.Actual) != 0 || b.Node == 2 && len(b.Actual) != 1 {
-					t.Errorf("beat %v", b)
-				}
-			}
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d beats have arrived while the first batch is on its way", len(beats))
-		}
-		time.Sleep(time.Millisecond)
-	}
 }
 
 func TestDrainingEndsHolds(t *testing.T) {

@@ -78,7 +78,7 @@ func TestARestingAgentHasItsGrantAtOnceAndIsWokenByItsOwnNewsOnly(t *testing.T) 
 	request := a.request(60_000)
 	request.MayRest = true
 	answer, err := calls.Sync(t.Context(), at.address, request)
-	if err != nil || answer.GetGrant().GetSequence() != request.Sequence || answer.GetRestMs() != answer.GetGrant().GetLeaseMs()*restPercent/100 {
+	if err != nil || answer.GetGrant().GetSequence() != request.Sequence || answer.GetRestMs() != answer.GetGrant().GetLeaseMs()*40/100 {
 		t.Fatalf("%v, %v", answer, err)
 	}
 	isWokenWithin := func(d time.Duration) bool {
@@ -102,22 +102,6 @@ func TestARestingAgentHasItsGrantAtOnceAndIsWokenByItsOwnNewsOnly(t *testing.T) 
 	request.MayRest = true
 	if answer, err := calls.Sync(t.Context(), at.address, request); err != nil || len(answer.Desired) != 1 || answer.RestMs != 0 {
 		t.Errorf("after the wake-up: %v, %v", answer, err)
-	}
-}
-
-func TestTheSyncsOfALargeClusterArriveInSlots(t *testing.T) {
-	const lease, period = 10 * time.Second, 4 * time.Second
-	slots := map[int64]bool{}
-	for offset := time.Duration(0); offset < period; offset += 7 * time.Millisecond {
-		arrived := time.Unix(1_800_000_000, 0).Add(offset)
-		rest := time.Duration(restFor(lease, 5000, arrived, false)) * time.Millisecond
-		if (rest - period).Abs() > period/restSlots/2 {
-			t.Fatalf("a Sync at %v rests for %v", offset, rest)
-		}
-		slots[arrived.Add(rest).UnixMilli()%period.Milliseconds()] = true
-	}
-	if len(slots) != restSlots {
-		t.Errorf("they arrive at %d moments", len(slots))
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/webhook"
 )
 
@@ -26,7 +28,7 @@ func (s webhookService) AddWebhook(ctx context.Context, request *apiv1.AddWebhoo
 	if _, err := openEndpoint(request.Webhook); err != nil {
 		return nil, err
 	}
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +42,7 @@ func (s webhookService) AddWebhook(ctx context.Context, request *apiv1.AddWebhoo
 
 // RemoveWebhook removes a webhook and its backlog.
 func (s webhookService) RemoveWebhook(ctx context.Context, request *apiv1.RemoveWebhookRequest) (*apiv1.RemoveWebhookResponse, error) {
-	command, err := accept(ctx, request.RequestId, request)
+	command, err := intake.Accept(ctx, request.RequestId, request)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +54,7 @@ func (s webhookService) RemoveWebhook(ctx context.Context, request *apiv1.Remove
 }
 
 func (s webhookService) changeWebhook(ctx context.Context, command *logv1.Command, change *logv1.ChangeWebhook) (*apiv1.Revision, error) {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +63,7 @@ func (s webhookService) changeWebhook(ctx context.Context, command *logv1.Comman
 			"webhooks need feature level %d, and the cluster is at level %d: upgrade every controller and raise the level", level.Webhooks, view.Level()))
 	}
 	command.Op = &logv1.Command_ChangeWebhook{ChangeWebhook: change}
-	result, err := s.propose(ctx, command, false)
+	result, err := s.core.Propose(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
@@ -70,11 +72,11 @@ func (s webhookService) changeWebhook(ctx context.Context, command *logv1.Comman
 
 // ListWebhooks lists the webhooks without their secrets.
 func (s webhookService) ListWebhooks(ctx context.Context, request *apiv1.ListWebhooksRequest) (*apiv1.ListWebhooksResponse, error) {
-	view, err := s.view(ctx, request.Read)
+	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ListWebhooksResponse{Info: s.info(view)}
+	response := &apiv1.ListWebhooksResponse{Info: s.core.ReadInfo(view)}
 	for record := range view.Webhooks() {
 		settings := proto.CloneOf(record.Webhook)
 		settings.Secret = ""
@@ -85,7 +87,7 @@ func (s webhookService) ListWebhooks(ctx context.Context, request *apiv1.ListWeb
 
 // TestWebhook posts one test event. A failed delivery is an answer, not an error, so that clients do not retry it.
 func (s webhookService) TestWebhook(ctx context.Context, request *apiv1.TestWebhookRequest) (*apiv1.TestWebhookResponse, error) {
-	view, err := s.view(ctx, nil)
+	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -119,22 +121,17 @@ func openEndpoint(settings *apiv1.Webhook) (*webhook.Endpoint, error) {
 
 // DeliverWebhooks delivers events until ctx ends. The leader calls it for the duration of its term.
 func (s *Server) DeliverWebhooks(ctx context.Context, term uint64) {
-	webhook.Deliver(ctx, webhookCluster{Replica: s.replica, server: s, term: term}, s.log)
+	webhook.Deliver(ctx, webhookCluster{Replica: s.replica, core: s.core, term: term}, s.log)
 }
 
 // webhookCluster is webhook.Cluster.
 type webhookCluster struct {
 	Replica
-	server *Server
-	term   uint64
+	core *core.Controller
+	term uint64
 }
 
 func (c webhookCluster) Acknowledge(ctx context.Context, report *logv1.AcknowledgeWebhook) error {
-	result, err := c.server.apply(ctx, &logv1.Command{
-		Principal: c.server.principal(), DecidedInTerm: c.term, Op: &logv1.Command_AcknowledgeWebhook{AcknowledgeWebhook: report},
-	})
-	if err != nil {
-		return err
-	}
-	return rpc.FromDetail(result.Refusal)
+	_, err := c.core.ApplyInTerm(ctx, c.term, &logv1.Command{Op: &logv1.Command_AcknowledgeWebhook{AcknowledgeWebhook: report}})
+	return err
 }

@@ -59,7 +59,7 @@ func TestWriteWithoutRequestIDIsNotRepeated(t *testing.T) {
 	c := newCluster(t, 1)
 	c.members[0].loseAnswer.Store(1)
 	before := c.members[0].proposals.Load()
-	_, err := c.members[0].server.propose(t.Context(), &logv1.Command{Principal: memberPrincipal,
+	_, err := c.members[0].server.core.Propose(t.Context(), &logv1.Command{Principal: memberPrincipal,
 		Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{1}}}}, false)
 	if rpc.Reason(err) != rpc.ReasonOutcomeUnknown || c.members[0].proposals.Load() != before+1 {
 		t.Errorf("%v after %d proposals", err, c.members[0].proposals.Load()-before)
@@ -112,7 +112,7 @@ func TestWithoutALeaderTheDeadlineIsExplained(t *testing.T) {
 	c.elect(nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 150*time.Millisecond)
 	defer cancel()
-	_, err := c.members[1].server.propose(ctx, &logv1.Command{RequestId: client.NewRequestID(), Principal: memberPrincipal,
+	_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{RequestId: client.NewRequestID(), Principal: memberPrincipal,
 		Op: &logv1.Command_CancelJobs{}}, false)
 	if rpc.Reason(err) != rpc.ReasonNoLeader || !strings.Contains(rpc.Sentence(err), "quorum") {
 		t.Errorf("got %v", err)
@@ -154,33 +154,6 @@ func TestTransferFailsNoCall(t *testing.T) {
 	group.Wait()
 	if got := len(jobNames(c)); got != total || total == 0 {
 		t.Errorf("%d jobs were acknowledged, %d exist", total, got)
-	}
-}
-
-func TestRequestIDsAreChecked(t *testing.T) {
-	good := client.NewRequestID()
-	for id, ok := range map[string]bool{
-		good: true, "": false, strings.ToUpper(good): strings.ToUpper(good) == good, good + "0": false,
-		"00000000-0000-4000-8000-000000000000": false, strings.ReplaceAll(good, "-", ""): false, "zz" + good[2:]: false,
-	} {
-		if err := checkRequestID(id); (err == nil) != ok {
-			t.Errorf("%q: %v", id, err)
-		}
-	}
-}
-
-func TestPartsOfARequestHaveStableDifferentIDs(t *testing.T) {
-	id := client.NewRequestID()
-	seen := map[string]bool{}
-	for part := range 20 {
-		p := partID(id, part)
-		if err := checkRequestID(p); err != nil || seen[p] || p != partID(id, part) || p[:13] != id[:13] {
-			t.Errorf("part %d: %q of %q: %v", part, p, id, err)
-		}
-		seen[p] = true
-	}
-	if partID(id, 0) != id {
-		t.Error("the first part has another id")
 	}
 }
 
@@ -439,7 +412,7 @@ func TestControllerThatKnowsNothingYetAsksTheSubmissionProgramAllTheSame(t *test
 	late.mu.Unlock()
 	late.lag(true)
 	time.AfterFunc(100*time.Millisecond, func() { late.lag(false) })
-	answer, err := late.server.submit(rpc.WithPrincipal(t.Context(), &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Name: "alice"}),
+	answer, err := late.server.changes.SubmitJobs(rpc.WithPrincipal(t.Context(), &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Name: "alice"}),
 		&apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{batch("x")}})
 	if err != nil || answer.Results[0].Refusal.GetReason() != rpc.ReasonSubmitHook {
 		t.Errorf("%v, %v", answer, err)

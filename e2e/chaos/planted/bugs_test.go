@@ -21,8 +21,8 @@ type replacement struct{ file, old, new string }
 var bugs = []bug{
 	{
 		name: "follower-reads-stale", property: check.Linearizable, duration: "20s", faults: "none",
-		replacements: []replacement{{"rpc/server/read.go", "view, err := s.replica.WaitIndex(ctx, index)",
-			"if BUG { index = 0 }; view, err := s.replica.WaitIndex(ctx, index)"}},
+		replacements: []replacement{{"rpc/server/internal/core/read.go", "view, err := c.Replica.WaitIndex(ctx, index)",
+			"if BUG { index = 0 }; view, err := c.Replica.WaitIndex(ctx, index)"}},
 	},
 	{
 		name: "request-ids-forgotten", property: check.ExactlyOnce, duration: "10s", faults: "none",
@@ -52,8 +52,8 @@ var bugs = []bug{
 	{
 		name: "cut-off-node-not-fenced", property: check.OneAttempt, duration: "75s", faults: "isolate-node",
 		replacements: []replacement{
-			{"rpc/server/desired.go", "StopsItself: job.Spec.GetAutomaticRecovery(),", "StopsItself: !BUG && job.Spec.GetAutomaticRecovery(),"},
-			{"rpc/server/desired.go", "StopsItself:  job.Spec.GetAutomaticRecovery(),", "StopsItself:  !BUG && job.Spec.GetAutomaticRecovery(),"},
+			{"rpc/server/internal/desired/desired.go", "StopsItself: job.Spec.GetAutomaticRecovery(),", "StopsItself: !BUG && job.Spec.GetAutomaticRecovery(),"},
+			{"rpc/server/internal/desired/desired.go", "StopsItself:  job.Spec.GetAutomaticRecovery(),", "StopsItself:  !BUG && job.Spec.GetAutomaticRecovery(),"},
 		},
 	},
 	{

@@ -1,0 +1,43 @@
+package desired
+
+import (
+	"fmt"
+	"testing"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// wideGang is gang on so many nodes.
+func wideGang(nodes uint32) *fakeView {
+	var all []uint32
+	for i := range nodes {
+		all = append(all, i+1)
+	}
+	v := gang()
+	placement := &apiv1.Placement{Groups: []*apiv1.NodeGroup{{Nodes: all, CpuMask: []uint64{1}, Tasks: 1}}}
+	v.attempts[1].Placement, v.attempts[1].Unaccounted = placement, all
+	v.steps[0].Placement, v.steps[0].Unreported = placement, all
+	return v
+}
+
+func TestAnOrderAllocatesAlikeInAnyGang(t *testing.T) {
+	allocations := func(nodes uint32) float64 {
+		v, known := wideGang(nodes), NewGangs()
+		return testing.AllocsPerRun(10, func() { desired(v, nodes, known) })
+	}
+	if narrow, wide := allocations(4), allocations(4096); wide > narrow {
+		t.Errorf("%v allocations for one of 4 nodes, %v for one of 4,096", narrow, wide)
+	}
+}
+
+// BenchmarkWideOrders makes the order of one node after the other.
+func BenchmarkWideOrders(b *testing.B) {
+	for _, nodes := range []uint32{512, 4096} {
+		b.Run(fmt.Sprintf("%d-nodes", nodes), func(b *testing.B) {
+			v, known := wideGang(nodes), NewGangs()
+			for i := uint32(0); b.Loop(); i++ {
+				desired(v, 1+i%nodes, known)
+			}
+		})
+	}
+}

@@ -1,0 +1,73 @@
+package desired
+
+import (
+	"slices"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+// orderRetention tells the first node of an attempt what to report of checkpoints, and which ones to remove.
+func orderRetention(view desiredView, d *nodev1.DesiredAttempt) {
+	options := d.Job.Spec.GetCheckpoint()
+	if options == nil {
+		return
+	}
+	state, hasAllJobs := view.(*fsm.View)
+	d.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: hasAllJobs && state.Level() >= level.CheckpointOrigins}
+	if hasAllJobs && fsm.OpenRestore(state) != nil {
+		return // jobs that the restored state lacks may resume from these checkpoints
+	}
+	if d.Want != nodev1.WorkState_WORK_STATE_RUNNING || !exceedsKeep(view.Ledger(d.Job.Id), options.Keep) {
+		return
+	}
+	policy := checkpoint.Policy{Keep: options.Keep, Job: d.Job}
+	prunable := checkpoint.Removed(checkpoint.Plan(view.Ledger(d.Job.Id), policy))
+	if len(prunable) > 0 && hasAllJobs { // looking at the other jobs is worth its cost only now
+		prunable = checkpoint.Removed(checkpoint.Plan(fsm.AttributedLedger(state, d.Job), policy))
+	}
+	d.Retention.Prunable = prunable
+	unchecked := slices.DeleteFunc(slices.Clone(prunable), mayBeBestModel)
+	d.Prunable = unchecked[:min(len(unchecked), maxCandidates)]
+}
+
+// bestCommitted returns the best checkpoint that a job has committed; nil if there is none. Unlike the others, no scan finds it again
+// after a restore.
+func bestCommitted(view desiredView, job uint32) *apiv1.Checkpoint {
+	ledger := view.Ledger(job)
+	if view.Level() < level.Restores || !slices.ContainsFunc(ledger, checkpoint.IsCommitted) {
+		return nil
+	}
+	for _, candidate := range checkpoint.Candidates(ledger, nil) {
+		if checkpoint.IsCommitted(candidate) {
+			return candidate
+		}
+	}
+	return nil
+}
+
+// exceedsKeep reports whether retention may have anything to remove. It spares most Syncs the cost of a plan.
+func exceedsKeep(ledger []*apiv1.Checkpoint, keep uint32) bool {
+	var present, unprotected uint32
+	for _, c := range ledger {
+		if c.Pruned || c.Torn || c.Verdict != apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {
+			continue
+		}
+		present++
+		if !c.Pinned && !c.Shared {
+			unprotected++
+		}
+	}
+	return keep > 0 && present > keep && unprotected > 0
+}
+
+// mayBeBestModel reports whether the checkpoint's framework records a best model in its files. An agent that reads only
+// DesiredAttempt.prunable does not look there.
+func mayBeBestModel(c *apiv1.Checkpoint) bool {
+	return slices.Contains([]apiv1.CheckpointFormat{
+		apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_LIGHTNING, apiv1.CheckpointFormat_CHECKPOINT_FORMAT_NEMO,
+	}, c.Format)
+}

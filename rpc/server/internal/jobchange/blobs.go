@@ -1,0 +1,95 @@
+package jobchange
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+
+	"connectrpc.com/connect/v2"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+func blobOf(content []byte) *logv1.BlobContent {
+	hash := sha256.Sum256(content)
+	return &logv1.BlobContent{Sha256: hex.EncodeToString(hash[:]), Data: content}
+}
+
+// putBlobs stores blobs piece by piece, before the command that refers to them.
+func (s *Service) putBlobs(ctx context.Context, principal *apiv1.Principal, blobs []*logv1.BlobContent) error {
+	for _, blob := range blobs {
+		if view := s.core.Replica.View(); view.Blob(blob.Sha256) != nil && slices.Contains(view.Blob(blob.Sha256).Uids, principal.Uid) {
+			continue // it is there, and it is known that this user has it
+		}
+		size := uint64(len(blob.Data))
+		for offset := uint64(0); offset < size; {
+			end := min(offset+rpc.MaxBlobPieceBytes, size)
+			stored, err := s.PutPiece(ctx, principal, &apiv1.PutBlobRequest{
+				Sha256: blob.Sha256, Size: size, Offset: offset, Data: blob.Data[offset:end]})
+			if err != nil {
+				return err
+			}
+			if stored < end {
+				return rpc.Refuse(connect.CodeAborted, "UPLOAD_INTERRUPTED", blob.Sha256, fmt.Sprintf(
+					"the upload of a script or environment stopped at %d of %d bytes; repeat the request", stored, size))
+			}
+			offset = stored
+		}
+	}
+	return nil
+}
+
+// PutPiece stores one piece and returns how much is there. Storing it again does no harm.
+func (s *Service) PutPiece(ctx context.Context, principal *apiv1.Principal, piece *apiv1.PutBlobRequest) (uint64, error) {
+	done, err := s.admitPiece(ctx, principal.Uid, piece)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	result, err := s.core.Commit(ctx, &logv1.Command{Principal: principal,
+		Op: &logv1.Command_PutBlob{PutBlob: &logv1.PutBlob{Piece: piece}}}, true)
+	if err != nil {
+		return 0, err
+	}
+	return result.Stored, nil
+}
+
+// admitPiece makes the check of upload shares that Apply makes only from level.UploadShares. The user's other pieces wait until
+// done is called, so that concurrent calls cannot all pass on the same count.
+func (s *Service) admitPiece(ctx context.Context, uid uint32, piece *apiv1.PutBlobRequest) (done func(), err error) {
+	if s.core.Replica.View().Level() >= level.UploadShares {
+		return func() {}, nil
+	}
+	done, err = s.uploads.Acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view, err := s.core.View(ctx, nil)
+	if err == nil {
+		err = rpc.FromDetail(fsm.CheckUploadShare(view, uid, piece))
+	}
+	if err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+// resubmittedBlob returns the contents of a blob that a submission names by hash, if only archived jobs of the caller refer to it.
+func (s *Service) resubmittedBlob(ctx context.Context, view *fsm.View, sha string) ([]byte, error) {
+	if sha == "" || view.Blob(sha) != nil {
+		return nil, nil
+	}
+	blob, err := s.archived.FindBlob(ctx, view, sha)
+	caller := rpc.PrincipalOf(ctx)
+	if slices.Contains(blob.GetUids(), caller.Uid) || fsm.IsOperator(view, caller) {
+		return blob.GetData(), err
+	}
+	return nil, err
+}

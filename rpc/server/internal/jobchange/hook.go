@@ -1,0 +1,91 @@
+package jobchange
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+
+	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+// errHookSaidNo is wrapped by the error of a hook that ran and refused, as opposed to one that failed.
+var errHookSaidNo = errors.New("the submit hook refused")
+
+// hookQuestion says why the hook is asked, and about whose job.
+type hookQuestion struct {
+	action string
+	owner  *apiv1.Principal
+}
+
+// runHook asks the site's submission program about a specification. The program gets it as JSON on stdin, the job's owner in
+// MUSTER_USER, MUSTER_UID and MUSTER_GID, and MUSTER_ACTION and MUSTER_CALLER_UID; it prints nothing or a changed specification, or
+// exits with another code than 0 and says why on stderr. It may be asked more than once about the same job, because callers repeat
+// requests.
+func (s *Service) runHook(ctx context.Context, program string, question hookQuestion, spec *apiv1.JobSpec) (*apiv1.JobSpec, error) {
+	release, err := s.hooks.Acquire(ctx)
+	if err != nil {
+		return nil, hookRefusal(program, "the submit hook is busy with other jobs; try again in a moment")
+	}
+	defer release()
+	input, err := protojson.Marshal(spec)
+	if err != nil {
+		return nil, fmt.Errorf("write the job specification for the submit hook: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, hookTimeout)
+	defer cancel()
+	principal := question.owner
+	stdout, stderr := subprocess.Head{Limit: maxHookOutput}, subprocess.Head{Limit: maxHookOutput}
+	cmd := subprocess.Command(ctx, program)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &stdout, &stderr
+	cmd.Env = append(cmd.Env,
+		"MUSTER_USER="+principal.Name, fmt.Sprintf("MUSTER_UID=%d", principal.Uid), fmt.Sprintf("MUSTER_GID=%d", principal.Gid),
+		"MUSTER_ACTION="+question.action, fmt.Sprintf("MUSTER_CALLER_UID=%d", rpc.PrincipalOf(ctx).Uid))
+	err = cmd.Run()
+	var exit *exec.ExitError
+	switch {
+	case ctx.Err() != nil:
+		s.core.Log.Warn("the submit hook timed out", "program", program, "limit", hookTimeout)
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s did not respond within %s; contact an operator", program, hookTimeout))
+	case errors.As(err, &exit) && !exit.Exited():
+		s.core.Log.Error("the submit hook was killed by a signal", "program", program, "state", exit.String())
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s was killed by a signal (%s); contact an operator", program,
+			strings.TrimPrefix(exit.String(), "signal: ")))
+	case errors.As(err, &exit):
+		sentence := strings.TrimSpace(stderr.String())
+		if sentence == "" {
+			sentence = fmt.Sprintf("the site's submit hook %s refused the job without giving a reason (%s)", program, exit)
+		}
+		return nil, errors.Join(hookRefusal(program, sentence), errHookSaidNo)
+	case err != nil:
+		s.core.Log.Error("the submit hook cannot be run", "program", program, "error", err)
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook cannot be run (%v); contact an operator", err))
+	}
+	if stdout.Truncated {
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s printed more than %d bytes; contact an operator", program, maxHookOutput))
+	}
+	if len(bytes.TrimSpace(stdout.Bytes())) == 0 {
+		return spec, nil
+	}
+	changed := &apiv1.JobSpec{}
+	if err := protojson.Unmarshal(stdout.Bytes(), changed); err != nil {
+		s.core.Log.Error("the submit hook printed no job specification", "program", program, "error", err)
+		return nil, hookRefusal(program, fmt.Sprintf("the site's submit hook %s printed an invalid job specification (%v); contact an operator", program, err))
+	}
+	if !proto.Equal(changed, spec) {
+		s.core.Log.Info("the submit hook changed a job", "program", program, "user", principal.Name, "job_name", spec.Name)
+	}
+	return changed, nil
+}
+
+func hookRefusal(program, sentence string) error {
+	return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonSubmitHook, "submit hook "+program, sentence)
+}

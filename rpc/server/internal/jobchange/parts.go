@@ -1,0 +1,54 @@
+package jobchange
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+// partID derives the request id of one part of a request that needs several commands. Part 0 has the id itself. The time
+// stays, so that all parts expire together, and the same part gets the same id when the request is repeated.
+func partID(id string, part int) string {
+	if part == 0 {
+		return id
+	}
+	hash := sha256.Sum256(fmt.Appendf(nil, "%s part %d", id, part))
+	text := hex.EncodeToString(hash[:])
+	return id[:15] + text[:3] + "-" + "8" + text[3:6] + "-" + text[6:18]
+}
+
+// partOf makes one of several commands of a request: the same caller, time and trace, its own id and operation.
+func partOf(command *logv1.Command, part int, op *logv1.Command) *logv1.Command {
+	op.RequestId = partID(command.RequestId, part)
+	op.Principal = command.Principal
+	op.PayloadSha256 = command.PayloadSha256
+	op.Traceparent = command.Traceparent
+	return op
+}
+
+// split divides submissions so that the specs of each part fit into one log entry beside inline blobs. It depends on
+// nothing but the submissions, so that a repeated request is divided in the same way.
+func split(all []*submission) [][]*submission {
+	if len(all) == 1 {
+		return [][]*submission{all}
+	}
+	var parts [][]*submission
+	var part []*submission
+	size := 0
+	for _, sub := range all {
+		n := proto.Size(sub.spec) + 8
+		if sub.key != nil {
+			n += proto.Size(sub.key) + 8
+		}
+		if len(part) > 0 && size+n > maxPartBytes-maxInlineBlobs {
+			parts, part, size = append(parts, part), nil, 0
+		}
+		part = append(part, sub)
+		size += n
+	}
+	return append(parts, part)
+}

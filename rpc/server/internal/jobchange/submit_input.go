@@ -1,0 +1,122 @@
+package jobchange
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect/v2"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/nss"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/internal/jobinput"
+	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+)
+
+const ignoredDirectivesWarning = "the script's #SBATCH lines were ignored; set apply_directives to true to apply them, or to false to silence this warning"
+
+// completeJob applies a submission's directives, defaults and variables.
+func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.JobSubmission) (warnings []string, err error) {
+	owner := rpc.PrincipalOf(ctx)
+	if job.GetApplyDirectives() || len(job.Env) > 0 {
+		if err := s.inlineBlobs(ctx, view, job); err != nil {
+			return nil, err
+		}
+	}
+	home := ""
+	if job.Spec.WorkDir == "" {
+		// Without a home directory, validation asks for work_dir.
+		if user, err := nss.System.UserByID(owner.Uid); err == nil {
+			home = user.Home
+		}
+	}
+	switch {
+	case job.GetApplyDirectives():
+		if warnings, err = s.applyDirectives(view, owner, job, home); err != nil {
+			return nil, err
+		}
+	case job.ApplyDirectives == nil && !isFromCommand(ctx, job.Spec) && s.hasDirectives(ctx, view, job):
+		warnings = []string{ignoredDirectivesWarning}
+	}
+	if jobinput.HasDOSInterpreterLine(job.Script) {
+		warnings = append(warnings, `the script's first line ends with \r\n, so its interpreter will not be found; use \n line breaks`)
+	}
+	if job.Spec.WorkDir == "" {
+		job.Spec.WorkDir = home
+	}
+	jobinput.DefaultToBatch(job)
+	if err := jobinput.MergeEnv(job); err != nil {
+		return nil, intake.Malformed("env", "%v", err)
+	}
+	return warnings, nil
+}
+
+func (s *Service) applyDirectives(view *fsm.View, owner *apiv1.Principal, job *apiv1.JobSubmission, home string) ([]string, error) {
+	if s.directives == nil {
+		return nil, intake.Malformed("apply_directives", "this controller cannot read #SBATCH lines; set the options in spec")
+	}
+	warnings, err := s.directives.Apply(job, owner, view.Configuration().GetClusterName(), home)
+	if err != nil {
+		return nil, rpc.Refuse(connect.CodeInvalidArgument, "DIRECTIVE_INVALID", "script", "the script's #SBATCH lines cannot be applied: "+err.Error())
+	}
+	return warnings, nil
+}
+
+func (s *Service) hasDirectives(ctx context.Context, view *fsm.View, job *apiv1.JobSubmission) bool {
+	script := job.Script
+	if len(script) == 0 && job.Spec.ScriptBlob != "" {
+		// If the archive cannot be read, prepare reports that.
+		if blob, err := s.archived.FindBlob(ctx, view, job.Spec.ScriptBlob); err == nil {
+			script = blob.GetData()
+		}
+	}
+	return s.directives != nil && s.directives.Present(script)
+}
+
+// isFromCommand recognises submissions of sbatch and muster submit, which deal with directives themselves. They cannot say so in a
+// field, because older controllers would refuse it. Every release of them names its host and command line, in binary over Connect.
+func isFromCommand(ctx context.Context, spec *apiv1.JobSpec) bool {
+	if spec.SubmitHost == "" || spec.CommandLine == "" {
+		return false
+	}
+	info, ok := connect.CallInfoForServerContext(ctx)
+	return ok && info.Codec != connect.CodecNameJSON && info.Protocol != connect.ProtocolNameGRPC
+}
+
+// inlineBlobs replaces a submission's references to uploaded contents by the contents, which are about to be read or changed.
+func (s *Service) inlineBlobs(ctx context.Context, view *fsm.View, job *apiv1.JobSubmission) error {
+	inline := func(sha string, content *[]byte) error {
+		if sha == "" || len(*content) > 0 {
+			return nil
+		}
+		blob, err := s.archived.FindBlob(ctx, view, sha)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(blob.GetUids(), rpc.PrincipalOf(ctx).Uid) {
+			return rpc.Refuse(connect.CodeNotFound, "BLOB_UNKNOWN", "blob",
+				fmt.Sprintf("this controller has no upload %.64q of yours; send the script and the environment in the request", sha))
+		}
+		*content = blob.Data
+		return nil
+	}
+	if err := inline(job.Spec.ScriptBlob, &job.Script); err != nil {
+		return err
+	}
+	return inline(job.Spec.EnvironmentBlob, &job.Environment)
+}
+
+// maxCommandLineBytes is the most that Apply stores of JobSpec.command_line.
+const maxCommandLineBytes = 4096
+
+// shortenCommandLine cuts the displayed copy of a job's command. The job runs with JobSpec.args, which stay whole.
+func shortenCommandLine(line string) string {
+	const ellipsis = "..."
+	if len(line) <= maxCommandLineBytes {
+		return line
+	}
+	return strings.ToValidUTF8(line[:maxCommandLineBytes-len(ellipsis)], "") + ellipsis
+}

@@ -1,0 +1,201 @@
+package jobquery
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/server/internal/core"
+)
+
+// newTimer returns a timer for a number of milliseconds.
+func newTimer(ms uint32) *time.Timer { return time.NewTimer(time.Duration(ms) * time.Millisecond) }
+
+// WatchJobs streams changes in order. The first message comes at once. Messages carry a revision from which the watch
+// can be resumed on any controller, except those in the middle of the present state or of a large batch. A watcher that
+// is slower than the state forgets gets relist; there is never a silent gap.
+func (s *Service) WatchJobs(ctx context.Context, request *apiv1.WatchJobsRequest, stream apiv1connect.JobServiceWatchJobsServerStream) error {
+	w := &watch{service: s, caller: rpc.PrincipalOf(ctx), filter: request.Filter, send: stream.Send}
+	if request.After == nil {
+		view, err := s.core.View(ctx, nil)
+		if err != nil {
+			return err
+		}
+		if err := w.present(ctx, view); err != nil {
+			return err
+		}
+	} else {
+		waiting, cancel := context.WithTimeout(ctx, core.BehindWait)
+		view, err := s.core.ViewAt(waiting, request.After)
+		cancel()
+		if err != nil {
+			return err
+		}
+		w.after = request.After
+		if relist, err := w.changes(ctx, view, true); err != nil || relist {
+			return err
+		}
+	}
+	return w.follow(ctx)
+}
+
+// watch is one stream.
+type watch struct {
+	service *Service
+	caller  *apiv1.Principal
+	filter  *apiv1.JobFilter
+	send    func(*apiv1.WatchJobsResponse) error
+	after   *apiv1.Revision
+	// seen is the view at after; nil before the first message.
+	seen *fsm.View
+}
+
+// follow sends changes until the caller leaves, this controller leaves or must not serve any more, or relist.
+func (w *watch) follow(ctx context.Context) error {
+	beat := time.NewTicker(watchBeat)
+	defer beat.Stop()
+	for {
+		changed := w.service.core.Replica.Changed() // before View, so that no publication is missed
+		quiet := false
+		select {
+		case <-changed:
+		case <-beat.C:
+			quiet = true
+		case <-w.service.core.Serving.Done():
+			return w.service.core.RefuseAsLeaving()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := w.service.core.RefuseIfQuarantined(apiv1connect.JobServiceWatchJobsProcedure); err != nil {
+			return err
+		}
+		if relist, err := w.changes(ctx, w.service.core.Replica.View(), quiet); err != nil || relist {
+			return err
+		}
+		if quiet {
+			continue
+		}
+		if !wake.SleepOrWake(ctx, watchPause, w.service.core.Serving.Done()) {
+			return ctx.Err()
+		}
+	}
+}
+
+// present sends the state at a view; only the last message has the revision.
+func (w *watch) present(ctx context.Context, view *fsm.View) error {
+	match, err := newMatcher(view, w.caller, w.filter)
+	if err != nil {
+		return err
+	}
+	message := &apiv1.WatchJobsResponse{}
+	err = w.service.eachArchivedJob(ctx, match, func(record *logv1.ArchivedJob) error {
+		return w.addArchived(&message, match.viewer.Job(record.Job), nil)
+	})
+	if err != nil {
+		return err
+	}
+	for job := range match.candidates(0) {
+		if !match.job(job) {
+			continue
+		}
+		message.Jobs = append(message.Jobs, match.viewer.Job(view.Job(job.Id)))
+		message.Steps = append(message.Steps, match.runningSteps(job)...)
+		if len(message.Jobs)+len(message.Steps) >= watchBatch {
+			if err := w.send(message); err != nil {
+				return err
+			}
+			message = &apiv1.WatchJobsResponse{}
+		}
+	}
+	message.Revision = view.Revision()
+	w.after, w.seen = view.Revision(), view
+	return w.send(message)
+}
+
+// changes sends what changed up to a view, and nothing if that is nothing of the filter's, unless always.
+func (w *watch) changes(ctx context.Context, view *fsm.View, always bool) (relist bool, err error) {
+	if fsm.CompareRevisions(view.Revision(), w.after) == 0 && !always {
+		return false, nil
+	}
+	changes, complete := view.ChangedSince(w.after)
+	if !complete {
+		return true, w.send(&apiv1.WatchJobsResponse{Relist: true})
+	}
+	match, err := newMatcher(view, w.caller, w.filter)
+	if err != nil {
+		return false, err
+	}
+	message := &apiv1.WatchJobsResponse{}
+	first := message
+	if err := w.addMissedEnds(ctx, &message, match, changes); err != nil {
+		return false, err
+	}
+	sent := message != first
+	for change := range changes {
+		w.add(message, view, match, change)
+		if len(message.Jobs)+len(message.Steps)+len(message.Removed) >= watchBatch {
+			if err := w.send(message); err != nil {
+				return false, err
+			}
+			message, sent = &apiv1.WatchJobsResponse{}, true
+		}
+	}
+	w.after, w.seen = view.Revision(), view
+	if len(message.Jobs)+len(message.Steps)+len(message.Removed) == 0 && !always && !sent {
+		return false, nil
+	}
+	message.Revision = view.Revision()
+	return false, w.send(message)
+}
+
+func (w *watch) add(message *apiv1.WatchJobsResponse, view *fsm.View, match *matcher, change fsm.Change) {
+	switch change.Kind {
+	case fsm.ChangeJob:
+		if change.Removed {
+			_, isNamed := slices.BinarySearch(match.ids, change.Job)
+			wasRecalled := view.Job(change.Job) != nil
+			if (len(match.ids) == 0 || isNamed) && !wasRecalled && w.maySeeRemoval(match, change.Job) {
+				message.Removed = append(message.Removed, change.Job)
+			}
+		} else if job := view.Job(change.Job); job != nil && match.watched(job) {
+			message.Jobs = append(message.Jobs, match.viewer.Job(job))
+		}
+	case fsm.ChangeStep:
+		if step := view.Step(change.Job, change.Attempt, change.Step); step != nil {
+			if job := view.Job(change.Job); job != nil && match.watched(job) {
+				message.Steps = append(message.Steps, match.showStep(job, step))
+			}
+		}
+	case fsm.ChangeAttempt, fsm.ChangeNode, fsm.ChangeCluster, fsm.ChangeLedger:
+		// Attempts show in their jobs, which change with them; nodes and the cluster are not watched here.
+	}
+}
+
+// watched is like job, but ignores states and ends: a watcher of active jobs must see them end.
+func (m *matcher) watched(job *apiv1.Job) bool {
+	if m.loose == nil {
+		filter := &apiv1.JobFilter{JobIds: m.filter.GetJobIds(), Elements: m.filter.GetElements(), Uids: m.filter.GetUids(), Partitions: m.filter.GetPartitions(),
+			Names: m.filter.GetNames(), Accounts: m.filter.GetAccounts(), Nodes: m.filter.GetNodes(),
+			SubmittedBefore: m.filter.GetSubmittedBefore()}
+		loose := *m
+		loose.filter, loose.states = filter, nil
+		m.loose = &loose
+	}
+	m.loose.archived = m.archived
+	return m.loose.job(job)
+}
+
+// maySeeRemoval reports whether a watcher may learn that a job has left the state, which tells when it ended. The owner is known
+// from the watch's previous view, or else from the history store.
+func (w *watch) maySeeRemoval(match *matcher, id uint32) bool {
+	if match.viewer == nil || match.visibleArchived[id] {
+		return true
+	}
+	return w.seen != nil && w.seen.Job(id) != nil && match.viewer.Sees(w.seen.Job(id))
+}
