@@ -18,7 +18,7 @@ TOOL    := $(GO) tool -modfile=tools.mod
 CC_FOUND = $(shell command -v $(firstword $(shell $(GO) env CC)) >/dev/null 2>&1 && echo 1 || echo 0)
 export CGO_CFLAGS  ?= -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
-SLURM   := $(shell cat cmd/internal/slurmnames/names.txt)
+SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
 RELEASE := 34f45343fb9c59f9c9bfbab3a3613e9540172121

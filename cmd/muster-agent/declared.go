@@ -13,7 +13,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
-	"github.com/muster-hpc/muster/cmd/internal/agentmetrics"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/ops/jobtrace"
 	"github.com/muster-hpc/muster/ops/version"

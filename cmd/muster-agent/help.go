@@ -7,7 +7,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 )
 
 const commandList = `Commands:

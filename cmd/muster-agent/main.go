@@ -20,8 +20,8 @@ import (
 	"syscall"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
-	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
-	"github.com/muster-hpc/muster/cmd/internal/daemonlog"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonlog"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/standby"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/muster-hpc/muster/cmd/internal/agentmetrics"
-	"github.com/muster-hpc/muster/cmd/internal/hostaddress"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"

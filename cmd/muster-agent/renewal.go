@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 
-	"github.com/muster-hpc/muster/cmd/internal/renewal"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/renewal"
 	"github.com/muster-hpc/muster/node/serve"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc/client"

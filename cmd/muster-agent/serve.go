@@ -15,8 +15,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
-	"github.com/muster-hpc/muster/cmd/internal/agentmetrics"
-	"github.com/muster-hpc/muster/cmd/internal/slurmlinks"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/ledger"

@@ -5,7 +5,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/muster-hpc/muster/cmd/internal/hostaddress"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 )
 
 // completeAddresses fills in the advertised addresses that are not set. bound is the address that --listen got.

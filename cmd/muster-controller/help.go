@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 )
 
 // errUsage marks a command line that the flag package rejected. It makes the program exit with code 2.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/cmd/internal/vocabulary"
+	"github.com/muster-hpc/muster/cmd/internal/tools/vocabulary"
 )
 
 func helpPage(t *testing.T, args ...string) string {

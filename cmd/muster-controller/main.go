@@ -24,8 +24,8 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
-	"github.com/muster-hpc/muster/cmd/internal/gctune"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/gctune"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/sysmon"
 	"github.com/muster-hpc/muster/ops/version"

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 
-	"github.com/muster-hpc/muster/cmd/internal/controllermetrics"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/controllermetrics"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	"github.com/muster-hpc/muster/rpc"

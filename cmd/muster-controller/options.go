@@ -10,10 +10,10 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/muster-hpc/muster/cmd/internal/consoleport"
-	"github.com/muster-hpc/muster/cmd/internal/daemonconfig"
-	"github.com/muster-hpc/muster/cmd/internal/daemonlog"
-	"github.com/muster-hpc/muster/cmd/internal/hostaddress"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/consoleport"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonlog"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/muster-hpc/muster/cmd/internal/dev"
-	"github.com/muster-hpc/muster/cmd/internal/slurmlinks"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
+	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pool"
 	"github.com/muster-hpc/muster/ops/pool/kubernetes"

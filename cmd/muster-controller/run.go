@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/consoleport"
-	"github.com/muster-hpc/muster/cmd/internal/gctune"
-	"github.com/muster-hpc/muster/cmd/internal/renewal"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/consoleport"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/gctune"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/renewal"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/apiscript"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"

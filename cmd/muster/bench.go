@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/bench"
+	"github.com/muster-hpc/muster/cmd/internal/tools/bench"
 )
 
 const benchHelp = `Run benchmarks. Each starts its own local cluster, by default of 3 controllers and 4 nodes.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/bench/sidebyside"
+	"github.com/muster-hpc/muster/cmd/internal/tools/bench/sidebyside"
 )
 
 const benchSlurmHelp = `Run the same work on Slurm and on Muster, one cluster at a time, and print how many times better Muster is.

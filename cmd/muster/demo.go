@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/demo"
+	"github.com/muster-hpc/muster/cmd/internal/tools/demo"
 )
 
 func (a *app) demoCommand() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
-	"github.com/muster-hpc/muster/cmd/internal/dev"
+	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

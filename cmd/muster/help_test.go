@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/vocabulary"
+	"github.com/muster-hpc/muster/cmd/internal/tools/vocabulary"
 )
 
 func TestEveryCommandHasHelpInStandardTerms(t *testing.T) {

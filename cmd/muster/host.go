@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 )
 
 const hostHelp = `Start, stop and check the daemons that "muster init" or "muster join" set up on this host. Under systemd the

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/daemonlog"
-	"github.com/muster-hpc/muster/cmd/internal/hostctl"
-	"github.com/muster-hpc/muster/cmd/internal/hostrun"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonlog"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostrun"
 )
 
 const hostRunHelp = `Found or join a cluster as needed, and run this host's daemons in the foreground, as the main process of a container.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurmimport"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmimport"
 )
 
 func (a *app) importCommand() *cobra.Command {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/clusterfile"
-	"github.com/muster-hpc/muster/cmd/internal/hostctl"
-	"github.com/muster-hpc/muster/cmd/internal/hostsetup"
+	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/enroll"

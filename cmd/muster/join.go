@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/hostctl"
-	"github.com/muster-hpc/muster/cmd/internal/hostsetup"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
 	"github.com/muster-hpc/muster/ops/enroll"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurmlinks"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 )
 
 const linksHelp = `Create sbatch, srun, squeue and the other Slurm-named commands in DIR, as symbolic links to muster-slurm.

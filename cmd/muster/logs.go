@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/joblogs"
-	"github.com/muster-hpc/muster/cmd/internal/launch"
-	"github.com/muster-hpc/muster/cmd/internal/recovery"
-	"github.com/muster-hpc/muster/cmd/internal/wholelines"
+	"github.com/muster-hpc/muster/cmd/internal/job/joblogs"
+	"github.com/muster-hpc/muster/cmd/internal/job/launch"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/job/wholelines"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/logincheck"
+	"github.com/muster-hpc/muster/cmd/internal/host/logincheck"
 	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/ops/nss"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/disaster"
-	"github.com/muster-hpc/muster/cmd/internal/hostctl"
-	"github.com/muster-hpc/muster/cmd/internal/hostsetup"
+	"github.com/muster-hpc/muster/cmd/internal/host/disaster"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostsetup"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
 	"github.com/muster-hpc/muster/rpc/client"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/replay"
+	"github.com/muster-hpc/muster/cmd/internal/tools/replay"
 )
 
 const simulateHelp = `Replay a job trace through this build's scheduler and state machine in virtual time, and report wait times and utilization.

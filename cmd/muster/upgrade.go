@@ -10,7 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
 
-	"github.com/muster-hpc/muster/cmd/internal/upgrade"
+	"github.com/muster-hpc/muster/cmd/internal/host/upgrade"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/version"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"

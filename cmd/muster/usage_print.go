@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/cmd/internal/spreadsheet"
+	"github.com/muster-hpc/muster/cmd/internal/job/spreadsheet"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

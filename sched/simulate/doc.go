@@ -9,5 +9,5 @@
 //
 // Invariants: the same Config gives the same Result; nothing reads a clock or a file.
 //
-// Called by cmd/internal/replay, which reads the files, and by tests.
+// Called by cmd/internal/tools/replay, which reads the files, and by tests.
 package simulate

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurmnames"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmnames"
 )
 
 // sessionFD is the socket to "muster-container run" that the runtime passes on to the container's process.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directcall"
-	"github.com/muster-hpc/muster/cmd/internal/tagcodec"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/tagcodec"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/errdetail"

@@ -16,12 +16,12 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/submission"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
-	"github.com/muster-hpc/muster/cmd/internal/submission"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/dumpfile"
-	"github.com/muster-hpc/muster/cmd/internal/textfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/muster-hpc/muster/cmd/internal/launch"
+	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 )

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/slurmnames"
-	"github.com/muster-hpc/muster/cmd/internal/submission"
+	"github.com/muster-hpc/muster/cmd/internal/job/submission"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmnames"
 	"github.com/muster-hpc/muster/rpc/requestid"
 )
 

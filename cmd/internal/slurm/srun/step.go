@@ -9,7 +9,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/muster-hpc/muster/cmd/internal/launch"
+	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"

@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/muster-hpc/muster/cmd/internal/launch"
+	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/ops/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )

@@ -3,7 +3,7 @@ package submit
 import (
 	"strings"
 
-	"github.com/muster-hpc/muster/cmd/internal/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 )
 
 // rule checks or completes what depends on several options. Rules run in order.

@@ -1,0 +1,298 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/tagcodec"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Mode says when a job may begin again.
+type Mode int
+
+// Modes.
+const (
+	// Usual is a batch job: it begins again after failures that are not its own.
+	Usual Mode = iota
+	// OnRequest is a job that somebody waits for: it begins again only if --on-failure says so.
+	OnRequest
+	// Never is a job whose user forbids it.
+	Never
+)
+
+// maxDirectories is how many directories a job may declare, as the API says.
+const maxDirectories = 8
+
+// reader fills a specification.
+type reader struct {
+	spec       *apiv1.JobSpec
+	policy     *apiv1.RecoveryPolicy
+	checkpoint *apiv1.CheckpointOptions
+}
+
+// Fill reads the options into a specification that has its working directory. given returns the values of an option, one for each time that
+// it was given. A job of mode OnRequest whose rules let it begin again is made one that may. Who asks for a restart after a failure of
+// hardware, or for spares, does not want to wait until a silent node is proven dead: that opts into automatic recovery.
+func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) error {
+	r := &reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}
+	for _, o := range Options {
+		for _, text := range given(o.Name) {
+			if err := o.read(r, text); err != nil {
+				return fmt.Errorf("--%s=%s: %w", o.Name, text, err)
+			}
+		}
+	}
+	if err := r.check(mode, given); err != nil {
+		return err
+	}
+	if !tagcodec.IsEmpty(r.policy) {
+		spec.Recovery = r.policy
+	}
+	if !tagcodec.IsEmpty(r.checkpoint) {
+		spec.Checkpoint = r.checkpoint
+	}
+	spec.Requeue = spec.GetRequeue() || mode == OnRequest && r.restarts()
+	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.Spares+r.policy.SparePercent > 0 ||
+		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool {
+			return rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
+		})
+	return nil
+}
+
+// check refuses options that together change nothing.
+func (r *reader) check(mode Mode, given func(name string) []string) error {
+	restarts := r.restarts()
+	switch {
+	case mode == Never && restarts:
+		return errors.New("--on-failure restarts the job, but --no-requeue forbids it: omit one of them")
+	case mode != Usual && !restarts:
+		for _, o := range Options {
+			if !o.Restarts || o.Name == "on-failure" || len(given(o.Name)) == 0 {
+				continue
+			}
+			if mode == Never {
+				return fmt.Errorf("--%s applies to a job that restarts, but --no-requeue forbids it: omit one of them", o.Name)
+			}
+			return fmt.Errorf("--%s applies to a job that restarts, which this one does only with --on-failure, for example --on-failure=hardware:in-place", o.Name)
+		}
+	}
+	if (r.policy.Spares > 0 || r.policy.SparePercent > 0) && !r.keepsNodes() {
+		return errors.New("--spares applies only to a job that keeps its nodes after a failure: add --on-failure=hardware:in-place")
+	}
+	if len(r.checkpoint.Directories) == 0 {
+		for _, name := range []string{"checkpoint-format", "checkpoint-keep", "checkpoint-accept"} {
+			if len(given(name)) > 0 {
+				return fmt.Errorf("--%s needs --checkpoint-dir: checkpoints are detected only in those directories", name)
+			}
+		}
+	}
+	return nil
+}
+
+// restarts tells whether a rule lets the job begin again.
+func (r *reader) restarts() bool {
+	for _, rule := range r.policy.Rules {
+		if rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL {
+			return true
+		}
+	}
+	return false
+}
+
+// keepsNodes tells whether some failure leaves the job its nodes: hardware and hangs do unless a rule says otherwise.
+func (r *reader) keepsNodes() bool {
+	kept := map[apiv1.FailureClass]bool{
+		apiv1.FailureClass_FAILURE_CLASS_HARDWARE: true, apiv1.FailureClass_FAILURE_CLASS_HANG: r.policy.Hang != nil,
+	}
+	for _, rule := range r.policy.Rules {
+		kept[rule.Failure] = rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
+	}
+	for _, yes := range kept {
+		if yes {
+			return true
+		}
+	}
+	return false
+}
+
+// onFailure reads "CLASS:ACTION[:TRIES],…".
+func (r *reader) onFailure(text string) error {
+	for word := range strings.SplitSeq(text, ",") {
+		class, rest, ok := strings.Cut(strings.TrimSpace(word), ":")
+		if !ok {
+			return fmt.Errorf("%q has no action: use CLASS:ACTION, for example hardware:in-place or user-code:requeue:3", word)
+		}
+		action, tries, counted := strings.Cut(rest, ":")
+		rule := &apiv1.RecoveryRule{}
+		if rule.Failure, ok = classes.value(class); !ok {
+			return fmt.Errorf("%q is not a failure class: use one of %s", class, classes.words(", "))
+		}
+		if rule.Action, ok = actions.value(action); !ok {
+			return fmt.Errorf("%q is not an action: use one of %s", action, actions.words(", "))
+		}
+		if counted {
+			if rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_FAIL || rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD {
+				return fmt.Errorf("the number limits restarts, and %s does not restart the job: omit the number", action)
+			}
+			var err error
+			if rule.Tries, err = count(tries); err != nil {
+				return err
+			}
+		}
+		for _, other := range r.policy.Rules {
+			if other.Failure == rule.Failure {
+				return fmt.Errorf("there are two rules for %s: omit one of them", class)
+			}
+		}
+		r.policy.Rules = append(r.policy.Rules, rule)
+		if rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HANG && r.policy.Hang == nil {
+			r.policy.Hang = &apiv1.HangDetection{} // a hang that nobody looks for is never found
+		}
+	}
+	return nil
+}
+
+func (r *reader) spares(text string) error {
+	number, percent := strings.CutSuffix(text, "%")
+	n, err := count(number)
+	switch {
+	case err != nil:
+		return errors.New("use a positive number of nodes or a percentage of the job's nodes, for example 2 or 5%")
+	case percent && n > 100:
+		return errors.New("use at most 100%")
+	case percent:
+		r.policy.SparePercent = n
+	default:
+		r.policy.Spares = n
+	}
+	return nil
+}
+
+func (r *reader) stalledTries(text string) (err error) {
+	r.policy.StalledTries, err = count(text)
+	return err
+}
+
+func (r *reader) directory(text string) error {
+	if text == "" {
+		return errors.New("name a directory")
+	}
+	if len(r.checkpoint.Directories) == maxDirectories {
+		return fmt.Errorf("too many directories; at most %d are scanned: give a common parent directory", maxDirectories)
+	}
+	r.checkpoint.Directories = append(r.checkpoint.Directories, r.absolute(text))
+	return nil
+}
+
+// absolute makes a filename pattern absolute; percent signs of the working directory stay what they are.
+func (r *reader) absolute(pattern string) string {
+	if path.IsAbs(pattern) {
+		return path.Clean(pattern)
+	}
+	return path.Join(strings.ReplaceAll(r.spec.GetWorkDir(), "%", "%%"), pattern)
+}
+
+func (r *reader) format(text string) (err error) {
+	r.checkpoint.Format, err = ParseFormat(text)
+	return err
+}
+
+func (r *reader) keep(text string) (err error) {
+	r.checkpoint.Keep, err = count(text)
+	return err
+}
+
+func (r *reader) accept(text string) error {
+	for word := range strings.SplitSeq(text, ",") {
+		switch strings.TrimSpace(word) {
+		case "older":
+			r.checkpoint.AcceptOlder = true
+		case "unknown":
+			r.checkpoint.AcceptUnknown = true
+		default:
+			return fmt.Errorf("%q is not a kind of checkpoint: use older, unknown or both", word)
+		}
+	}
+	return nil
+}
+
+// placeholder is what looks like one; braces around anything else, such as JSON, are text.
+const placeholder = `\{[A-Za-z_][A-Za-z0-9_]*\}`
+
+func (r *reader) resumeArgs(text string) error {
+	words, err := value.ShellWords(text)
+	if err != nil {
+		return err
+	}
+	if len(words) == 0 {
+		return errors.New("write the arguments as on a command line, for example \"--resume {path}\"")
+	}
+	for _, word := range words {
+		for _, name := range regexp.MustCompile(placeholder).FindAllString(word, -1) {
+			if name != "{path}" && name != "{step}" {
+				return fmt.Errorf("unknown placeholder %s: use {path} for the checkpoint's path or {step} for its step", name)
+			}
+		}
+	}
+	r.checkpoint.ResumeArgs = words
+	return nil
+}
+
+func (r *reader) hang() *apiv1.HangDetection {
+	if r.policy.Hang == nil {
+		r.policy.Hang = &apiv1.HangDetection{}
+	}
+	return r.policy.Hang
+}
+
+func (r *reader) hangTimeout(text string) error {
+	seconds, err := Seconds(text)
+	switch {
+	case text == "auto":
+		seconds = 0
+	case err != nil:
+		return fmt.Errorf("%w; or auto", err)
+	}
+	r.hang().TimeoutS = seconds
+	return nil
+}
+
+func (r *reader) progressFile(text string) error {
+	if text == "" {
+		return errors.New("name a file")
+	}
+	r.hang().File = r.absolute(text)
+	return nil
+}
+
+// Seconds reads a time of at least a second: as Slurm's time limits (minutes, H:M:S, D-H), or with a unit as in 90s and 1h30m.
+func Seconds(text string) (uint32, error) {
+	if d, err := time.ParseDuration(text); err == nil && text != "0" {
+		if d < time.Second || d >= value.Unlimited*time.Second {
+			return 0, errors.New("use a time of at least a second, for example 90s, 10m or 1:30:00")
+		}
+		return uint32(d / time.Second), nil
+	}
+	seconds, err := value.Seconds(text)
+	if err != nil || seconds == 0 || seconds == value.Unlimited {
+		return 0, errors.New("use minutes, H:M:S or a number with a unit, for example 10, 1:30:00 or 90s")
+	}
+	return seconds, nil
+}
+
+// count reads a number from 1.
+func count(text string) (uint32, error) {
+	n, err := strconv.ParseUint(text, 10, 31)
+	if err != nil || n == 0 {
+		return 0, fmt.Errorf("%q is not a positive number", text)
+	}
+	return uint32(n), nil
+}

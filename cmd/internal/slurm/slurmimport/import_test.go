@@ -1,0 +1,83 @@
+package slurmimport
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
+)
+
+var update = flag.Bool("update", false, "rewrite the expected files in testdata")
+
+func importFiles(t *testing.T, sources Sources) *Result {
+	t.Helper()
+	result, err := Import(sources)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := clusterfile.Parse("cluster.yaml", result.YAML())
+	if err == nil && len(result.Cluster.Partitions) > 0 && result.Cluster.ClusterName != "" {
+		_, err = file.Configuration(nil)
+	}
+	if err != nil {
+		t.Fatalf("%v in\n%s", err, result.YAML())
+	}
+	return result
+}
+
+// The expected partitions and QOS lists are those that Slurm 22.05 shows for such lines. accounts.cfg and qos.txt are its output.
+func TestSiteIsConverted(t *testing.T) {
+	t.Chdir("testdata/site")
+	result := importFiles(t, Sources{SlurmConf: "slurm.conf", Dump: "accounts.cfg", Qos: "qos.txt"})
+	for path, got := range map[string]string{"../site.yaml": result.YAML(), "../site.txt": result.Report()} {
+		if *update {
+			if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if want, err := os.ReadFile(path); err != nil || got != string(want) {
+			t.Errorf("%s differs (%v); run with -update and review the diff. Got:\n%s", path, err, got)
+		}
+	}
+	if strings.Contains(result.Report(), "secret") {
+		t.Error("the report shows a password")
+	}
+}
+
+func TestEachLineIsCarriedOrNamed(t *testing.T) {
+	for _, c := range []struct{ conf, dump, inFile, inReport string }{
+		{conf: "\ufeffKillWait=7\r\nPartitionName=p Nodes=n1,\\\r\nn2\r\n", inFile: "nodes: n[1-2]"},
+		{conf: "SelectType=select/linear\nPartitionName=p Nodes=ALL", inFile: "exclusive: true"},
+		{conf: "PreemptType=preempt/partition_prio\nPreemptMode=SUSPEND,GANG", inFile: "preempt_mode: suspend", inReport: ":2: PreemptMode=SUSPEND,GANG: GANG"},
+		{conf: "PrivateData=jobs,usage", inFile: "private_jobs: true", inReport: "only jobs can be private"},
+		{conf: "MpiDefault=pmix_v4", inFile: "mpi_default: pmix"},
+		{conf: "MpiDefault=none", inFile: "mpi_default: none"},
+		{conf: "PriorityWeightPartition=5\nPartitionName=p Nodes=ALL", inFile: "priority_factor: 1"},
+		{conf: `PartitionName=p Nodes=ALL TRESBillingWeights="CPU=1.0,Mem=0.25G,Node=2"`, inFile: "memory_gb: 250", inReport: "node=2 is not billed"},
+		{conf: "HealthCheckProgram=/usr/sbin/nhc\nHealthCheckInterval=60", inFile: "interval: 1m", inReport: "exit code"},
+		{conf: "AccountingStorageEnforce=limits", inReport: ":1: AccountingStorageEnforce=limits: without accounts"},
+		{conf: "PartitionName=p Nodes=n[1- MaxTime=soon", inReport: "the partition is left out"},
+		{conf: "KillWait=7\n{% if gpu %}", inReport: ":2: {% if gpu %}: this text is not"},
+		{conf: "PartitionName=p Nodes=ALL QOS=short", inFile: "name: short", inReport: "NO LIMITS"},
+		{conf: "KillWait=7", dump: "QOS - 'normal':MaxWallDurationPerJob=60\nCluster - 'c'", inFile: "default_qos: normal"},
+		{conf: "KillWait=7", dump: "Parent - root\nAccount - lab:MaxWall=1:00:00:QOS=low", inFile: "job_time: 1h"},
+		{conf: "KillWait=7", dump: "Parent - root\nUser - 'a@b'", inReport: "dump:2: User=a@b: a name"},
+	} {
+		sources := Sources{SlurmConf: filepath.Join(t.TempDir(), "slurm.conf")}
+		err := os.WriteFile(sources.SlurmConf, []byte(c.conf), 0o644)
+		if err == nil && c.dump != "" {
+			sources.Dump = sources.SlurmConf + ".dump"
+			err = os.WriteFile(sources.Dump, []byte(c.dump), 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		result := importFiles(t, sources)
+		if !strings.Contains(result.YAML(), c.inFile) || !strings.Contains(result.Report(), c.inReport) {
+			t.Errorf("%+v gives\n%s\n%s", c, result.YAML(), result.Report())
+		}
+	}
+}

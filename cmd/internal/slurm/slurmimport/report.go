@@ -1,0 +1,77 @@
+package slurmimport
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/config/clusterfile"
+	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
+	"github.com/muster-hpc/muster/proto/notation"
+)
+
+// YAML returns the cluster file. The agents' options are under "x-agents", which "muster apply" ignores.
+func (r *Result) YAML() string {
+	var b strings.Builder
+	b.WriteString("# Converted from Slurm's configuration. Check it with: muster apply --dry-run -f FILE\n\n")
+	if text := clusterfile.Format(r.Cluster, false); text != "" {
+		b.WriteString(text)
+	} else {
+		b.WriteString("settings: {}\n")
+	}
+	if len(r.Agents) > 0 {
+		b.WriteString("\n# \"muster apply\" ignores this section. Copy each node's keys into its agent.yaml.\nx-agents:\n")
+	}
+	for _, group := range r.Agents {
+		fmt.Fprintf(&b, "  %s:\n", yamlproto.Quote(group.Nodes))
+		writeOption := func(key, value string) {
+			if value != "" {
+				fmt.Fprintf(&b, "    %s: %s\n", key, yamlproto.Quote(value))
+			}
+		}
+		writeOption("features", group.Options.Features)
+		writeOption("real-memory", group.Options.RealMemory)
+		writeOption("reboot-program", group.Options.RebootProgram)
+		writeOption("tmp-fs", group.Options.TmpFS)
+		if len(group.Options.Gres) > 0 {
+			b.WriteString("    gres:\n")
+		}
+		for _, gres := range group.Options.Gres {
+			fmt.Fprintf(&b, "      - %s\n", yamlproto.Quote(gres))
+		}
+	}
+	return b.String()
+}
+
+var headings = map[Kind]string{
+	NotCarried: "Not carried over",
+	Changed:    "Carried over with a difference",
+	Default:    "Defaults that differ",
+	NotNeeded:  "Not needed",
+}
+
+// Report returns the notes for people, one on each line.
+func (r *Result) Report() string {
+	var b strings.Builder
+	for i, note := range r.Notes {
+		if i == 0 || note.Kind != r.Notes[i-1].Kind {
+			fmt.Fprintf(&b, "%s:\n", headings[note.Kind])
+		}
+		fmt.Fprintf(&b, "  %s\n", note)
+	}
+	return b.String()
+}
+
+// String writes the note as "FILE:LINE: KEY=VALUE: REASON".
+func (n Note) String() string {
+	place := ""
+	if n.Line > 0 {
+		place = fmt.Sprintf("%s:%d: ", n.File, n.Line)
+	} else if n.File != "" {
+		place = n.File + ": "
+	}
+	subject := n.Key
+	if n.Value != "" {
+		subject += "=" + n.Value
+	}
+	return notation.Printable(fmt.Sprintf("%s%.100s: %s", place, subject, n.Reason))
+}
