@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
-	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pool"
 	"github.com/muster-hpc/muster/ops/pool/kubernetes"
@@ -32,7 +32,7 @@ func (c *controller) newProvider(config *apiv1.NodePool) (provider.Provider, err
 			ClusterID: c.member.View().ClusterID(), Name: config.GetName(), PodTemplate: config.GetKubernetes().GetPodTemplate(),
 		})
 	case *apiv1.NodePool_Local:
-		return dev.NewLocalProvider(config)
+		return localcluster.NewProvider(config)
 	}
 	return nil, fmt.Errorf("controller %s does not know the provider of pool %s: upgrade the controller", c.options.name, config.GetName())
 }

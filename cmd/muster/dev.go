@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -144,7 +145,7 @@ func (a *app) devReady(ctx context.Context, cluster *dev.Cluster) error {
 func count(status *dev.Status) string {
 	controllers, nodes := 0, 0
 	for _, p := range status.Processes {
-		if p.Role == dev.RoleController {
+		if p.Role == localcluster.RoleController {
 			controllers++
 		}
 		nodes += len(p.Nodes)
@@ -187,7 +188,7 @@ func (a *app) printStatus(status *dev.Status) {
 		switch {
 		case p.Paused:
 			state = "paused"
-		case p.Alive && p.Role == dev.RoleController && !p.Answers:
+		case p.Alive && p.Role == localcluster.RoleController && !p.Answers:
 			state = "silent"
 		case p.Alive && p.Name == status.Leader:
 			state = "leads"
@@ -235,7 +236,7 @@ With --json, print {"name","role","pid","others","at"}, as pause, resume and sta
 }
 
 // report says what was done to a process.
-func (a *app) report(action dev.Action, verb string) error {
+func (a *app) report(action localcluster.Action, verb string) error {
 	if a.json {
 		return a.printValue(action)
 	}
@@ -251,7 +252,7 @@ func (a *app) report(action dev.Action, verb string) error {
 }
 
 // signalFunc is dev.Cluster.Pause or Resume.
-type signalFunc func(c *dev.Cluster, ctx context.Context, name string, whole bool) (dev.Action, error)
+type signalFunc func(c *dev.Cluster, ctx context.Context, name string, whole bool) (localcluster.Action, error)
 
 func (a *app) devSignal(dir *string, use, short, verb string, f signalFunc) *cobra.Command {
 	var whole bool
@@ -407,7 +408,7 @@ func (a *app) devDown(dir *string) *cobra.Command {
 		Long: "Stop the cluster and all its jobs, leaving no process behind. Data and logs are kept, and `muster dev up` reuses them.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			cluster, err := dev.Open(*dir)
-			if errors.Is(err, dev.ErrNoCluster) { // down already
+			if errors.Is(err, localcluster.ErrNoCluster) { // down already
 				fmt.Fprintln(a.errOut, "muster dev:", err)
 				return nil
 			} else if err != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -68,7 +68,7 @@ func (r *run) measureOutage(ctx context.Context, f *fleet) error {
 	r.say("killing all controllers for %v", time.Duration(r.Stretch)*outageLength)
 	var controllers []string
 	for _, p := range status.Processes {
-		if p.Role != dev.RoleController {
+		if p.Role != localcluster.RoleController {
 			continue
 		}
 		controllers = append(controllers, p.Name)

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 )
 
 const (
@@ -61,7 +61,7 @@ func (f *fleet) start(ctx context.Context, r *run) error {
 	config := hostConfig{Dir: f.dir, CADir: filepath.Join(r.cluster.Dir(), "ca"), GPUs: f.gpus, IsLight: f.isLight, HeapBytes: heapBytes(f.agents)}
 	for _, p := range status.Processes {
 		isWanted := !f.isLight || p.Name == status.Leader
-		if p.Role == dev.RoleController && isWanted {
+		if p.Role == localcluster.RoleController && isWanted {
 			config.Controllers = append(config.Controllers, p.Address)
 		}
 	}

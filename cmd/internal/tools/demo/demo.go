@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/cmd/internal/tools/plot"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -70,7 +71,7 @@ type show struct {
 	listener  *listener
 	job       uint32
 	output    string // path of the job's output
-	processes []dev.JobProcess
+	processes []localcluster.JobProcess
 	failures  []failure
 	loss      nodeLoss
 }
@@ -219,9 +220,9 @@ func (s *show) submit(ctx context.Context) error {
 }
 
 // tasks returns the training processes.
-func (s *show) tasks() ([]dev.JobProcess, error) {
+func (s *show) tasks() ([]localcluster.JobProcess, error) {
 	all, err := s.cluster.JobProcesses(s.job)
-	return slices.DeleteFunc(all, func(p dev.JobProcess) bool { return p.Program != "train" }), err
+	return slices.DeleteFunc(all, func(p localcluster.JobProcess) bool { return p.Program != "train" }), err
 }
 
 // awaitStep waits until the training has reported a step, and returns the last one.

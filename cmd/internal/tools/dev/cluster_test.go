@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 )
 
 // up makes a cluster of fakes in a directory whose name is too long for sockets.
@@ -68,7 +70,7 @@ func TestAClusterComesUpVotingAndGoesDownWithoutATrace(t *testing.T) {
 		t.Errorf("status %+v", status)
 	}
 	for _, p := range status.Processes {
-		if !p.Alive || p.Pid == 0 || p.Address == "" || p.Role == RoleController && !p.Voter {
+		if !p.Alive || p.Pid == 0 || p.Address == "" || p.Role == localcluster.RoleController && !p.Voter {
 			t.Errorf("after up: %+v", p)
 		}
 	}

@@ -19,7 +19,9 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/procstat"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 )
@@ -145,6 +147,10 @@ func fakeController(flags map[string]string) {
 
 // fakeAgent joins, and runs one task for each node, under a supervisor.
 func fakeAgent(flags map[string]string) {
+	type declaredNode struct {
+		Dir, Name, Listen string
+		BootID            string `json:"boot_id"`
+	}
 	nodes := []declaredNode{{Dir: flags["dir"], Name: flags["name"], BootID: flags["boot-id"]}}
 	if flags["nodes"] != "" {
 		nodes = nil
@@ -187,17 +193,17 @@ func fakePrograms(t *testing.T) string {
 // belonging returns the processes that have the directory in their command line or environment.
 func belonging(t *testing.T, c *Cluster) (commands []string) {
 	t.Helper()
-	s, err := loadState(c.dir)
+	s, err := localcluster.Load(c.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := look()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, one := range all {
-		line := strings.Join(one.command, " ") + " " + one.socket
-		if one.pid != os.Getpid() && (strings.Contains(line, c.dir) || s.Link != "" && strings.Contains(line, s.Link)) {
+	for _, one := range must(procstat.All()) {
+		command, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", one.PID)) // it may have ended, or be another user's
+		environment, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", one.PID))
+		_, socket, _ := strings.Cut(string(environment), "MUSTER_AGENT_SOCKET=")
+		socket, _, _ = strings.Cut(socket, "\x00")
+		line := strings.ReplaceAll(string(command), "\x00", " ") + socket
+		if one.Alive() && one.PID != os.Getpid() && (strings.Contains(line, c.dir) || s.Link != "" && strings.Contains(line, s.Link)) {
 			commands = append(commands, line)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 )
 
@@ -12,31 +13,19 @@ import (
 const ScrapeConfiguration = "prometheus.yml"
 
 // planMetrics gives each process a plain metrics listener, from the addresses that take returns, and writes ScrapeConfiguration.
-func (c *Cluster) planMetrics(s *state, take func() string) error {
+func (c *Cluster) planMetrics(s *localcluster.State, take func() string) error {
 	for _, p := range s.Processes {
 		p.Metrics = take()
 	}
 	var text strings.Builder
 	text.WriteString("global:\n  scrape_interval: 5s\nscrape_configs:\n")
-	writeJob := func(name string, processes []*process) {
+	writeJob := func(name string, processes []*localcluster.Process) {
 		fmt.Fprintf(&text, "  - job_name: %s\n    static_configs:\n", name)
 		for _, p := range processes {
 			fmt.Fprintf(&text, "      - {targets: [%q], labels: {cluster: %q, instance: %q}}\n", p.Metrics, s.Cluster, p.Name)
 		}
 	}
-	writeJob("muster-controller", s.controllers())
-	writeJob("muster-agent", s.agents())
+	writeJob("muster-controller", s.Controllers())
+	writeJob("muster-agent", s.Agents())
 	return atomicfile.Write(filepath.Join(c.dir, ScrapeConfiguration), []byte(text.String()), 0o644)
-}
-
-// metricsFlags returns no flags for a cluster without metrics, which may run programs that do not know them.
-func (c *Cluster) metricsFlags(s *state, p *process) []string {
-	if p.Metrics == "" {
-		return nil
-	}
-	flags := []string{"--metrics-listen", p.Metrics}
-	if p.Role == RoleNode {
-		flags = append(flags, "--gpu-job-map", filepath.Join(c.root(s), "gpu-jobs", "%n"))
-	}
-	return flags
 }

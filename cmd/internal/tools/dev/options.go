@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -68,7 +67,6 @@ const (
 	defaultGPUs        = 8
 	defaultGPUType     = "h100"
 	mostControllers    = 9
-	mostNodes          = 5000
 	mostPerProcess     = 4096 // as muster-agent --nodes
 	mostGPUs           = 64
 )
@@ -78,7 +76,7 @@ func (o *Options) complete() error {
 	if o.Dir == "" {
 		return errors.New("no directory: give --dir DIR, or set MUSTER_DEV_DIR")
 	}
-	dir, err := absolute(o.Dir)
+	dir, err := localcluster.Absolute(o.Dir)
 	if err != nil {
 		return err
 	}
@@ -90,7 +88,7 @@ func (o *Options) complete() error {
 		}
 		o.Bin = filepath.Dir(self)
 	}
-	if o.Bin, err = absolute(o.Bin); err != nil {
+	if o.Bin, err = localcluster.Absolute(o.Bin); err != nil {
 		return err
 	}
 	for _, program := range []string{"muster-controller", "muster-agent", "muster-supervisor"} {
@@ -104,7 +102,7 @@ func (o *Options) complete() error {
 		otherwise, limit int
 	}{
 		{"--controllers", &o.Controllers, defaultControllers, mostControllers},
-		{"--nodes", &o.Nodes, defaultNodes, mostNodes},
+		{"--nodes", &o.Nodes, defaultNodes, localcluster.MaxNodes},
 		{"--agents-per-process", &o.AgentsPerProcess, 1, mostPerProcess},
 		{"--cpus", &o.CPUs, defaultCPUs, 4096},
 	} {
@@ -136,7 +134,7 @@ func (o *Options) complete() error {
 	if _, err := config.ParseMemory(o.Memory); err != nil {
 		return fmt.Errorf("--memory: %w", err)
 	}
-	if _, _, err := topology(o.Topology); err != nil {
+	if _, _, err := localcluster.ParseTopology(o.Topology); err != nil {
 		return err
 	}
 	switch o.Timing {
@@ -153,30 +151,6 @@ func (o *Options) complete() error {
 		o.Progress = func(string) {}
 	}
 	return nil
-}
-
-// topology reads BLOCKxSWITCH; 0 if there is none.
-func topology(text string) (block, blocks int, err error) {
-	if text == "" {
-		return 0, 0, nil
-	}
-	a, b, ok := strings.Cut(text, "x")
-	block, _ = strconv.Atoi(a)
-	blocks, _ = strconv.Atoi(b)
-	if !ok || block < 1 || blocks < 1 || block > mostNodes || blocks > mostNodes {
-		return 0, 0, fmt.Errorf("invalid --topology %q: use BLOCKxSWITCH (nodes per block, blocks per switch), for example 4x2", text)
-	}
-	return block, blocks, nil
-}
-
-// placeOf is where a node is in the network; empty if none is known.
-func (s *state) placeOf(name string) (block, leaf string) {
-	size, blocks, err := topology(s.Topology)
-	i, wrong := strconv.Atoi(strings.TrimPrefix(name, "n"))
-	if size == 0 || err != nil || wrong != nil {
-		return "", ""
-	}
-	return fmt.Sprintf("b%d", (i-1)/size+1), fmt.Sprintf("s%d", (i-1)/(size*blocks)+1)
 }
 
 // configuration is what the cluster begins with. The user who makes the cluster is an operator of it.

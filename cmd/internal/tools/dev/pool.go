@@ -3,15 +3,10 @@ package dev
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -26,20 +21,6 @@ const (
 	maxIdleTime = 365 * 24 * time.Hour
 )
 
-// poolMachine marks an agent process that the local provider started.
-type poolMachine struct {
-	Pool    string `json:"pool"`
-	Request uint64 `json:"request"`
-	// Hardware has the agent's flags for the pool's shape.
-	Hardware []string `json:"hardware"`
-	// LogOffset is where this machine's output begins; earlier machines of the node wrote to the same log.
-	LogOffset int64 `json:"log_offset,omitempty"`
-}
-
-func (m *poolMachine) belongsTo(pool *apiv1.NodePool) bool {
-	return m != nil && m.Pool == pool.GetName()
-}
-
 // hasPools reports whether the cluster begins with a pool, and so needs no fixed node.
 func (o *Options) hasPools() bool {
 	return o.Pool > 0 || len(o.Configuration.GetNodePools()) > 0
@@ -47,8 +28,8 @@ func (o *Options) hasPools() bool {
 
 func (o *Options) checkPool() error {
 	switch {
-	case o.Pool < 0 || o.Pool > mostNodes:
-		return fmt.Errorf("--pool is %d; it must be between 0 and %d", o.Pool, mostNodes)
+	case o.Pool < 0 || o.Pool > localcluster.MaxNodes:
+		return fmt.Errorf("--pool is %d; it must be between 0 and %d", o.Pool, localcluster.MaxNodes)
 	case o.IdleTime != 0 && o.Pool == 0:
 		return errors.New("--idle-time needs --pool")
 	case o.IdleTime < 0 || o.IdleTime > maxIdleTime || o.IdleTime%time.Second != 0:
@@ -69,68 +50,4 @@ func (o *Options) localPool() *apiv1.NodePool {
 		IdleTimeS: uint32(o.IdleTime / time.Second), BootTimeoutS: poolBootTimeoutS,
 		Provider: &apiv1.NodePool_Local{Local: &apiv1.LocalProvider{}},
 	}
-}
-
-// declareHardware returns the flags with which an agent has a shape.
-func declareHardware(shape *apiv1.NodeShape) []string {
-	flags := []string{"--cpus", fmt.Sprint(shape.GetCpus()), "--memory", fmt.Sprintf("%dM", shape.GetMemoryMb()), "--gpus", fmt.Sprint(shape.GetGpus())}
-	addIfSet := func(flag, value string) {
-		if value != "" {
-			flags = append(flags, flag, value)
-		}
-	}
-	addIfSet("--gpu-type", shape.GetGpuType())
-	addIfSet("--features", strings.Join(shape.GetFeatures(), ","))
-	addIfSet("--block", shape.GetBlock())
-	if threads := shape.GetThreadsPerCore(); threads > 1 {
-		flags = append(flags, "--threads-per-core", strconv.Itoa(int(threads)))
-	}
-	for _, gres := range shape.GetGres() {
-		name := strings.TrimSuffix(gres.GetName()+":"+gres.GetType(), ":")
-		flags = append(flags, "--gres", fmt.Sprintf("%s=%d", name, gres.GetCount()))
-	}
-	return flags
-}
-
-// removeMachines kills machines of pools with all their processes, and forgets them. The lock must be held.
-func (c *Cluster) removeMachines(s *state, machines []*process) error {
-	if len(machines) == 0 {
-		return nil
-	}
-	machines = slices.Clone(machines)
-	var places []place
-	for _, p := range machines {
-		places = append(places, c.places(s, p)...)
-	}
-	if err := stopStandIns(places); err != nil {
-		return err
-	}
-	for _, p := range machines {
-		if _, err := send(p.Pid, p.Start, syscall.SIGKILL); err != nil {
-			return err
-		}
-	}
-	if _, err := killTree(places); err != nil {
-		return err
-	}
-	for _, p := range machines {
-		if err := awaitEnd(p.Pid, p.Start, killWait); err != nil {
-			return err
-		}
-		if err := os.RemoveAll(filepath.Join(c.dir, p.Name)); err != nil {
-			return fmt.Errorf("delete the directory of %s: %w", p.Name, err)
-		}
-	}
-	s.Processes = slices.DeleteFunc(s.Processes, func(p *process) bool { return slices.Contains(machines, p) })
-	return s.save(c.dir)
-}
-
-// poolMachines returns the agent processes that the local provider started.
-func (s *state) poolMachines() []*process {
-	return slices.DeleteFunc(s.agents(), func(p *process) bool { return p.Machine == nil })
-}
-
-// fixedAgents returns the agent processes that `muster dev up` starts.
-func (s *state) fixedAgents() []*process {
-	return slices.DeleteFunc(s.agents(), func(p *process) bool { return p.Machine != nil })
 }

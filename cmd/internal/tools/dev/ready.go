@@ -7,48 +7,42 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/muster-hpc/muster/ops/hostlayout"
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
 const (
-	// readyTimeout bounds the start of one process: state is restored, or a first election is held.
-	readyTimeout = 60 * time.Second
+	// askInterval is the time between two questions while the cluster gets ready.
+	askInterval = 40 * time.Millisecond
 	// askTimeout bounds one question to one controller, which may be stopped.
 	askTimeout = time.Second
 )
 
 // startAll starts what does not run, and waits until all controllers vote and all nodes are up.
-func (c *Cluster) startAll(ctx context.Context, s *state) error {
-	boot, err := machineBoot()
-	if err != nil {
+func (c *Cluster) startAll(ctx context.Context, s *localcluster.State) error {
+	if err := s.NoteMachineBoot(); err != nil {
 		return err
-	}
-	if s.MachineBoot != boot {
-		for _, p := range s.Processes { // the machine was restarted: so were its nodes, and pids mean nothing
-			p.PowerLost = p.PowerLost || s.MachineBoot != ""
-			p.Pid, p.Start = 0, 0
-		}
-		s.MachineBoot = boot
 	}
 	if err := c.startControllers(ctx, s); err != nil {
 		return err
 	}
 	c.progress("agents")
-	offsets := map[*process]int64{}
-	for _, p := range s.fixedAgents() {
-		if running(p.Pid, p.Start) {
+	offsets := map[*localcluster.Process]int64{}
+	for _, p := range s.FixedAgents() {
+		if p.IsRunning() {
 			continue
 		}
-		if offsets[p], err = c.startProcess(s, p); err != nil {
+		offset, err := s.Start(p, c.environment...)
+		if err != nil {
 			return err
 		}
+		offsets[p] = offset
 	}
-	for _, p := range s.agents() {
+	for _, p := range s.Agents() {
 		if offset, started := offsets[p]; started {
-			if err := c.admit(ctx, s, p, offset); err != nil {
+			if err := s.Admit(ctx, p, offset); err != nil {
 				return err
 			}
 		}
@@ -58,14 +52,14 @@ func (c *Cluster) startAll(ctx context.Context, s *state) error {
 
 // startControllers starts the controllers: at first one by one, because the first makes the cluster and the others ask
 // it to let them in; later all at once, because they need each other for a majority.
-func (c *Cluster) startControllers(ctx context.Context, s *state) error {
-	offsets := map[*process]int64{}
-	for _, p := range s.controllers() {
-		if running(p.Pid, p.Start) {
+func (c *Cluster) startControllers(ctx context.Context, s *localcluster.State) error {
+	offsets := map[*localcluster.Process]int64{}
+	for _, p := range s.Controllers() {
+		if p.IsRunning() {
 			continue
 		}
 		c.progress("controller " + p.Name)
-		offset, err := c.startProcess(s, p)
+		offset, err := s.Start(p, c.environment...)
 		if err != nil {
 			return err
 		}
@@ -73,59 +67,19 @@ func (c *Cluster) startControllers(ctx context.Context, s *state) error {
 			offsets[p] = offset
 			continue
 		}
-		if err := c.admit(ctx, s, p, offset); err != nil {
+		if err := s.Admit(ctx, p, offset); err != nil {
 			return err
 		}
 	}
-	for _, p := range s.controllers() {
+	for _, p := range s.Controllers() {
 		if offset, started := offsets[p]; started {
-			if err := c.admit(ctx, s, p, offset); err != nil {
+			if err := s.Admit(ctx, p, offset); err != nil {
 				return err
 			}
 		}
 	}
 	c.progress("waiting until all controllers are voters")
 	return c.awaitVoters(ctx, s)
-}
-
-// startProcess starts one process and records it.
-func (c *Cluster) startProcess(s *state, p *process) (offset int64, err error) {
-	if p.PowerLost {
-		p.Boot++
-		p.PowerLost = false
-	}
-	program, args, err := c.command(s, p)
-	if err != nil {
-		return 0, err
-	}
-	args = append(args, c.metricsFlags(s, p)...)
-	environment := c.environment
-	if p.Console != "" { // Released controllers do not know the flag.
-		environment = append([]string{hostlayout.ConsoleListenVariable + "=" + p.Console}, environment...)
-	}
-	if p.Role == RoleController {
-		environment = append([]string{providerDirVariable + "=" + c.dir}, environment...)
-	}
-	isFirstStart := p.Pid == 0
-	p.Pid, p.Start, offset, err = launch(program, args, c.logPath(p), c.dir, environment...)
-	if p.Machine != nil && isFirstStart {
-		p.Machine.LogOffset = offset
-	}
-	return offset, errors.Join(err, s.save(c.dir))
-}
-
-// admit waits until a process that was just started is ready, and records that it has been.
-func (c *Cluster) admit(ctx context.Context, s *state, p *process, offset int64) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("timed out after %v", readyTimeout))
-	defer cancel()
-	if err := awaitReady(ctx, p, c.logPath(p), offset); err != nil {
-		return err
-	}
-	if p.Admitted {
-		return nil
-	}
-	p.Admitted = true
-	return s.save(c.dir)
 }
 
 // toolIdentity returns the certificate of `muster dev` itself. After a rotation of the CA the stored one is refused, but the
@@ -145,21 +99,21 @@ func (c *Cluster) ask(addresses ...string) (*client.Client, error) {
 	}
 	return client.OpenDirect(client.Direct{
 		Controllers: addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
-		Timeout: readyTimeout,
+		Timeout: localcluster.ReadyTimeout,
 	}), nil
 }
 
 // awaitVoters promotes learners until every controller votes and one leads.
-func (c *Cluster) awaitVoters(ctx context.Context, s *state) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+func (c *Cluster) awaitVoters(ctx context.Context, s *localcluster.State) error {
+	ctx, cancel := context.WithTimeout(ctx, localcluster.ReadyTimeout)
 	defer cancel()
-	api, err := c.ask(s.controllerAddresses()...)
+	api, err := c.ask(s.ControllerAddresses()...)
 	if err != nil {
 		return err
 	}
 	defer api.Close()
 	var names []string
-	for _, p := range s.controllers() {
+	for _, p := range s.Controllers() {
 		names = append(names, p.Name)
 	}
 	var last error
@@ -172,7 +126,7 @@ func (c *Cluster) awaitVoters(ctx context.Context, s *state) error {
 			last = err
 		}
 		if err := pause(ctx); err != nil {
-			return fmt.Errorf("not all controllers became voters within %v: %w", readyTimeout, errors.Join(err, last))
+			return fmt.Errorf("not all controllers became voters within %v: %w", localcluster.ReadyTimeout, errors.Join(err, last))
 		}
 	}
 }
@@ -207,16 +161,16 @@ func promoteLearners(ctx context.Context, api *client.Client, names []string) (d
 }
 
 // awaitNodes waits until every node is up.
-func (c *Cluster) awaitNodes(ctx context.Context, s *state) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+func (c *Cluster) awaitNodes(ctx context.Context, s *localcluster.State) error {
+	ctx, cancel := context.WithTimeout(ctx, localcluster.ReadyTimeout)
 	defer cancel()
-	api, err := c.ask(s.controllerAddresses()...)
+	api, err := c.ask(s.ControllerAddresses()...)
 	if err != nil {
 		return err
 	}
 	defer api.Close()
 	want := map[string]bool{}
-	for _, p := range s.fixedAgents() {
+	for _, p := range s.FixedAgents() {
 		for _, n := range p.Nodes {
 			want[n.Name] = true
 		}
@@ -244,7 +198,7 @@ func pause(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-time.After(2 * pollInterval):
+	case <-time.After(askInterval):
 		return nil
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
-	"github.com/muster-hpc/muster/rpc/client"
-
 	"github.com/muster-hpc/muster/ops/procstat"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // Status is what `muster dev status --json` prints.
@@ -66,29 +66,29 @@ type ProcessStatus struct {
 
 // Status looks at all processes and asks all controllers.
 func (c *Cluster) Status(ctx context.Context) (*Status, error) {
-	s, err := loadState(c.dir)
+	s, err := localcluster.Load(c.dir)
 	if err != nil {
 		return nil, err
 	}
 	status := &Status{Cluster: s.Cluster, Dir: c.dir}
 	for _, p := range s.Processes {
-		one := ProcessStatus{Name: p.Name, Role: p.Role, Address: p.Listen, Raft: p.Raft, Metrics: p.Metrics, Log: c.logPath(p)}
-		if running(p.Pid, p.Start) {
+		one := ProcessStatus{Name: p.Name, Role: p.Role, Address: p.Listen, Raft: p.Raft, Metrics: p.Metrics, Log: s.LogPath(p)}
+		if p.IsRunning() {
 			one.Pid, one.Alive = p.Pid, true
 			now, err := procstat.Read(p.Pid)
 			one.Paused = err == nil && now.State == 'T'
 		}
 		for _, n := range p.Nodes {
 			one.Nodes = append(one.Nodes, n.Name)
-			one.Sockets = append(one.Sockets, c.socket(s, n.Name))
+			one.Sockets = append(one.Sockets, s.Socket(n.Name))
 		}
 		if p.Machine != nil {
 			one.Pool = p.Machine.Pool
 		}
 		if p.Login {
-			one.Role, one.Sockets = RoleLogin, []string{c.socket(s, p.Name)}
-		} else if p.Role == RoleNode {
-			one.BootID = bootID(p)
+			one.Role, one.Sockets = localcluster.RoleLogin, []string{s.Socket(p.Name)}
+		} else if p.Role == localcluster.RoleNode {
+			one.BootID = p.BootID()
 		}
 		status.Processes = append(status.Processes, one)
 	}
@@ -101,7 +101,7 @@ func (c *Cluster) askControllers(ctx context.Context, status *Status) error {
 	var group sync.WaitGroup
 	var failure error
 	for i, p := range status.Processes {
-		if p.Role != RoleController || !p.Alive || p.Paused {
+		if p.Role != localcluster.RoleController || !p.Alive || p.Paused {
 			continue
 		}
 		api, err := c.ask(p.Address)
@@ -172,7 +172,7 @@ func (c *Cluster) Leader(ctx context.Context) (string, error) {
 		if err := pause(ctx); err != nil {
 			var dead []string
 			for _, p := range status.Processes {
-				if p.Role == RoleController && !p.Answers {
+				if p.Role == localcluster.RoleController && !p.Answers {
 					dead = append(dead, p.Name)
 				}
 			}
@@ -188,25 +188,25 @@ type Variable struct{ Name, Value string }
 // Env returns the variables with which commands find this cluster as users of the given node; an empty name means the
 // first. PATH is to be put before the present one.
 func (c *Cluster) Env(nodeName string) ([]Variable, error) {
-	s, err := loadState(c.dir)
+	s, err := localcluster.Load(c.dir)
 	if err != nil {
 		return nil, err
 	}
 	if nodeName == "" {
-		nodeName = s.agents()[0].Name
+		nodeName = s.Agents()[0].Name
 	}
-	p, err := s.find(nodeName)
+	p, err := s.Find(nodeName)
 	if err != nil {
 		return nil, err
 	}
-	if p.Role != RoleNode {
+	if p.Role != localcluster.RoleNode {
 		return nil, fmt.Errorf("%s is a controller: name a node, because node agents authenticate users", nodeName)
 	}
 	return []Variable{
 		{"PATH", cmp.Or(slurmlinks.Find(s.Bin), filepath.Join(s.Bin, "slurm")) + ":" + s.Bin},
 		{"MUSTER_DEV_DIR", c.dir},
-		{"MUSTER_CONTROLLERS", strings.Join(s.controllerAddresses(), ",")},
-		{"MUSTER_AGENT_SOCKET", c.socket(s, nodeName)},
+		{"MUSTER_CONTROLLERS", strings.Join(s.ControllerAddresses(), ",")},
+		{"MUSTER_AGENT_SOCKET", s.Socket(nodeName)},
 	}, nil
 }
 
@@ -215,13 +215,22 @@ func (c *Cluster) Dir() string { return c.dir }
 
 // Log returns the path of a process's log.
 func (c *Cluster) Log(name string) (string, error) {
-	s, err := loadState(c.dir)
+	s, err := localcluster.Load(c.dir)
 	if err != nil {
 		return "", err
 	}
-	p, err := s.find(name)
+	p, err := s.Find(name)
 	if err != nil {
 		return "", err
 	}
-	return c.logPath(p), nil
+	return s.LogPath(p), nil
+}
+
+// JobProcesses returns the processes of a job of this cluster, those of other users excepted.
+func (c *Cluster) JobProcesses(job uint32) ([]localcluster.JobProcess, error) {
+	s, err := localcluster.Load(c.dir)
+	if err != nil {
+		return nil, err
+	}
+	return s.JobProcesses(job)
 }

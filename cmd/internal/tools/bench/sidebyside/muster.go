@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/ops/slurmpeer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -40,7 +41,7 @@ func (m muster) name() string {
 func (m muster) start(ctx context.Context, dir string) (_ *cluster, err error) {
 	stop := func() error {
 		local, err := dev.Open(dir)
-		if errors.Is(err, dev.ErrNoCluster) {
+		if errors.Is(err, localcluster.ErrNoCluster) {
 			return nil
 		}
 		if err != nil {

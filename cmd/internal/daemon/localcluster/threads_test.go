@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"bufio"
@@ -17,6 +17,13 @@ import (
 
 // A process by this name listens, says where, and then ends its first thread only.
 const headless = "muster-headless"
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
 
 func init() {
 	if filepath.Base(os.Args[0]) != headless {

@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"bytes"
@@ -191,19 +191,15 @@ type JobProcess struct {
 	Program string
 }
 
-// JobProcesses returns the processes of a job of this cluster, those of other users excepted.
-func (c *Cluster) JobProcesses(job uint32) ([]JobProcess, error) {
-	s, err := loadState(c.dir)
-	if err != nil {
-		return nil, err
-	}
+// JobProcesses returns the processes of a job, those of other users excepted.
+func (s *State) JobProcesses(job uint32) ([]JobProcess, error) {
 	all, err := look()
 	if err != nil {
 		return nil, err
 	}
 	var found []JobProcess
-	for _, p := range s.agents() {
-		for _, l := range c.places(s, p) {
+	for _, p := range s.Agents() {
+		for _, l := range s.places(p) {
 			for _, one := range all {
 				if one.job == strconv.FormatUint(uint64(job), 10) && slices.Contains(l.sockets, one.socket) && len(one.command) > 0 {
 					found = append(found, JobProcess{Pid: one.pid, Start: one.stat.StartTicks, Program: filepath.Base(one.command[0])})
@@ -213,4 +209,20 @@ func (c *Cluster) JobProcesses(job uint32) ([]JobProcess, error) {
 	}
 	slices.SortFunc(found, func(a, b JobProcess) int { return a.Pid - b.Pid })
 	return found, nil
+}
+
+// places says where the files of a process's nodes are.
+func (s *State) places(p *Process) []place {
+	var all []place
+	for _, n := range p.Nodes {
+		l := place{}
+		for _, root := range []string{s.Dir, s.Link} {
+			if root != "" {
+				l.dirs = append(l.dirs, filepath.Join(root, n.Name))
+				l.sockets = append(l.sockets, filepath.Join(root, n.Name, "agent.sock"))
+			}
+		}
+		all = append(all, l)
+	}
+	return all
 }

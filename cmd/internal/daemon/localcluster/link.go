@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"crypto/sha256"
@@ -15,9 +15,9 @@ import (
 // "/n10000/steps/4294967295.99.4294967291/socket": 46 bytes.
 const longestDir = 107 - 46 - 8
 
-// shortLink returns a short name for a directory whose own is too long for the sockets in it: a symbolic link in /tmp,
+// ShortLink returns a short name for a directory whose own is too long for the sockets in it: a symbolic link in /tmp,
 // which belongs to this user. It is made if it is not there. A short directory needs none: the answer is "".
-func shortLink(dir string) (string, error) {
+func ShortLink(dir string) (string, error) {
 	if len(dir) <= longestDir {
 		return "", nil
 	}
@@ -56,8 +56,8 @@ func removeLink(link, dir string) error {
 	return nil
 }
 
-// absolute returns the directory's absolute path without links, so that one cluster has one name.
-func absolute(dir string) (string, error) {
+// Absolute returns the directory's absolute path without links, so that one cluster has one name.
+func Absolute(dir string) (string, error) {
 	path, err := filepath.Abs(dir)
 	if err != nil {
 		return "", fmt.Errorf("directory %q: %w", dir, err)

@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -22,21 +23,24 @@ const providerDirVariable = "MUSTER_LOCAL_PROVIDER_DIR"
 // localProvider runs in a controller. Its machines are agents that dev.json records like those of other nodes, so they
 // outlive the controller and the commands of `muster dev` reach them.
 type localProvider struct {
-	cluster *Cluster
-	pool    *apiv1.NodePool
+	dir  string
+	pool *apiv1.NodePool
 }
 
-// NewLocalProvider returns the provider of a pool of local processes. It fails unless `muster dev` started this program.
-func NewLocalProvider(pool *apiv1.NodePool) (provider.Lister, error) {
+// NewProvider returns the provider of a pool of local processes. It fails unless `muster dev` started this program.
+func NewProvider(pool *apiv1.NodePool) (provider.Lister, error) {
 	dir := os.Getenv(providerDirVariable)
 	if dir == "" {
 		return nil, fmt.Errorf("pool %s has the provider local, which works only under `muster dev`: use programs or kubernetes", pool.GetName())
 	}
-	cluster, err := Open(dir)
+	dir, err := Absolute(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &localProvider{cluster: cluster, pool: pool}, nil
+	if _, err := Load(dir); err != nil {
+		return nil, err
+	}
+	return &localProvider{dir: dir, pool: pool}, nil
 }
 
 // Start records each machine, joins with its token, and starts its agent. A repeated call continues where the last one ended.
@@ -55,7 +59,7 @@ func (l *localProvider) startMachine(ctx context.Context, machine provider.Machi
 		return err
 	}
 	wasStarted := false
-	err = l.withState(ctx, func(s *state) error {
+	err = l.withState(ctx, func(s *State) error {
 		if p := l.findMachine(s, machine); p != nil {
 			wasStarted = p.Pid != 0
 			return nil
@@ -66,59 +70,59 @@ func (l *localProvider) startMachine(ctx context.Context, machine provider.Machi
 		return err
 	}
 	// The lock is not held meanwhile: a join waits for a leader, and `muster dev start` may have to bring one back.
-	request := enroll.Request{Token: token, Name: machine.Name, AgentTLSDir: filepath.Join(l.cluster.dir, machine.Name, "tls")}
+	request := enroll.Request{Token: token, Name: machine.Name, AgentTLSDir: filepath.Join(l.dir, machine.Name, "tls")}
 	if _, err := enroll.Join(ctx, request); err != nil {
 		return err
 	}
-	return l.withState(ctx, func(s *state) error {
+	return l.withState(ctx, func(s *State) error {
 		p := l.findMachine(s, machine)
 		if p == nil || p.Pid != 0 {
 			return nil
 		}
-		_, err := l.cluster.startProcess(s, p)
+		_, err := s.Start(p)
 		return err
 	})
 }
 
-func (l *localProvider) addMachine(s *state, machine provider.Machine) error {
-	earlier := slices.IndexFunc(s.Processes, func(p *process) bool { return p.Name == machine.Name && p.Machine.belongsTo(l.pool) })
+func (l *localProvider) addMachine(s *State, machine provider.Machine) error {
+	earlier := slices.IndexFunc(s.Processes, func(p *Process) bool { return p.Name == machine.Name && p.Machine.belongsTo(l.pool) })
 	if earlier >= 0 && s.Processes[earlier].Machine.Request < machine.Request {
-		if err := l.cluster.removeMachines(s, s.Processes[earlier:earlier+1]); err != nil {
+		if err := s.removeMachines(s.Processes[earlier : earlier+1]); err != nil {
 			return err
 		}
 	}
 	// The directory is deleted with the machine, so it must not be anything else's.
-	dir := filepath.Join(l.cluster.dir, machine.Name)
+	dir := filepath.Join(l.dir, machine.Name)
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s is in the way: give the pool's nodes other names", dir)
 	}
-	addresses, err := freeAddresses(1)
+	addresses, err := FreeAddresses(1)
 	if err != nil {
 		return fmt.Errorf("%w: %w", provider.ErrNoCapacity, err)
 	}
-	s.Processes = append(s.Processes, &process{
-		Name: machine.Name, Role: RoleNode, Listen: addresses[0], Nodes: []node{{Name: machine.Name, Listen: addresses[0]}}, Boot: 1,
+	s.Processes = append(s.Processes, &Process{
+		Name: machine.Name, Role: RoleNode, Listen: addresses[0], Nodes: []Node{{Name: machine.Name, Listen: addresses[0]}}, Boot: 1,
 		Machine: &poolMachine{Pool: l.pool.GetName(), Request: machine.Request, Hardware: declareHardware(l.pool.GetShape())},
 	})
-	return s.save(l.cluster.dir)
+	return s.Save()
 }
 
 // Stop kills the machines and deletes their directories. Their logs stay.
 func (l *localProvider) Stop(ctx context.Context, machines []provider.Machine) error {
-	return l.withState(ctx, func(s *state) error {
-		var found []*process
+	return l.withState(ctx, func(s *State) error {
+		var found []*Process
 		for _, machine := range machines {
 			if p := l.findMachine(s, machine); p != nil {
 				found = append(found, p)
 			}
 		}
-		return l.cluster.removeMachines(s, found)
+		return s.removeMachines(found)
 	})
 }
 
 // List reports a machine as failed after `muster dev kill`, or if its agent ended before it had ever joined.
 func (l *localProvider) List(context.Context) ([]provider.Status, error) {
-	s, err := loadState(l.cluster.dir)
+	s, err := Load(l.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +136,7 @@ func (l *localProvider) List(context.Context) ([]provider.Status, error) {
 		if p.PowerLost {
 			status.Phase, status.Message = provider.Failed, "it was killed"
 		} else if hasEnded {
-			status.Phase, status.Message = l.diagnoseEndedAgent(p)
+			status.Phase, status.Message = diagnoseEndedAgent(s, p)
 		}
 		statuses = append(statuses, status)
 	}
@@ -140,15 +144,15 @@ func (l *localProvider) List(context.Context) ([]provider.Status, error) {
 }
 
 // diagnoseEndedAgent tells an agent that never joined from one that `muster dev start` may bring back.
-func (l *localProvider) diagnoseEndedAgent(p *process) (provider.Phase, string) {
-	text, err := readFrom(l.cluster.logPath(p), p.Machine.LogOffset)
+func diagnoseEndedAgent(s *State, p *Process) (provider.Phase, string) {
+	text, err := readFrom(s.LogPath(p), p.Machine.LogOffset)
 	if err != nil || countReadyLines(text) > 0 {
 		return provider.Active, ""
 	}
 	return provider.Failed, "its agent exited: " + strings.TrimSpace(lastLines(text, 1))
 }
 
-func (l *localProvider) findMachine(s *state, machine provider.Machine) *process {
+func (l *localProvider) findMachine(s *State, machine provider.Machine) *Process {
 	for _, p := range s.Processes {
 		if p.Name == machine.Name && p.Machine.belongsTo(l.pool) && p.Machine.Request == machine.Request {
 			return p
@@ -159,18 +163,18 @@ func (l *localProvider) findMachine(s *state, machine provider.Machine) *process
 
 // withState calls change with the lock held. It gives up when ctx ends: `muster dev down` holds the lock until this
 // controller has exited.
-func (l *localProvider) withState(ctx context.Context, change func(*state) error) error {
-	file, err := os.OpenFile(lockPath(l.cluster.dir), os.O_CREATE|os.O_RDWR, 0o644)
+func (l *localProvider) withState(ctx context.Context, change func(*State) error) error {
+	file, err := os.OpenFile(lockPath(l.dir), os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return fmt.Errorf("lock the local cluster: %w", err)
 	}
 	defer file.Close()
 	for syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
-		if err := pause(ctx); err != nil {
-			return fmt.Errorf("lock the local cluster: %w", err)
+		if !wake.Sleep(ctx, 2*pollInterval) {
+			return fmt.Errorf("lock the local cluster: %w", context.Cause(ctx))
 		}
 	}
-	s, err := loadState(l.cluster.dir)
+	s, err := Load(l.dir)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -16,14 +15,14 @@ import (
 // newTestProvider returns the provider of a cluster that has no processes.
 func newTestProvider(t *testing.T) *localProvider {
 	dir := t.TempDir()
-	if err := (&state{}).save(dir); err != nil {
+	if err := (&State{Dir: dir}).Save(); err != nil {
 		t.Fatal(err)
 	}
-	return &localProvider{cluster: &Cluster{dir: dir}, pool: &apiv1.NodePool{Name: "pool"}}
+	return &localProvider{dir: dir, pool: &apiv1.NodePool{Name: "pool"}}
 }
 
 func (l *localProvider) record(machine provider.Machine) error {
-	return l.withState(context.Background(), func(s *state) error { return l.addMachine(s, machine) })
+	return l.withState(context.Background(), func(s *State) error { return l.addMachine(s, machine) })
 }
 
 func TestStoppingAnOldMachineLeavesItsSuccessor(t *testing.T) {
@@ -39,7 +38,7 @@ func TestStoppingAnOldMachineLeavesItsSuccessor(t *testing.T) {
 
 func TestAMachineNeverTakesADirectoryOfTheCluster(t *testing.T) {
 	l := newTestProvider(t)
-	logs, machine := filepath.Join(l.cluster.dir, "logs"), provider.Machine{Name: "logs", Request: 1}
+	logs, machine := filepath.Join(l.dir, "logs"), provider.Machine{Name: "logs", Request: 1}
 	if err := os.Mkdir(logs, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -56,19 +55,7 @@ func TestAMachineNeverTakesADirectoryOfTheCluster(t *testing.T) {
 
 func TestTheLocalProviderNeedsALocalCluster(t *testing.T) {
 	t.Setenv(providerDirVariable, "")
-	if _, err := NewLocalProvider(&apiv1.NodePool{Name: "pool"}); err == nil || !strings.Contains(err.Error(), "only under `muster dev`") {
+	if _, err := NewProvider(&apiv1.NodePool{Name: "pool"}); err == nil || !strings.Contains(err.Error(), "only under `muster dev`") {
 		t.Errorf("got %v", err)
-	}
-}
-
-func TestImpossiblePoolsAreRefused(t *testing.T) {
-	for want, options := range map[string]Options{
-		"--pool is -1":  {Pool: -1},
-		"needs --pool":  {IdleTime: time.Minute},
-		"whole seconds": {Pool: 1, IdleTime: time.Millisecond},
-	} {
-		if err := options.checkPool(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %q, got %v", want, err)
-		}
 	}
 }

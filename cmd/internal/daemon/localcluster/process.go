@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"context"
@@ -18,6 +18,8 @@ import (
 )
 
 const (
+	// ReadyTimeout bounds the start of one process: state is restored, or a first election is held.
+	ReadyTimeout = 60 * time.Second
 	// pollInterval is the time between two looks at something that cannot be waited for.
 	pollInterval = 20 * time.Millisecond
 	// killWait bounds how long a killed process may take to disappear; only one in an uninterruptible call takes longer
@@ -30,6 +32,9 @@ func running(pid int, start uint64) bool {
 	stat, err := procstat.Read(pid)
 	return err == nil && stat.StartTicks == start && stat.Alive()
 }
+
+// IsRunning reports whether the recorded process still runs.
+func (p *Process) IsRunning() bool { return running(p.Pid, p.Start) }
 
 // send signals that very process. It reports false if it does not run any more.
 func send(pid int, start uint64, signal syscall.Signal) (bool, error) {
@@ -135,7 +140,7 @@ func cleanEnvironment(environment []string) []string {
 
 // awaitReady waits for the line "ready …" in the log behind offset, one for each node of an agent process. If the
 // process ends first, or does not get ready in time, the error has the last lines of its log.
-func awaitReady(ctx context.Context, p *process, logPath string, offset int64) error {
+func awaitReady(ctx context.Context, p *Process, logPath string, offset int64) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {

@@ -1,6 +1,7 @@
-package dev
+package localcluster
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -28,5 +29,26 @@ func TestALinkInPlaceOfThePortFileIsNotWritten(t *testing.T) {
 		if text, _ := os.ReadFile(target); string(text) != "precious" {
 			t.Errorf("the target of a %s link now holds %q", name, text)
 		}
+	}
+}
+
+func TestFreeAddressesAreDifferentAndOutsideTheKernelsRange(t *testing.T) {
+	addresses, err := FreeAddresses(50)
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen := map[string]bool{}
+	for _, a := range addresses {
+		if seen[a] {
+			t.Errorf("%s twice", a)
+		}
+		seen[a] = true
+		address, err := net.ResolveTCPAddr("tcp", a)
+		if err != nil || address.Port >= 32768 || !address.IP.IsLoopback() {
+			t.Errorf("%s, %v", a, err)
+		}
+	}
+	if _, err := FreeAddresses(1 << 20); err == nil {
+		t.Error("a million ports were found")
 	}
 }

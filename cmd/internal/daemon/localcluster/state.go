@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/ops/atomicfile"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // The roles of processes.
@@ -23,8 +24,11 @@ const (
 	RoleLogin = "login"
 )
 
-// state is dev.json.
-type state struct {
+// State is dev.json.
+type State struct {
+	// Dir is the cluster's directory, which holds the file.
+	Dir string `json:"-"`
+
 	Cluster          string     `json:"cluster"`
 	Bin              string     `json:"bin"`            // directory of the programs
 	Link             string     `json:"link,omitempty"` // short name of the directory, if its own is too long for sockets
@@ -38,16 +42,16 @@ type state struct {
 	GPUType          string     `json:"gpu_type"`           // lower case
 	Topology         string     `json:"topology,omitempty"` // nodes of a block x blocks at a switch
 	AgentsPerProcess int        `json:"agents_per_process"` // nodes that share one agent process
-	Processes        []*process `json:"processes"`          // controllers first, in order of their names
+	Processes        []*Process `json:"processes"`          // controllers first, in order of their names
 }
 
-// process is one controller, or one agent process with its nodes.
-type process struct {
+// Process is one controller, or one agent process with its nodes.
+type Process struct {
 	Name   string `json:"name"`
 	Role   string `json:"role"`
 	Listen string `json:"listen"`         // API address; of the first node for an agent process
 	Raft   string `json:"raft,omitempty"` // controllers
-	Nodes  []node `json:"nodes,omitempty"`
+	Nodes  []Node `json:"nodes,omitempty"`
 	// Console is the address of a controller's web console.
 	Console string `json:"console,omitempty"`
 	// Metrics is the address of its plain metrics listener, if it has one.
@@ -70,8 +74,8 @@ type process struct {
 	Start uint64 `json:"start"` // clock ticks from the machine's boot
 }
 
-// node is one declared node.
-type node struct {
+// Node is one declared node.
+type Node struct {
 	Name   string `json:"name"`
 	Listen string `json:"listen"`
 }
@@ -83,30 +87,32 @@ func statePath(dir string) string { return filepath.Join(dir, "dev.json") }
 
 func lockPath(dir string) string { return filepath.Join(dir, "dev.lock") }
 
-func loadState(dir string) (*state, error) {
+// Load reads dev.json. ErrNoCluster if there is none.
+func Load(dir string) (*State, error) {
 	text, err := os.ReadFile(statePath(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w in %s: start one with `muster dev up --dir %s`", ErrNoCluster, dir, dir)
 	} else if err != nil {
 		return nil, fmt.Errorf("read the local cluster's state: %w", err)
 	}
-	s := &state{}
+	s := &State{Dir: dir}
 	if err := json.Unmarshal(text, s); err != nil {
 		return nil, fmt.Errorf("%s is damaged (%w): stop the processes that `ps` shows for this directory, then remove it", statePath(dir), err)
 	}
 	return s, nil
 }
 
-func (s *state) save(dir string) error {
+// Save replaces dev.json. The lock must be held.
+func (s *State) Save() error {
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode the local cluster's state: %w", err)
 	}
-	return atomicfile.Write(statePath(dir), append(text, '\n'), 0o644)
+	return atomicfile.Write(statePath(s.Dir), append(text, '\n'), 0o644)
 }
 
-// lock keeps other commands from changing the cluster until the returned function is called.
-func lock(dir string) (unlock func(), err error) {
+// Lock keeps other commands from changing the cluster until the returned function is called.
+func Lock(dir string) (unlock func(), err error) {
 	file, err := os.OpenFile(lockPath(dir), os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return nil, fmt.Errorf("lock the local cluster: %w", err)
@@ -124,11 +130,13 @@ func lock(dir string) (unlock func(), err error) {
 	return func() { file.Close() }, nil
 }
 
-// controllers and agents return the processes of one role.
-func (s *state) controllers() []*process { return s.role(RoleController) }
-func (s *state) agents() []*process      { return s.role(RoleNode) }
+// Controllers returns the controllers in order of their names.
+func (s *State) Controllers() []*Process { return s.role(RoleController) }
 
-func (s *state) role(role string) (found []*process) {
+// Agents returns the agent processes.
+func (s *State) Agents() []*Process { return s.role(RoleNode) }
+
+func (s *State) role(role string) (found []*Process) {
 	for _, p := range s.Processes {
 		if p.Role == role {
 			found = append(found, p)
@@ -137,11 +145,11 @@ func (s *state) role(role string) (found []*process) {
 	return found
 }
 
-// find returns the process with that name, or the agent process that carries the node of that name.
-func (s *state) find(name string) (*process, error) {
+// Find returns the process with that name, or the agent process that carries the node of that name.
+func (s *State) Find(name string) (*Process, error) {
 	var names []string
 	for _, p := range s.Processes {
-		if p.Name == name || slices.ContainsFunc(p.Nodes, func(n node) bool { return n.Name == name }) {
+		if p.Name == name || slices.ContainsFunc(p.Nodes, func(n Node) bool { return n.Name == name }) {
 			return p, nil
 		}
 		names = append(names, p.Name)
@@ -149,11 +157,62 @@ func (s *state) find(name string) (*process, error) {
 	return nil, fmt.Errorf("no process is named %q: this cluster has %s", name, strings.Join(names, ", "))
 }
 
-// controllerAddresses returns the API addresses of all controllers.
-func (s *state) controllerAddresses() []string {
+// ControllerAddresses returns the API addresses of all controllers.
+func (s *State) ControllerAddresses() []string {
 	var all []string
-	for _, c := range s.controllers() {
+	for _, c := range s.Controllers() {
 		all = append(all, c.Listen)
 	}
 	return all
+}
+
+// Root is the cluster's directory by the name that processes get: a short one.
+func (s *State) Root() string {
+	if s.Link != "" {
+		return s.Link
+	}
+	return s.Dir
+}
+
+// LogPath is the file with the output of a process.
+func (s *State) LogPath(p *Process) string { return filepath.Join(s.Dir, "logs", p.Name+".log") }
+
+// Socket is where the agent of a node vouches for local users.
+func (s *State) Socket(node string) string {
+	return filepath.Join(s.Root(), node, "agent.sock")
+}
+
+// others returns the API addresses of the controllers besides p, in order.
+func (s *State) others(p *Process) []string {
+	var addresses []string
+	for _, other := range s.Controllers() {
+		if other != p {
+			addresses = append(addresses, other.Listen)
+		}
+	}
+	return addresses
+}
+
+// poolMachine marks an agent process that the local provider started.
+type poolMachine struct {
+	Pool    string `json:"pool"`
+	Request uint64 `json:"request"`
+	// Hardware has the agent's flags for the pool's shape.
+	Hardware []string `json:"hardware"`
+	// LogOffset is where this machine's output begins; earlier machines of the node wrote to the same log.
+	LogOffset int64 `json:"log_offset,omitempty"`
+}
+
+func (m *poolMachine) belongsTo(pool *apiv1.NodePool) bool {
+	return m != nil && m.Pool == pool.GetName()
+}
+
+// poolMachines returns the agent processes that the local provider started.
+func (s *State) poolMachines() []*Process {
+	return slices.DeleteFunc(s.Agents(), func(p *Process) bool { return p.Machine == nil })
+}
+
+// FixedAgents returns the agent processes that `muster dev up` starts.
+func (s *State) FixedAgents() []*Process {
+	return slices.DeleteFunc(s.Agents(), func(p *Process) bool { return p.Machine != nil })
 }

@@ -1,4 +1,4 @@
-package dev
+package localcluster
 
 import (
 	"errors"
@@ -17,8 +17,8 @@ const (
 	highestPort = 32000
 )
 
-// freeAddresses finds loopback addresses on which nobody listens.
-func freeAddresses(count int) ([]string, error) {
+// FreeAddresses finds loopback addresses on which nobody listens.
+func FreeAddresses(count int) ([]string, error) {
 	if count > (highestPort-lowestPort)/2 {
 		return nil, fmt.Errorf("%d ports are needed; a local cluster may use %d", count, (highestPort-lowestPort)/2)
 	}
