@@ -1,4 +1,5 @@
-// Command muster is the command of users and operators: jobs, nodes, controllers, and local clusters for development.
+// Command muster is the command of users and operators: jobs, nodes, controllers, and local clusters for development. main.go lists
+// the commands; their code is in the packages under internal, which share package cli.
 //
 // Invariants:
 //   - Everything that a person can read, a program can have as JSON (--json): the API's messages in their JSON form

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/vocabulary"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 )
 
 func TestEveryCommandHasHelpInStandardTerms(t *testing.T) {
@@ -24,5 +25,5 @@ func TestEveryCommandHasHelpInStandardTerms(t *testing.T) {
 			check(sub)
 		}
 	}
-	check(new(app).root())
+	check(newRoot(&cli.App{}))
 }

@@ -151,7 +151,11 @@ var rules = []rule{
 	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.
 	{"cmd/internal/config/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
 	{"cmd/internal/host/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
-	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal"}},
+	// What the commands of muster share imports no command.
+	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value"}},
+	{"cmd/muster/internal/describe", []string{"proto", "ops/jobreport", "cmd/internal/slurm"}},
+	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/nss", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
+	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal", "cmd/muster/internal"}},
 	{"cmd", []string{"proto", "rpc", "ops", "checkpoint", "sched/simulate", "cmd"}},
 	{"examples/submit", []string{"proto/muster/api", "rpc/client"}},
 	{"examples", []string{"examples"}},
@@ -260,6 +264,8 @@ func TestAgentAndControllerAreApart(t *testing.T) {
 				t.Errorf("%s depends on %s: the agent never imports the state machine or the planner", path, our)
 			case within(path, []string{"cmd/muster-controller", "rpc/server", "sched", "fsm"}) && within(our, []string{"node"}):
 				t.Errorf("%s depends on %s: the controller never imports the agent", path, our)
+			case within(path, []string{"cmd/muster-controller", "cmd/muster-agent"}) && within(our, []string{"cmd/internal/tools"}):
+				t.Errorf("%s depends on %s: a daemon links no development tool", path, our)
 			}
 		}
 	}

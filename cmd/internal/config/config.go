@@ -43,14 +43,7 @@ func FormatTime(seconds uint32) string {
 	if seconds == Unlimited {
 		return "UNLIMITED"
 	}
-	d, h, m, s := seconds/86400, seconds/3600%24, seconds/60%60, seconds%60
-	switch {
-	case d > 0:
-		return fmt.Sprintf("%d-%02d:%02d:%02d", d, h, m, s)
-	case h > 0:
-		return fmt.Sprintf("%d:%02d:%02d", h, m, s)
-	}
-	return fmt.Sprintf("%d:%02d", m, s)
+	return value.Elapsed(int64(seconds))
 }
 
 // FormatMemory writes MiB with the largest unit that leaves a whole number.

@@ -116,8 +116,8 @@ var commandSources = map[Command][]string{
 	Sbatch:       {"../sbatch/*.go", "../request/*.go", "../session/*.go", "environment.go"},
 	Srun:         {"../srun/*.go", "../request/*.go", "../session/*.go"},
 	Salloc:       {"../salloc/*.go", "../request/*.go", "../session/*.go"},
-	MusterSubmit: {"../../../muster/submit.go", "environment.go"},
-	MusterRun:    {"../../../muster/run.go", "environment.go"},
+	MusterSubmit: {"../../../muster/internal/jobs/submit.go", "environment.go"},
+	MusterRun:    {"../../../muster/internal/jobs/run.go", "environment.go"},
 }
 
 func sourceOf(t *testing.T, c Command) string {

@@ -1,0 +1,25 @@
+package checkpoints
+
+import (
+	"strings"
+	"testing"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+func TestACheckpointIsFoundByItsPathOrItsStep(t *testing.T) {
+	complete := apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE
+	of := &chosen{job: &apiv1.Job{Id: 17}, ledger: []*apiv1.Checkpoint{
+		{Path: "/data/a", Step: 10, Verdict: complete}, {Path: "/data/b", Step: 20, Verdict: complete}, {Path: "/data/c", Step: 20, Verdict: complete, Pruned: true},
+	}}
+	for name, want := range map[string]string{"/data/a": "/data/a", "/data/../data/b": "/data/b", "10": "/data/a", "20": "/data/b", "30": "", "c": ""} {
+		got, err := of.find(name)
+		if got.GetPath() != want || want == "" && (err == nil || !strings.Contains(err.Error(), "muster checkpoint list 17")) {
+			t.Errorf("%s: %v, %v", name, got, err)
+		}
+	}
+	e := &apiv1.Checkpoint{Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL, Pinned: true, Reason: "a shard\nis missing"}
+	if got := checkpointState(e, false); got != `partial, pinned (a shard\nis missing)` {
+		t.Errorf("%s", got)
+	}
+}

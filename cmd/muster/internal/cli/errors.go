@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"connectrpc.com/connect/v2"
+	"github.com/spf13/cobra"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+// Exit codes; see the documentation of cmd/muster.
+const (
+	ExitFailed   = 1
+	ExitUsage    = 2
+	ExitNoAnswer = 3
+	ExitNoNotice = 4
+)
+
+// Execute runs one command line and returns the exit code.
+func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) int {
+	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		return Usagef("%v: see `%s --help`", explainNumberError(err), c.CommandPath())
+	})
+	root.SetArgs(args)
+	root.SetIn(a.In)
+	root.SetOut(a.Out)
+	root.SetErr(a.ErrOut)
+	err := root.ExecuteContext(ctx)
+	if err == nil {
+		return 0
+	}
+	var code *ExitError
+	if errors.As(err, &code) {
+		if code.Err != nil {
+			a.printError(code.Err)
+		}
+		return code.Code
+	}
+	a.printError(err)
+	var usage *usageError
+	switch {
+	case errors.As(err, &usage):
+		return ExitUsage
+	case IsNoAnswer(err):
+		return ExitNoAnswer
+	}
+	return ExitFailed
+}
+
+// printError writes an error for people: the sentence of the cluster if it gave one, else what failed.
+func (a *App) printError(err error) {
+	var remote *connect.Error
+	if errors.As(err, &remote) {
+		text := rpc.Sentence(err)
+		if reason := rpc.Reason(err); reason != "" {
+			text += " [" + reason + "]"
+		}
+		fmt.Fprintln(a.ErrOut, "muster:", text)
+		return
+	}
+	fmt.Fprintln(a.ErrOut, "muster:", err)
+}
+
+// IsNoAnswer tells whether the cluster did not say yes or no.
+func IsNoAnswer(err error) bool {
+	var remote *connect.Error
+	if errors.As(err, &remote) {
+		switch remote.Code() {
+		case connect.CodeUnavailable, connect.CodeDeadlineExceeded, connect.CodeUnauthenticated:
+			return true
+		}
+		return false
+	}
+	return errors.Is(err, errNoAgent)
+}
+
+// usageError is a command line that makes no sense.
+type usageError struct{ sentence string }
+
+func (e *usageError) Error() string { return e.sentence }
+
+// Usagef makes an error that ends the program with ExitUsage.
+func Usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(format, args...)} }
+
+// ExitError ends the program with a code of its own.
+type ExitError struct {
+	Code int
+	Err  error // nil: nothing is left to say
+}
+
+func (e *ExitError) Error() string { return fmt.Sprintf("exit code %d", e.Code) }
+
+// ReportRefusals turns the refusals of an answer into an error; each is shown.
+func (a *App) ReportRefusals(refusals []*apiv1.ErrorDetail) error {
+	if len(refusals) == 0 {
+		return nil
+	}
+	for _, r := range refusals {
+		fmt.Fprintf(a.ErrOut, "muster: %s [%s]\n", r.Sentence, r.Reason)
+	}
+	return &ExitError{Code: ExitFailed}
+}

@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+)
+
+// Table prints rows in aligned columns.
+type Table struct {
+	Header []string
+	Right  map[int]bool // columns that are aligned to the right
+	rows   [][]string
+	Paint  map[int]func(string) string // colour of a column's cells, by their text; only on terminals
+}
+
+// Add adds a row. What users named is in the cells: a terminal must not obey it.
+func (t *Table) Add(cells ...string) {
+	row := make([]string, len(cells))
+	for i, cell := range cells {
+		row[i] = value.Safe(cell)
+	}
+	t.rows = append(t.rows, row)
+}
+
+// Write prints the table; the last column is not padded.
+func (t *Table) Write(w io.Writer, colour bool) {
+	widths := make([]int, len(t.Header))
+	for _, row := range append([][]string{t.Header}, t.rows...) {
+		for i, cell := range row {
+			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
+		}
+	}
+	line := func(row []string, head bool) {
+		var b strings.Builder
+		for i, cell := range row {
+			if i > 0 {
+				b.WriteString("  ")
+			}
+			blanks := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell))
+			shown := cell
+			switch {
+			case colour && head:
+				shown = "\x1b[1m" + cell + "\x1b[0m"
+			case colour && t.Paint[i] != nil:
+				shown = t.Paint[i](cell)
+			}
+			switch {
+			case t.Right[i]:
+				b.WriteString(blanks + shown)
+			case i == len(row)-1:
+				b.WriteString(shown)
+			default:
+				b.WriteString(shown + blanks)
+			}
+		}
+		fmt.Fprintln(w, strings.TrimRight(b.String(), " "))
+	}
+	line(t.Header, true)
+	for _, row := range t.rows {
+		line(row, false)
+	}
+}
+
+// Colours.
+const (
+	Red    = "31"
+	Green  = "32"
+	Yellow = "33"
+	Blue   = "34"
+	Grey   = "90"
+)
+
+// Paint writes text in one of the colours, or unchanged if the colour is "".
+func Paint(colour, text string) string {
+	if colour == "" {
+		return text
+	}
+	return "\x1b[" + colour + "m" + text + "\x1b[0m"
+}
+
+// PaintState colours the names of job, step and node states.
+func PaintState(state string) string {
+	word, _, _ := strings.Cut(state, "+")
+	return Paint(map[string]string{
+		"RUNNING": Green, "UP": Green, "COMPLETED": Blue, "PENDING": Yellow, "CONFIGURING": Yellow, "PREPARING": Yellow,
+		"COMPLETING": Yellow, "ENDING": Yellow, "FAILED": Red, "NODE_FAIL": Red, "TIMEOUT": Red, "OUT_OF_MEMORY": Red, "DOWN": Red,
+		"BOOT_FAIL": Red, "DEADLINE": Red, "CANCELLED": Grey, "PREEMPTED": Grey, "DRAINED": Yellow, "DRAINING": Yellow,
+	}[word], state)
+}
+
+// Fields prints names and values of one thing, a line each; empty values are left out.
+type Fields struct{ rows [][2]string }
+
+// Add adds a line, unless its value is empty.
+func (f *Fields) Add(name, format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); text != "" {
+		f.rows = append(f.rows, [2]string{name, value.Safe(text)})
+	}
+}
+
+// Write prints the lines with their values aligned.
+func (f *Fields) Write(w io.Writer) {
+	width := 0
+	for _, row := range f.rows {
+		width = max(width, len(row[0]))
+	}
+	for _, row := range f.rows {
+		fmt.Fprintf(w, "%-*s  %s\n", width, row[0], row[1])
+	}
+}
+
+// PaintStates paints one column as states.
+func PaintStates(column int) map[int]func(string) string {
+	return map[int]func(string) string{column: PaintState}
+}

@@ -1,0 +1,106 @@
+package describe
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/ops/jobreport"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
+)
+
+// JobState is the state as people know it: "RUNNING", "COMPLETING" while an ended job is not accounted for.
+func JobState(j *apiv1.Job) string {
+	state := strings.TrimPrefix(j.Status.GetState().String(), "JOB_STATE_")
+	switch {
+	case suspension.Holds(j.Status.GetSuspension()):
+		return "SUSPENDED"
+	case !j.Status.GetCompleting() || state == "PENDING":
+		return state
+	case !HasEnded(j):
+		return "COMPLETING"
+	}
+	return state + "+COMPLETING"
+}
+
+// HasEnded tells whether a job has ended for good.
+func HasEnded(j *apiv1.Job) bool { return j.Status.GetState() >= apiv1.JobState_JOB_STATE_COMPLETED }
+
+// waitReason is the reason in Slurm's spelling: "Resources", "JobHeldUser".
+func waitReason(r apiv1.WaitReason) string {
+	if r == apiv1.WaitReason_WAIT_REASON_UNSPECIFIED {
+		return ""
+	}
+	var b strings.Builder
+	for word := range strings.SplitSeq(strings.TrimPrefix(r.String(), "WAIT_REASON_"), "_") {
+		b.WriteString(word[:1] + strings.ToLower(word[1:]))
+	}
+	return b.String()
+}
+
+// JobReason is the reason and sentence of a job in one cell.
+func JobReason(j *apiv1.Job) string {
+	reason, sentence := waitReason(j.Status.GetReason()), value.Safe(j.Status.GetSentence())
+	if value.WaitsForStorage(j.Status) {
+		reason = value.StorageReason
+		if sentence == "" || j.Status.GetReason() == apiv1.WaitReason_WAIT_REASON_BAD_CONSTRAINTS {
+			sentence = value.Safe(j.Status.GetStorageFault().GetMessage())
+		}
+	}
+	switch {
+	case sentence == "":
+		return reason
+	case reason == "":
+		return sentence
+	}
+	return reason + ": " + sentence
+}
+
+// StepState is a step's state without the API's prefix.
+func StepState(s *apiv1.Step) string {
+	return strings.TrimPrefix(s.State.String(), "STEP_STATE_")
+}
+
+// StepName writes "17.0" or "17.batch".
+func StepName(s *apiv1.Step) string {
+	if s.Id == record.BatchStep {
+		return fmt.Sprintf("%d.batch", s.JobId)
+	}
+	return fmt.Sprintf("%d.%d", s.JobId, s.Id)
+}
+
+// ExitCode writes an exit code and a signal as Slurm does: "3:0".
+func ExitCode(code, signal uint32) string { return fmt.Sprintf("%d:%d", code, signal) }
+
+// RunTime writes for how long a job's last attempt has run, without the time for which it was suspended.
+func RunTime(st *apiv1.JobStatus, now time.Time) string {
+	if st.StartTime == nil || st.State == apiv1.JobState_JOB_STATE_PENDING {
+		return ""
+	}
+	return Elapsed(timestamppb.New(st.StartTime.AsTime().Add(suspension.Total(st.Suspension, now))), st.EndTime, now)
+}
+
+// elementsShown is how long a list of elements in a table may be.
+const elementsShown = 24
+
+// JobName is a job's id as people write it: "17", "17_3", "17_[5-999]".
+func JobName(j *apiv1.Job) string { return jobreport.Name(j, elementsShown) }
+
+// NoticeTimeLeft is the time until the end that was announced, at least 0.
+func NoticeTimeLeft(n *apiv1.Notice, now time.Time) time.Duration {
+	return max(0, n.Time.AsTime().Add(time.Duration(n.LeadS)*time.Second).Sub(now))
+}
+
+// Notice says when and why a job will be stopped.
+func Notice(job uint32, n *apiv1.Notice, now time.Time) string {
+	text := fmt.Sprintf("Job %d will be stopped in %d s", job, int(NoticeTimeLeft(n, now)/time.Second))
+	if n.Saved {
+		text = fmt.Sprintf("Job %d is being stopped: it has committed its final checkpoint", job)
+	}
+	return text + ": " + value.Safe(n.Sentence)
+}

@@ -1,0 +1,126 @@
+package install
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// doctorTimeout replaces the usual 30 s of a request: the command is run when something does not answer.
+const doctorTimeout = 5 * time.Second
+
+// diagnosis is the JSON form of `muster doctor`.
+type diagnosis struct {
+	Host    doctor.Report `json:"host,omitempty"`
+	Cluster doctor.Report `json:"cluster,omitempty"`
+}
+
+// DoctorCommand is `muster doctor`.
+func DoctorCommand(a *cli.App) *cobra.Command {
+	var strict bool
+	c := &cobra.Command{
+		Use: "doctor [host|cluster]", Short: "Check this host and the cluster, and name a remedy for each problem",
+		Long: `Check this host (daemons, ports, clock, certificates and keys, disk, cgroups, limits, GPU driver) and the cluster
+(controllers, nodes, versions, ports, clocks, certificates, the last backup). It changes nothing. Before "muster init" or
+"muster join" it checks whether the host is ready. The exit code is 1 if a check fails.`,
+		ValidArgs: []string{"host", "cluster"},
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 1 || cobra.OnlyValidArgs(c, args) != nil {
+				return cli.Usagef("doctor takes \"host\" or \"cluster\", or no argument for both")
+			}
+			found, err := diagnose(c.Context(), a, cmp.Or(append(args, "")...))
+			if err != nil {
+				return err
+			}
+			return printDiagnosis(a, found, strict)
+		},
+	}
+	c.Flags().BoolVar(&strict, "strict", false, "exit with 1 on warnings too")
+	return c
+}
+
+// diagnose examines the host, the cluster, or both if scope is empty.
+func diagnose(ctx context.Context, a *cli.App, scope string) (found diagnosis, _ error) {
+	host, err := hostctl.Open()
+	if err != nil {
+		return found, err
+	}
+	a.Timeout = cmp.Or(a.Timeout, doctorTimeout)
+	api, unreachable := a.Connect(ctx)
+	if unreachable == nil {
+		defer api.Close()
+	}
+	if scope != "cluster" {
+		found.Host = doctor.ExamineHost(ctx, host, knownMembers(ctx, api))
+	}
+	switch isSetUp := len(host.Configured()) > 0; {
+	case scope == "host":
+	case unreachable == nil:
+		found.Cluster = doctor.ExamineCluster(ctx, api)
+	case isSetUp || scope == "cluster":
+		found.Cluster = doctor.Unreachable(unreachable)
+	}
+	return found, nil
+}
+
+// knownMembers returns the controllers' addresses as far as they can be learned, also without a quorum. api may be nil.
+func knownMembers(ctx context.Context, api *client.Client) doctor.Members {
+	if api == nil {
+		return doctor.Members{}
+	}
+	members := doctor.Members{API: api.Controllers()}
+	stale := &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}
+	status, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{Read: stale})
+	members.Err = err
+	for _, m := range status.GetMembers() {
+		members.Raft = append(members.Raft, m.RaftAddress)
+	}
+	return members
+}
+
+func printDiagnosis(a *cli.App, found diagnosis, strict bool) error {
+	failures := found.Host.Count(doctor.Failure) + found.Cluster.Count(doctor.Failure)
+	warnings := found.Host.Count(doctor.Warning) + found.Cluster.Count(doctor.Warning)
+	if a.JSON {
+		if err := a.PrintValue(found); err != nil {
+			return err
+		}
+	} else {
+		printFindings(a, "This host", found.Host)
+		printFindings(a, "Cluster", found.Cluster)
+		fmt.Fprintf(a.Out, "Failures: %d, warnings: %d\n", failures, warnings)
+	}
+	if failures > 0 || (strict && warnings > 0) {
+		return &cli.ExitError{Code: cli.ExitFailed}
+	}
+	return nil
+}
+
+func printFindings(a *cli.App, title string, report doctor.Report) {
+	if len(report) == 0 {
+		return
+	}
+	colours := map[doctor.Status]string{doctor.Passed: cli.Green, doctor.Skipped: cli.Grey, doctor.Warning: cli.Yellow, doctor.Failure: cli.Red}
+	fmt.Fprintln(a.Out, title)
+	for _, f := range report {
+		status := fmt.Sprintf("%-7s", f.Status)
+		if a.Colour {
+			status = cli.Paint(colours[f.Status], status)
+		}
+		fmt.Fprintf(a.Out, "  %s  %-12s  %s\n", status, f.Check, notation.Printable(f.Text()))
+		if f.Remedy != "" {
+			fmt.Fprintf(a.Out, "%25sremedy: %s\n", "", notation.Printable(f.Remedy))
+		}
+	}
+	fmt.Fprintln(a.Out)
+}

@@ -1,0 +1,251 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/job/joblogs"
+	"github.com/muster-hpc/muster/cmd/internal/job/launch"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/job/wholelines"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/proto/indexes"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// logRequest is what to read.
+type logRequest struct {
+	word               string // the job or step as the user named it
+	job, step, attempt uint32
+	stepGiven          bool
+	rank               int64 // -1: all
+	label, follow      bool
+}
+
+// LogsCommand is `muster logs`.
+func LogsCommand(a *cli.App) *cobra.Command {
+	r := logRequest{}
+	c := &cobra.Command{
+		Use: "logs [flags] JOB[.STEP]", Short: "Print the output of a job's tasks",
+		Long: `Print the output of a step's tasks, from the spool or the --output files. The tasks' stdout goes to stdout and their
+stderr to stderr. Without STEP, print the batch script's output, or the command's for other jobs. The output comes through a controller.
+If a task's node is gone, another node reads its output file.
+
+--follow streams output until the job ends, across restarts. The output is printed as it is, also with --json.`,
+		Example: "  muster logs --follow 17\n  muster logs --rank 3 17.0",
+		Args:    cli.ExactlyOne("a job"),
+		RunE: func(c *cobra.Command, args []string) error {
+			if r.rank < -1 || r.rank >= notation.MaxIndexes {
+				return cli.Usagef("--rank %d: use a rank from 0 to %d", r.rank, notation.MaxIndexes-1)
+			}
+			var err error
+			if strings.Contains(args[0], ".") {
+				r.job, r.step, err = jobselect.FindStep(c.Context(), a, args[0])
+				r.stepGiven = true
+			} else {
+				r.job, err = jobselect.FindJob(c.Context(), a, args[0])
+			}
+			if err != nil {
+				return err
+			}
+			r.word = args[0]
+			a.Patient = r.follow
+			return a.WithClient(c.Context(), func(api *client.Client) error { return printLogs(c.Context(), a, api, r) })
+		},
+	}
+	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "stream new output until the job ends")
+	c.Flags().BoolVarP(&r.label, "label", "l", false, "prefix each line with the task's rank (with --follow)")
+	c.Flags().Int64Var(&r.rank, "rank", -1, "only this `rank`")
+	c.Flags().Uint32Var(&r.attempt, "attempt", 0, "only this `attempt` (default: the latest); with --follow, also all later attempts. An output file that attempts share is printed whole")
+	return c
+}
+
+func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) error {
+	answer, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
+	if err != nil {
+		return err
+	}
+	job := answer.Job
+	namesElement := strings.Contains(r.word, "_")
+	if set, err := indexes.Read(job.Status.ArrayIndexes); namesElement && err == nil && set.Count() > 1 {
+		return fmt.Errorf("the array element has not started: it is pending as part of %s; try again once it runs", describe.JobName(job))
+	}
+	jobselect.WarnOfArray(a, r.word, job)
+	if !r.stepGiven && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
+		r.step = record.BatchStep
+	}
+	printer := &joblogs.Printer{
+		Logs: c.Logs(), Job: r.job, Step: r.step, Label: r.label && r.follow, Truncates: job.Spec.OpenTruncate, Stdout: a.Out, Stderr: a.ErrOut,
+	}
+	if r.rank >= 0 {
+		rank := uint32(r.rank)
+		printer.Rank = &rank
+	}
+	if !r.follow {
+		return printOnce(ctx, a, c, r, printer)
+	}
+	only := r.attempt != 0
+	if r.attempt == 0 {
+		r.attempt = max(job.Status.Attempt, 1)
+	}
+	for ; ; r.attempt++ {
+		job, err := awaitAttempt(ctx, c, r.job, r.attempt, func(j *apiv1.Job) {
+			fmt.Fprintf(a.ErrOut, "muster: job %d is pending: %s\n", j.Id, describe.JobReason(j))
+		})
+		if err != nil {
+			return err
+		}
+		if job.Status.Attempt >= r.attempt {
+			if err := followAttempt(ctx, a, c, r, job, printer); err != nil {
+				return err
+			}
+		}
+		if job, err = awaitDecision(ctx, c, r.job, r.attempt); err != nil {
+			return err
+		}
+		if only || describe.HasEnded(job) && job.Status.Attempt <= r.attempt {
+			return nil
+		}
+		fmt.Fprintln(a.ErrOut, "muster:", recovery.Again(r.job, describe.JobReason(job)))
+	}
+}
+
+// followAttempt prints the output of one attempt until its step has ended. An attempt that ended before the step was
+// made has no output.
+func followAttempt(ctx context.Context, a *cli.App, c *client.Client, r logRequest, job *apiv1.Job, printer *joblogs.Printer) error {
+	// Within the cluster, the tasks of a running step stream from their nodes: that does not load the controllers.
+	if !c.IsRemote() && r.step != record.BatchStep && !describe.HasEnded(job) {
+		return followOnNodes(ctx, a, c, r)
+	}
+	err := printer.Follow(ctx, r.attempt)
+	neverRan := errors.Is(err, joblogs.ErrNotStarted) || rpc.Reason(err) == "STEP_UNKNOWN"
+	switch {
+	case joblogs.IsUnsupported(err):
+		return followOnNodes(ctx, a, c, r)
+	case neverRan && !r.stepGiven:
+		return nil
+	case rpc.Reason(err) == rpc.ReasonLogUnavailable:
+		// The output of this attempt is out of reach, but another attempt may follow.
+		fmt.Fprintln(a.ErrOut, "muster:", rpc.Sentence(err))
+		job, err = awaitDecision(ctx, c, r.job, r.attempt)
+		if err == nil && describe.HasEnded(job) && job.Status.Attempt <= r.attempt {
+			return &cli.ExitError{Code: cli.ExitFailed}
+		}
+	}
+	return err
+}
+
+func followOnNodes(ctx context.Context, a *cli.App, c *client.Client, r logRequest) error {
+	o := launch.Options{
+		Program: "muster", Job: r.job, Attempt: r.attempt, Step: r.step, Label: r.label, Stdout: a.Out, Stderr: a.ErrOut, StdinRank: -1, Quiet: true,
+	}
+	if r.rank >= 0 {
+		rank := uint32(r.rank)
+		o.OnlyStdout, o.OnlyStderr = &rank, &rank
+	}
+	outcome, err := launch.Attach(ctx, c, o)
+	if err == nil && outcome.Cut {
+		return &cli.ExitError{Code: cli.ExitFailed}
+	}
+	if err != nil && !r.stepGiven {
+		job, lookErr := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
+		if lookErr == nil && !slices.ContainsFunc(job.Steps, func(s *apiv1.Step) bool { return s.Attempt == r.attempt && s.Id == r.step }) {
+			return nil
+		}
+	}
+	return err
+}
+
+// printOnce prints what is there now.
+func printOnce(ctx context.Context, a *cli.App, c *client.Client, r logRequest, printer *joblogs.Printer) error {
+	err := printer.Print(ctx, r.attempt)
+	switch {
+	case joblogs.IsUnsupported(err):
+		return readFromNodes(ctx, a, c, r)
+	case errors.Is(err, joblogs.ErrNotStarted):
+		_, err = c.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: r.job, StepId: r.step, Attempt: r.attempt})
+	case rpc.Detail(err).GetSubject() == "rank":
+		return cli.Usagef("%s", rpc.Sentence(err))
+	}
+	return err
+}
+
+// readFromNodes is printOnce for controllers and agents that are too old for it.
+func readFromNodes(ctx context.Context, a *cli.App, c *client.Client, r logRequest) error {
+	answer, err := c.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: r.job, StepId: r.step, Attempt: r.attempt})
+	if err != nil {
+		return err
+	}
+	first := uint32(0)
+	for _, share := range answer.Shares {
+		ranks := first
+		first += share.Tasks
+		if r.rank >= 0 && (uint32(r.rank) < ranks || uint32(r.rank) >= first) && answer.Step.Spec.GetTaskOptions().GetDistribution() != "cyclic" {
+			continue
+		}
+		if err := readNode(ctx, a, c, r, answer.Step.Attempt, share); err != nil {
+			return err
+		}
+	}
+	if r.rank >= int64(first) {
+		return cli.Usagef("step %s has %d tasks: there is no rank %d", describe.StepName(answer.Step), first, r.rank)
+	}
+	return nil
+}
+
+// readNode prints what one node has. Its spool is read from the beginning to its present end.
+func readNode(ctx context.Context, a *cli.App, c *client.Client, r logRequest, attempt uint32, share *apiv1.NodeShare) error {
+	in := &nodev1.ReadOutputRequest{JobId: r.job, StepId: r.step, Attempt: attempt}
+	if r.rank >= 0 {
+		in.Ranks = []uint32{uint32(r.rank)}
+	}
+	if share.AgentAddress == "" {
+		return fmt.Errorf("the output was on node %s, which was removed from the cluster", share.Node)
+	}
+	stream, err := c.Node(share.AgentAddress).ReadOutput(ctx, in)
+	if err != nil {
+		return fmt.Errorf("read the output on %s: %w", share.Node, err)
+	}
+	defer stream.Close()
+	have := map[[2]uint32]uint64{} // by rank and stream
+	var writeErr error
+	lines := wholelines.New(a.Out, a.ErrOut, func(from wholelines.Source, data []byte) {
+		to := a.Out
+		if from.IsStderr {
+			to = a.ErrOut
+		}
+		if _, err := to.Write(data); err != nil {
+			writeErr = fmt.Errorf("write the output of rank %d: %w", from.Rank, err)
+		}
+	})
+	for writeErr == nil {
+		piece, err := stream.Receive()
+		if err != nil {
+			lines.Flush()
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			return fmt.Errorf("read the output on %s: %w", share.Node, err)
+		}
+		at := [2]uint32{piece.Rank, uint32(piece.Stream)}
+		if piece.Offset > have[at] {
+			fmt.Fprintf(a.ErrOut, "muster: task %d: %d bytes of output are missing: the spool keeps only the tail of output that was already read\n", piece.Rank, piece.Offset-have[at])
+		}
+		have[at] = max(have[at], piece.Offset+uint64(len(piece.Data)))
+		lines.Write(wholelines.Source{Rank: piece.Rank, IsStderr: piece.Stream == nodev1.OutputStream_OUTPUT_STREAM_STDERR}, piece.Data)
+	}
+	return writeErr
+}

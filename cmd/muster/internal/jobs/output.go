@@ -1,0 +1,169 @@
+package jobs
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// OutputCommand is `muster output`.
+func OutputCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "output", Short: "Pass a job's results to the jobs that depend on it", Args: cli.NoArguments,
+		Long: `A job can publish up to 1 MiB of results. Dependent jobs of the same user read them from the file named by $MUSTER_OUTPUTS,
+keyed by job id. Scalar values are also exported as variables: "loss" becomes $MUSTER_OUTPUT_LOSS.
+
+Results are passed on when the job completes successfully. Results of a failed or requeued attempt are discarded.`,
+		RunE: cli.ShowHelp,
+	}
+	c.AddCommand(outputSet(a), outputGet(a))
+	return c
+}
+
+func outputSet(a *cli.App) *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "set KEY=VALUE… | --json FILE", Short: "Publish results from inside a job",
+		Long: `Publish results of the current job. New keys are added to the results published so far; existing keys are replaced.
+
+A VALUE that is a JSON number, true or false keeps that type; any other VALUE is a string. To publish lists or objects,
+pass a JSON object with --json FILE ("-" reads stdin). A null value in that object deletes the key.`,
+		Example: "  muster output set checkpoint=/data/run7/final loss=0.25\n  echo '{\"layers\": [1, 2]}' | muster output set --json -",
+		RunE: func(c *cobra.Command, args []string) error {
+			if (len(args) == 0) == (file == "") {
+				return cli.Usagef("output set needs KEY=VALUE, or --json FILE: %s", c.UseLine())
+			}
+			in := recovery.Find(os.Getenv)
+			if in.Attempt == 0 {
+				return cli.Usagef("output set must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
+			}
+			object, err := outputsOf(args)
+			if file != "" {
+				object, err = readOutputs(a, file)
+			}
+			if err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(api *client.Client) error {
+				_, err := api.Jobs().PublishOutputs(c.Context(), &apiv1.PublishOutputsRequest{
+					RequestId: client.NewRequestID(), JobId: in.Job, Attempt: in.Attempt, Json: object,
+				})
+				return err
+			})
+		},
+	}
+	// It takes the place of the flag of all commands, which prints JSON: this one prints nothing.
+	c.Flags().StringVar(&file, "json", "", "`file` with a JSON object; - means stdin")
+	return c
+}
+
+// outputsOf makes an object of words KEY=VALUE.
+func outputsOf(words []string) ([]byte, error) {
+	object := map[string]json.RawMessage{}
+	for _, word := range words {
+		key, value, ok := strings.Cut(word, "=")
+		if !ok || key == "" {
+			return nil, cli.Usagef("%q is not of the form KEY=VALUE", word)
+		}
+		raw := json.RawMessage(value)
+		if _, err := strconv.ParseFloat(value, 64); value != "true" && value != "false" && (err != nil || !json.Valid(raw)) {
+			text, err := json.Marshal(value)
+			if err != nil {
+				return nil, fmt.Errorf("write %s: %w", key, err)
+			}
+			raw = text
+		}
+		object[key] = raw
+	}
+	return json.Marshal(object)
+}
+
+func readOutputs(a *cli.App, file string) ([]byte, error) {
+	var data []byte
+	var err error
+	if file == "-" {
+		data, err = io.ReadAll(io.LimitReader(a.In, 2*maxOutputsRead))
+	} else {
+		data, err = os.ReadFile(file)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the outputs: %w", err)
+	}
+	if len(data) > maxOutputsRead {
+		return nil, fmt.Errorf("%s has more than %d bytes; a job publishes at most 1 MiB. Write large results to a file and publish its path", file, maxOutputsRead)
+	}
+	return data, nil
+}
+
+// maxOutputsRead is more than a job may publish: spaces between members do not count.
+const maxOutputsRead = 4 << 20
+
+func outputGet(a *cli.App) *cobra.Command {
+	var unfinished bool
+	c := &cobra.Command{
+		Use: "get JOB [KEY]", Short: "Print a job's published results, or one value",
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 0 || len(args) > 2 {
+				return cli.Usagef("output get needs a job id and an optional key: %s", c.UseLine())
+			}
+			id, element, err := jobselect.ParseElement(args[0])
+			if err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(api *client.Client) error {
+				answer, err := api.Jobs().GetOutputs(c.Context(), &apiv1.GetOutputsRequest{JobId: id, ArrayIndex: element, Unfinished: unfinished})
+				if err != nil {
+					return err
+				}
+				return printOutputs(a, args, answer.Json)
+			})
+		},
+	}
+	c.Flags().BoolVar(&unfinished, "unfinished", false, "include results of a running job, which are final only if the job succeeds")
+	return c
+}
+
+// printOutputs prints an object, or the value that args[1] names: text as it is, everything else as JSON.
+func printOutputs(a *cli.App, args []string, object []byte) error {
+	if len(args) == 1 {
+		if len(object) == 0 {
+			object = []byte("{}")
+		}
+		var b bytes.Buffer
+		if err := json.Indent(&b, object, "", "  "); err != nil {
+			return fmt.Errorf("read the outputs of job %s: %w", args[0], err)
+		}
+		_, err := fmt.Fprintln(a.Out, b.String())
+		return err
+	}
+	var members map[string]json.RawMessage
+	if len(object) > 0 {
+		if err := json.Unmarshal(object, &members); err != nil {
+			return fmt.Errorf("read the outputs of job %s: %w", args[0], err)
+		}
+	}
+	raw, found := members[args[1]]
+	if !found {
+		return fmt.Errorf("job %s has published no %q: see `muster output get %s`", args[0], args[1], args[0])
+	}
+	text := string(raw)
+	if raw[0] == '"' && !a.JSON {
+		if err := json.Unmarshal(raw, &text); err != nil {
+			return fmt.Errorf("read the outputs of job %s: %w", args[0], err)
+		}
+	}
+	_, err := fmt.Fprintln(a.Out, text)
+	return err
+}

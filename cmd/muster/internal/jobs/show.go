@@ -1,0 +1,259 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/cmd/muster/internal/nodes"
+	"github.com/muster-hpc/muster/ops/jobreport"
+	"github.com/muster-hpc/muster/proto/containerspec"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/suspension"
+	"github.com/muster-hpc/muster/proto/tracecontext"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// ShowCommand is `muster show`.
+func ShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show job|step|node|partition NAME", Short: "Show details of a job, step, node or partition", Args: cli.NoArguments,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return cli.Usagef("show needs the kind of object: %s", c.UseLine())
+		}}
+	c.AddCommand(
+		&cobra.Command{Use: "job JOB", Short: "Show a job with its attempts and steps", Args: cli.ExactlyOne("a job id"),
+			RunE: func(c *cobra.Command, args []string) error { return showJob(c.Context(), a, args[0]) }},
+		&cobra.Command{Use: "step JOB.STEP", Short: "Show a step (JOB.batch: the batch script)", Args: cli.ExactlyOne("a step id such as 17.0"),
+			RunE: func(c *cobra.Command, args []string) error { return showStep(c.Context(), a, args[0]) }},
+		&cobra.Command{Use: "node NODE", Short: "Show a node", Args: cli.ExactlyOne("a node name"),
+			RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {
+				return nodes.PrintNode(ctx, a, api, args[0])
+			})},
+		&cobra.Command{Use: "partition NAME", Short: "Show a partition", Args: cli.ExactlyOne("a partition name"),
+			RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {
+				return nodes.PrintPartition(ctx, a, api, args[0])
+			})},
+	)
+	return c
+}
+
+func showJob(ctx context.Context, a *cli.App, text string) error {
+	id, err := jobselect.FindJob(ctx, a, text)
+	if err != nil {
+		return err
+	}
+	return a.WithClient(ctx, func(api *client.Client) error { return printJob(ctx, a, api, text, id) })
+}
+
+func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id uint32) error {
+	answer, err := c.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+	if err != nil {
+		return err
+	}
+	jobselect.WarnOfArray(a, text, answer.Job)
+	if a.JSON {
+		return a.PrintJSON(answer)
+	}
+	now := time.Now()
+	f := jobFields(answer.Job, now)
+	if n := len(answer.Attempts); n > 0 {
+		if err := attemptFields(ctx, c, f, answer.Attempts[n-1], now); err != nil {
+			return err
+		}
+	}
+	for _, advice := range advise(ctx, c, answer.Job) {
+		f.Add("Advice", "%s", advice)
+	}
+	f.Write(a.Out)
+	if len(answer.Shares) > 0 {
+		t := cli.Table{Header: []string{"NODE", "TASKS", "CPUS", "GPUS", "MEMORY"}, Right: map[int]bool{1: true}}
+		for _, s := range answer.Shares {
+			t.Add(s.Node, strconv.Itoa(int(s.Tasks)), s.Cpus, s.Gpus, config.FormatMemory(s.MemoryMb))
+		}
+		fmt.Fprintln(a.Out)
+		t.Write(a.Out, a.Colour)
+	}
+	if len(answer.Attempts) > 0 {
+		t := cli.Table{Header: []string{"ATTEMPT", "STATE", "STARTED", "ENDED", "RESUMED FROM", "THEN", "END"}, Right: map[int]bool{0: true}, Paint: cli.PaintStates(1)}
+		for _, at := range answer.Attempts {
+			state := strings.TrimPrefix(at.State.String(), "ATTEMPT_STATE_")
+			t.Add(strconv.Itoa(int(at.Number)), state, describe.Timestamp(at.StartTime), describe.Timestamp(at.EndTime),
+				resumedFrom(at), recovery.Action(at.Action), attemptEnd(at))
+		}
+		fmt.Fprintln(a.Out)
+		t.Write(a.Out, a.Colour)
+	}
+	if len(answer.Steps) > 0 {
+		t := cli.Table{Header: []string{"STEP", "ATTEMPT", "NAME", "STATE", "TASKS", "NODES", "TIME", "SKEW", "END"},
+			Right: map[int]bool{1: true, 4: true, 6: true, 7: true}, Paint: cli.PaintStates(3)}
+		for _, s := range answer.Steps {
+			t.Add(describe.StepName(s), strconv.Itoa(int(s.Attempt)), s.Spec.GetName(), describe.StepState(s), strconv.Itoa(int(s.NumTasks)), s.NodeList,
+				describe.Elapsed(s.StartTime, s.EndTime, now), startSkew(s), jobreport.StepEnd(s))
+		}
+		fmt.Fprintln(a.Out)
+		t.Write(a.Out, a.Colour)
+	}
+	return nil
+}
+
+// attemptFields adds what is to be known of the last attempt: its notice, and nodes that are kept for the job.
+func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, at *apiv1.Attempt, now time.Time) error {
+	if at.Notice != nil && at.Notice.WithdrawTime == nil && at.EndTime == nil {
+		f.Add("Notice", "%s", describe.Notice(at.JobId, at.Notice, now))
+	}
+	if at.ImexChannel != 0 {
+		f.Add("IMEX channel", "%d", at.ImexChannel)
+	}
+	if len(at.Kept) == 0 {
+		return nil
+	}
+	answer, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, kept := range at.Kept {
+		i := slices.IndexFunc(answer.Nodes, func(n *apiv1.Node) bool { return n.Number == kept.Node })
+		if i >= 0 {
+			names = append(names, answer.Nodes[i].Spec.GetName())
+		}
+	}
+	what := "Spare nodes"
+	if at.EndTime != nil {
+		what = "Kept nodes"
+	}
+	text := notation.Fold(names)
+	if at.KeepUntil != nil {
+		text += ", until " + describe.Timestamp(at.KeepUntil)
+	}
+	f.Add(what, "%s", text)
+	return nil
+}
+
+// advise returns what would make a running job that saves lose less. The job can be shown without it, as by older controllers.
+func advise(ctx context.Context, c *client.Client, job *apiv1.Job) []string {
+	if job.Status.State != apiv1.JobState_JOB_STATE_RUNNING || len(job.Spec.Checkpoint.GetDirectories()) == 0 {
+		return nil
+	}
+	answer, err := c.Goodput().GetGoodput(ctx, &apiv1.GetGoodputRequest{Filter: &apiv1.JobFilter{JobIds: []uint32{job.Id}}})
+	if err != nil || len(answer.Jobs) != 1 {
+		return nil
+	}
+	return answer.Jobs[0].Advice
+}
+
+// resumedFrom is the step from which an attempt went on.
+func resumedFrom(at *apiv1.Attempt) string {
+	if at.Resume == nil {
+		return ""
+	}
+	return fmt.Sprintf("step %d", at.Resume.Step)
+}
+
+func attemptEnd(at *apiv1.Attempt) string {
+	class := recovery.Class(at.Failure)
+	switch {
+	case class == "":
+		return at.EndSentence
+	case at.EndSentence == "":
+		return class
+	}
+	return class + ": " + at.EndSentence
+}
+
+// startSkew is the time between the first and the last node that began a step, by the nodes' own clocks; empty until two nodes have told.
+func startSkew(s *apiv1.Step) string {
+	if s.StartSkewUs == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.1f ms", float64(s.StartSkewUs)/1000)
+}
+
+func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
+	f := &cli.Fields{}
+	sp, st, q := j.Spec, j.Status, j.Spec.GetResources()
+	f.Add("Job", "%s %s", describe.JobName(j), sp.Name)
+	f.Add("Dependency", "%s", st.Dependency)
+	f.Add("State", "%s", describe.JobState(j))
+	f.Add("Reason", "%s", describe.JobReason(j))
+	f.Add("User", "%s (%d)", j.Owner.GetUser(), j.Owner.GetUid())
+	f.Add("Account", "%s", sp.Account)
+	f.Add("Partition", "%s", st.Partition)
+	f.Add("Priority", "%d", st.Priority)
+	f.Add("Submitted", "%s", describe.Timestamp(st.SubmitTime))
+	f.Add("Started", "%s", describe.Timestamp(st.StartTime))
+	f.Add("Ended", "%s", describe.Timestamp(st.EndTime))
+	if st.State != apiv1.JobState_JOB_STATE_PENDING { // It has the start of the attempt before.
+		f.Add("Run time", "%s", describe.RunTime(st, now))
+		if st.Suspension != nil {
+			f.Add("Suspended", "%s in total", describe.Duration(suspension.Total(st.Suspension, now)))
+		}
+	}
+	if st.TimeLimitS > 0 {
+		f.Add("Time limit", "%s", config.FormatTime(st.TimeLimitS))
+	}
+	if describe.HasEnded(j) {
+		f.Add("Exit code", "%s", describe.ExitCode(st.ExitCode, st.ExitSignal))
+	}
+	if st.Attempt > 0 {
+		f.Add("Attempt", "%d (%s)", st.Attempt, jobreport.Restarts(st))
+	}
+	if trace := tracecontext.Parse(j.Trace.GetTraceparent()); trace.IsValid() {
+		f.Add("Trace", "%s", trace.Trace)
+	}
+	f.Add("Nodes", "%s", st.NodeList)
+	f.Add("Requested", "%s", jobreport.Request(q))
+	for _, pin := range containerspec.Images(j) {
+		f.Add("Image", "%s", strings.TrimSpace(pin.Image+" "+pin.Digest))
+	}
+	f.Add("Recovery", "%s", jobreport.Recovery(sp, config.FormatTime))
+	f.Add("Checkpoints", "%s", strings.Join(sp.Checkpoint.GetDirectories(), ", "))
+	f.Add("Command", "%s", strings.TrimSpace(strings.TrimPrefix(sp.CommandLine, "(null)")))
+	f.Add("Directory", "%s", sp.WorkDir)
+	f.Add("Output", "%s", sp.StdoutPath)
+	f.Add("Comment", "%s", sp.Comment)
+	return f
+}
+
+func showStep(ctx context.Context, a *cli.App, text string) error {
+	job, step, err := jobselect.FindStep(ctx, a, text)
+	if err != nil {
+		return err
+	}
+	return a.WithClient(ctx, func(api *client.Client) error { return printStep(ctx, a, api, text, job, step) })
+}
+
+func printStep(ctx context.Context, a *cli.App, c *client.Client, text string, job, step uint32) error {
+	answer, err := c.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: job, StepId: step})
+	if err != nil {
+		return err
+	}
+	jobselect.LookUpAndWarnOfArray(ctx, a, c, text, job)
+	if a.JSON {
+		return a.PrintJSON(answer)
+	}
+	s, f := answer.Step, &cli.Fields{}
+	f.Add("Step", "%s %s", describe.StepName(s), s.Spec.GetName())
+	f.Add("Attempt", "%d", s.Attempt)
+	f.Add("State", "%s", describe.StepState(s))
+	f.Add("Tasks", "%d on %s", s.NumTasks, s.NodeList)
+	f.Add("Command", "%s", strings.Join(s.Spec.GetArgs(), " "))
+	f.Add("Started", "%s", describe.Timestamp(s.StartTime))
+	f.Add("Ended", "%s", describe.Timestamp(s.EndTime))
+	f.Add("Run time", "%s", describe.Elapsed(s.StartTime, s.EndTime, time.Now()))
+	f.Add("Start skew", "%s", startSkew(s))
+	f.Add("End", "%s", jobreport.StepEnd(s))
+	f.Write(a.Out)
+	return nil
+}

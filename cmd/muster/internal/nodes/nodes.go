@@ -1,0 +1,210 @@
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// Command is `muster nodes`.
+func Command(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "nodes [NODE…]", Short: "List, drain, reboot and remove nodes",
+		RunE: func(c *cobra.Command, args []string) error {
+			names, err := cli.ParseHostLists(args)
+			if err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(api *client.Client) error { return listNodes(c.Context(), a, api, names) })
+		},
+	}
+	var reason, within string
+	change := func(use, short, verb string, needsReason bool, set func(*apiv1.UpdateNodesRequest)) *cobra.Command {
+		sub := &cobra.Command{
+			Use: use + " NODE…", Short: short, Args: cli.AtLeastOne("node names"),
+			RunE: func(c *cobra.Command, args []string) error {
+				names, err := cli.ParseHostLists(args)
+				if err != nil {
+					return err
+				}
+				if needsReason && reason == "" {
+					return cli.Usagef("nodes %s needs --reason, which is shown in node listings", use)
+				}
+				in := &apiv1.UpdateNodesRequest{RequestId: client.NewRequestID(), Names: names, Reason: reason}
+				set(in)
+				if within != "" {
+					if in.EndWorkAfterS, err = recovery.Seconds(within); err != nil {
+						return cli.Usagef("--within=%s: %v", within, err)
+					}
+				}
+				return a.WithClient(c.Context(), func(api *client.Client) error { return updateNodes(c.Context(), a, api, in, verb) })
+			},
+		}
+		if needsReason {
+			sub.Flags().StringVarP(&reason, "reason", "r", "", "`reason` to show in node listings")
+		}
+		return sub
+	}
+	drain := change("drain", "Stop scheduling jobs on nodes; running jobs continue unless --within is given", "Drained", true, func(r *apiv1.UpdateNodesRequest) {
+		r.Change = &apiv1.UpdateNodesRequest_Drain{Drain: true}
+	})
+	drain.Flags().StringVar(&within, "within", "", "stop running jobs after this `TIME` (10m, 1:30:00); they are notified immediately so that they can checkpoint")
+	drain.Example = "  muster nodes drain n7 --reason 'fan is loud'\n  muster nodes drain n[1-8] --within 10m --reason 'maintenance'"
+	c.AddCommand(
+		drain,
+		rebootNodesCommand(a), acceptHardwareCommand(a), removeNodesCommand(a),
+		&cobra.Command{
+			Use: "show NODE", Short: "Show a node with its devices and health conditions", Args: cli.ExactlyOne("a node name"),
+			RunE: a.Connected(func(ctx context.Context, api *client.Client, args []string) error {
+				return PrintNode(ctx, a, api, args[0])
+			}),
+		},
+		change("resume", "Return nodes to service", "Resumed", false, func(r *apiv1.UpdateNodesRequest) {
+			r.Change = &apiv1.UpdateNodesRequest_Resume{Resume: true}
+		}),
+		change("down", "Mark nodes down: their jobs are stopped, and restart only after cleanup is confirmed", "Marked down:", true, func(r *apiv1.UpdateNodesRequest) {
+			r.Change = &apiv1.UpdateNodesRequest_Down{Down: true}
+		}),
+		change("fenced", "Mark nodes down and powered off: their jobs may restart elsewhere immediately", "Marked fenced (powered off):", true, func(r *apiv1.UpdateNodesRequest) {
+			r.Change = &apiv1.UpdateNodesRequest_Fenced{Fenced: true}
+		}),
+	)
+	return c
+}
+
+func listNodes(ctx context.Context, a *cli.App, c *client.Client, names []string) error {
+	answer, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSON(answer)
+	}
+	t := cli.Table{
+		Header: []string{"NODE", "STATE", "CPUS", "MEMORY", "GPUS", "PARTITIONS", "JOBS", "REASON"},
+		Right:  map[int]bool{2: true, 3: true, 4: true},
+		Paint:  cli.PaintStates(1),
+	}
+	for _, n := range answer.Nodes {
+		t.Add(nodeRow(n, answer)...)
+	}
+	t.Write(a.Out, a.Colour)
+	return nil
+}
+
+// stateIn is the state of a node in an answer, with what checks found in a word, and how long the leader has not heard of it.
+func stateIn(n *apiv1.Node, answer *apiv1.ListNodesResponse) string {
+	i := slices.IndexFunc(answer.Silent, func(s *apiv1.SilentNode) bool { return s.Node == n.Number })
+	about := marks(n)
+	if i >= 0 {
+		about = append(about, fmt.Sprintf("not responding, last seen %d s ago", answer.Silent[i].SilentMs/1000))
+	}
+	if len(about) == 0 {
+		return nodeState(n)
+	}
+	return nodeState(n) + " (" + strings.Join(about, "; ") + ")"
+}
+
+func nodeRow(n *apiv1.Node, answer *apiv1.ListNodesResponse) []string {
+	var jobs []string
+	for _, owner := range n.Owners {
+		jobs = append(jobs, formatNodeJob(uint32(owner>>32)))
+	}
+	return []string{
+		n.Spec.Name, stateIn(n, answer), fmt.Sprintf("%d/%d", n.CpusAllocated, n.Spec.Cpus),
+		config.FormatMemory(n.MemoryAllocatedMb) + "/" + config.FormatMemory(n.Spec.MemoryMb),
+		gpuCounts(n), partitionsOf(n.Spec.Name, answer.Partitions), strings.Join(jobs, ","), nodeReason(n),
+	}
+}
+
+// partitionsOf names the partitions that contain a node.
+func partitionsOf(name string, partitions []*apiv1.Partition) string {
+	var in []string
+	for _, p := range partitions {
+		members, err := notation.Expand(p.Nodes)
+		contains := strings.EqualFold(p.Nodes, "ALL")
+		for _, m := range members {
+			contains = contains || err == nil && m == name
+		}
+		if contains {
+			in = append(in, p.Name)
+		}
+	}
+	return strings.Join(in, ",")
+}
+
+func updateNodes(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.UpdateNodesRequest, verb string) error {
+	answer, err := c.Cluster().UpdateNodes(ctx, in)
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		if err := a.PrintJSON(answer); err != nil {
+			return err
+		}
+	} else if len(answer.Refusals) == 0 {
+		last := ""
+		if in.EndWorkAfterS > 0 {
+			last = "; running jobs are notified and will be stopped in " + config.FormatTime(in.EndWorkAfterS)
+		}
+		fmt.Fprintf(a.Out, "%s %s%s\n", verb, notation.Fold(in.Names), last)
+	}
+	if in.EndWorkAfterS > 0 && len(answer.Refusals) == 0 {
+		warnOfShortLead(ctx, a, c, in)
+	}
+	return a.ReportRefusals(answer.Refusals)
+}
+
+// warnOfShortLead says which jobs can't save before their end. The nodes are drained already: that nobody could tell is no failure.
+func warnOfShortLead(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.UpdateNodesRequest) {
+	answer, err := c.Goodput().GetGoodput(ctx, &apiv1.GetGoodputRequest{Filter: &apiv1.JobFilter{
+		Nodes: in.Names, States: []apiv1.JobState{apiv1.JobState_JOB_STATE_RUNNING},
+	}})
+	if err != nil {
+		fmt.Fprintf(a.ErrOut, "muster: cannot check whether running jobs can checkpoint in that time: %s\n", rpc.Sentence(err))
+		return
+	}
+	for _, g := range answer.Jobs {
+		if short := checkpoint.ShortLead(g, time.Duration(in.EndWorkAfterS)*time.Second); short != "" {
+			fmt.Fprintf(a.ErrOut, "muster: job %d may lose work: %s Drain with a longer --within to give it more time\n", g.JobId, short)
+		}
+	}
+}
+
+// nodeState is the state as people know it.
+func nodeState(n *apiv1.Node) string {
+	switch {
+	case nodestatus.IsPoweredOff(n):
+		return strings.TrimPrefix(nodestatus.Of(n, false).String(), "NODE_STATUS_")
+	case n.State == apiv1.NodeState_NODE_STATE_DOWN:
+		return "DOWN"
+	case n.Drain && len(n.Owners) > 0:
+		return "DRAINING"
+	case n.Drain:
+		return "DRAINED"
+	}
+	return strings.TrimPrefix(n.State.String(), "NODE_STATE_")
+}
+
+// formatNodeJob writes the id of a job on a node. A controller sends 0 for a job that private_jobs hides.
+func formatNodeJob(id uint32) string {
+	if id == 0 {
+		return "private"
+	}
+	return strconv.FormatUint(uint64(id), 10)
+}

@@ -1,0 +1,121 @@
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/muster-hpc/muster/cmd/internal/config"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// PrintNode prints a node with its devices, faults and conditions.
+func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) error {
+	answer, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: []string{name}})
+	if err != nil {
+		return err
+	}
+	if len(answer.Nodes) == 0 {
+		return fmt.Errorf("there is no node %s: see `muster nodes`", name)
+	}
+	n := answer.Nodes[0]
+	if a.JSON {
+		return a.PrintJSON(n)
+	}
+	f := &cli.Fields{}
+	f.Add("Node", "%s (number %d)", n.Spec.Name, n.Number)
+	f.Add("State", "%s", stateIn(n, answer))
+	if n.Reason != "" {
+		f.Add("Reason", "%s (%s, %s)", n.Reason, n.ReasonBy, describe.Timestamp(n.ReasonTime))
+	}
+	f.Add("Pool", "%s", describePower(n.Power))
+	f.Add("Less hardware", "%s", n.Shortfall.GetMessage())
+	f.Add("Partitions", "%s", partitionsOf(n.Spec.Name, answer.Partitions))
+	f.Add("CPUs", "%d of %d allocated (%s)", n.CpusAllocated, n.Spec.Cpus, notation.Mask(n.CpusAllocatedMask))
+	f.Add("Memory", "%s of %s allocated", config.FormatMemory(n.MemoryAllocatedMb), config.FormatMemory(n.Spec.MemoryMb))
+	if len(n.Spec.Gpus) > 0 {
+		busy := notation.Mask(n.GpusAllocatedMask)
+		f.Add("GPUs", "%s (%s)", gpuCounts(n), busy)
+	}
+	var owners []string
+	for _, o := range n.Owners {
+		owner := formatNodeJob(uint32(o >> 32))
+		if o>>32 != 0 {
+			owner += fmt.Sprintf(" (attempt %d)", uint32(o))
+		}
+		owners = append(owners, owner)
+	}
+	f.Add("Jobs", "%s", strings.Join(owners, ", "))
+	f.Add("Block", "%s", n.Spec.Block)
+	f.Add("NVLink domain", "%s", n.Spec.NvlinkDomain)
+	if !nodestatus.IsPoweredOff(n) {
+		f.Add("Agent", "%s, version %s", n.Spec.AgentAddress, n.Spec.AgentVersion)
+	}
+	f.Add("Epoch", "%d", n.Epoch)
+	f.Add("Boot", "%s", n.Instance.GetBootId())
+	f.Add("Joined", "%s", describe.Timestamp(n.JoinTime))
+	if n.Spec.Declared {
+		f.Add("Hardware", "declared, not detected")
+	}
+	f.Add("Limitations", "%s", strings.Join(n.Spec.Limitations, "; "))
+	if n.Suspect {
+		f.Add("Suspect", "its lease expired: it gets no new jobs, and the other nodes of its jobs are probing it")
+	}
+	if n.Untested {
+		f.Add("Untested", "a job failure was attributed to it: it gets no new jobs until its health checks pass")
+	}
+	if n.HealthDrainWithheld {
+		f.Add("Drain", "withheld: the hourly cap on automatic drains is reached (setting health_drain_percent)")
+	}
+	f.Write(a.Out)
+	writeDevices(a, n)
+	writeFaults(a, n)
+	writeConditions(a.Out, n)
+	return nil
+}
+
+// PrintPartition prints a partition.
+func PrintPartition(ctx context.Context, a *cli.App, c *client.Client, name string) error {
+	answer, err := c.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	if err != nil {
+		return err
+	}
+	var known []string
+	for _, p := range answer.Partitions {
+		if p.Name != name {
+			known = append(known, p.Name)
+			continue
+		}
+		if a.JSON {
+			return a.PrintJSON(p)
+		}
+		f := &cli.Fields{}
+		f.Add("Partition", "%s", p.Name)
+		f.Add("State", "%s", map[bool]string{false: "UP", true: "DOWN"}[p.Down])
+		f.Add("Default", "%s", describe.YesNo(p.IsDefault))
+		f.Add("Nodes", "%s", p.Nodes)
+		limit := func(seconds uint32) string {
+			if seconds == 0 {
+				return "unlimited"
+			}
+			return config.FormatTime(seconds)
+		}
+		f.Add("Max time", "%s", limit(p.MaxTimeS))
+		f.Add("Default time", "%s", map[bool]string{true: "same as max time", false: config.FormatTime(p.DefaultTimeS)}[p.DefaultTimeS == 0])
+		if p.MaxNodes > 0 {
+			f.Add("Max nodes", "%d", p.MaxNodes)
+		}
+		f.Add("Tier", "%d", p.PriorityTier)
+		if p.Exclusive {
+			f.Add("Exclusive", "always")
+		}
+		f.Write(a.Out)
+		return nil
+	}
+	return fmt.Errorf("there is no partition %s: this cluster has %s", name, strings.Join(known, ", "))
+}

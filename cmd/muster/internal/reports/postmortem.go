@@ -1,0 +1,274 @@
+package reports
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/jobreport"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// PostmortemCommand is `muster postmortem`.
+func PostmortemCommand(a *cli.App) *cobra.Command {
+	var attempt uint32
+	c := &cobra.Command{
+		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
+		Long: `For each failed attempt of a job, show what failed first, its last lines of output, the work lost and what happens next.
+Attempts that a user cancelled or requeued are shown only with --attempt. Inside a job, JOB defaults to the current job.`,
+		RunE: func(c *cobra.Command, args []string) error {
+			return jobselect.WithJob(a, c, args, func(ctx context.Context, api *client.Client, job uint32) error {
+				return printPostmortem(ctx, a, api, job, attempt)
+			})
+		},
+	}
+	c.Flags().Uint32Var(&attempt, "attempt", 0, "show only the attempt with this `number` (from 1), even if it did not fail")
+	return c
+}
+
+func printPostmortem(ctx context.Context, a *cli.App, api *client.Client, job, attempt uint32) error {
+	inquest, err := inquire(ctx, api, job)
+	if err != nil {
+		return err
+	}
+	found, err := inquest.attempts(attempt)
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintValue(map[string]any{"jobId": job, "state": describe.JobState(inquest.job), "failures": found})
+	}
+	if len(found) == 0 {
+		fmt.Fprintf(a.Out, "No attempt of job %s has failed\n", describe.JobName(inquest.job))
+	}
+	for i, f := range found {
+		if i > 0 {
+			fmt.Fprintln(a.Out)
+		}
+		f.print(a, inquest)
+	}
+	return nil
+}
+
+// inquest is what is known of a job.
+type inquest struct {
+	job    *apiv1.Job
+	detail *apiv1.GetJobResponse
+	resume *apiv1.ResumePoint // of the attempt that would come next; nil: none
+	nodes  map[uint32]*apiv1.Node
+}
+
+// inquire asks for a job, its checkpoints and the nodes on which something failed.
+func inquire(ctx context.Context, api *client.Client, id uint32) (*inquest, error) {
+	detail, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+	if err != nil {
+		return nil, err
+	}
+	q := &inquest{job: detail.Job, detail: detail, nodes: map[uint32]*apiv1.Node{}}
+	ledger, err := api.Checkpoints().ListCheckpoints(ctx, &apiv1.ListCheckpointsRequest{JobId: id})
+	switch {
+	case err == nil && ledger.Resume != nil:
+		q.resume = checkpoint.Point(ledger.Resume)
+	case err != nil && rpc.Reason(err) != "PERMISSION_DENIED": // who may not see the checkpoints may see the rest
+		return nil, err
+	}
+	names := map[string]bool{}
+	for _, at := range detail.Attempts {
+		if at.FaultNode != "" {
+			names[at.FaultNode] = true
+		}
+	}
+	for _, s := range detail.Steps {
+		if s.FirstFailure == nil {
+			continue
+		}
+		hosts, err := notation.Expand(s.NodeList)
+		if err != nil {
+			return nil, fmt.Errorf("read the nodes of step %s: %w", describe.StepName(s), err)
+		}
+		for _, host := range hosts {
+			names[host] = true
+		}
+	}
+	if len(names) == 0 {
+		return q, nil
+	}
+	list, err := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: slices.Sorted(maps.Keys(names))})
+	if rpc.Reason(err) == "NODE_UNKNOWN" { // One of them was removed since.
+		list, err = api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range list.Nodes {
+		q.nodes[n.Number] = n
+	}
+	return q, nil
+}
+
+// failure is what is said of one attempt; its JSON form is what --json prints.
+type failure struct {
+	Attempt  uint32     `json:"attempt"`
+	Class    string     `json:"class"`
+	Sentence string     `json:"sentence"`
+	Failed   *time.Time `json:"failed,omitempty"`
+	Ended    *time.Time `json:"ended,omitempty"`
+	Node     string     `json:"node,omitempty"`
+	Findings []string   `json:"findings,omitempty"`
+	Task     *deadTask  `json:"firstTask,omitempty"`
+	// LostSteps and LostSeconds are training that has to be repeated.
+	LostSteps   uint64 `json:"lostSteps"`
+	LostSeconds uint64 `json:"lostSeconds"`
+	Action      string `json:"action"`
+	Next        string `json:"next"`
+
+	actionTaken string
+}
+
+// deadTask is the first task that ended with an error.
+type deadTask struct {
+	Step      string `json:"step"`
+	Rank      uint32 `json:"rank"`
+	Node      string `json:"node"`
+	Code      uint32 `json:"code"`
+	Signal    uint32 `json:"signal"`
+	LastLines string `json:"lastLines,omitempty"`
+}
+
+// attempts tells of every failed attempt, or of one that is named.
+func (q *inquest) attempts(only uint32) ([]*failure, error) {
+	found := []*failure{}
+	for i, at := range q.detail.Attempts {
+		if at.Number == only || (only == 0 && jobreport.Failed(at)) {
+			found = append(found, q.examine(i))
+		}
+	}
+	if only != 0 && len(found) == 0 {
+		return nil, fmt.Errorf("job %d has no record of attempt %d: its latest attempt is %d", q.job.Id, only, q.job.Status.Attempt)
+	}
+	return found, nil
+}
+
+func (q *inquest) examine(i int) *failure {
+	at := q.detail.Attempts[i]
+	f := &failure{
+		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
+		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.ActionTaken(at.Action),
+	}
+	for _, n := range q.nodes {
+		if n.Spec.GetName() == at.FaultNode {
+			f.Findings = jobreport.Findings(n, at)
+		}
+	}
+	var next *apiv1.Attempt
+	if i+1 < len(q.detail.Attempts) {
+		next = q.detail.Attempts[i+1]
+	}
+	resume := jobreport.ResumeAfter(q.detail.Attempts, i, q.resume)
+	f.LostSteps, f.LostSeconds = jobreport.Loss(at, resume)
+	f.Next = q.next(at, next, resume)
+	return f
+}
+
+// firstTask is the task that ended with an error before all others of the attempt; nil if none did by itself.
+func (q *inquest) firstTask(at *apiv1.Attempt) *deadTask {
+	step := jobreport.FirstFailedStep(q.detail.Steps, at.Number)
+	if step == nil {
+		return nil
+	}
+	task := step.FirstFailure
+	return &deadTask{
+		Step: describe.StepName(step), Rank: task.Rank, Node: q.nodes[task.Node].GetSpec().GetName(), Code: task.Code, Signal: task.Signal,
+		LastLines: task.LastLines,
+	}
+}
+
+// next says what follows on an attempt.
+func (q *inquest) next(at, next *apiv1.Attempt, resume *apiv1.ResumePoint) string {
+	from := "from the beginning"
+	if resume != nil {
+		from = fmt.Sprintf("from step %d (%s)", resume.Step, resume.Path)
+	}
+	switch job := q.job; {
+	case next != nil && next.StartTime != nil:
+		return fmt.Sprintf("attempt %d started at %s, %s", next.Number, describe.Timestamp(next.StartTime), from)
+	case next != nil && next.EndTime == nil:
+		return fmt.Sprintf("attempt %d is preparing its nodes", next.Number)
+	case next != nil:
+		return fmt.Sprintf("attempt %d ended before it started", next.Number)
+	case describe.HasEnded(job):
+		return strings.TrimSuffix("no restart: the job ended as "+describe.JobState(job)+"; "+jobreport.Remedy(at.Failure), "; ")
+	case job.Status.Held != 0:
+		return fmt.Sprintf("the job is held (%s); after `muster release %d` it restarts %s", describe.JobReason(job), job.Id, from)
+	case at.EndTime == nil:
+		return "the attempt is still running"
+	}
+	return fmt.Sprintf("the job is pending (%s) and will restart %s", describe.JobReason(q.job), from)
+}
+
+// print writes a page.
+func (f *failure) print(a *cli.App, q *inquest) {
+	what := f.Class
+	if what == "" {
+		what = "did not fail"
+	}
+	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
+	p := &cli.Fields{}
+	p.Add("  Cause", "%s", f.Sentence)
+	p.Add("  Faulty node", "%s", f.Node)
+	for _, finding := range f.Findings {
+		p.Add("  Node condition", "%s", finding)
+	}
+	if t := f.Task; t != nil {
+		how := fmt.Sprintf("exit code %d", t.Code)
+		if t.Signal != 0 {
+			how = fmt.Sprintf("signal %d (%s)", t.Signal, strings.ReplaceAll(value.SignalWord(int(t.Signal)), "_", " "))
+		}
+		p.Add("  First failed task", "rank %d of step %s on %s: %s", t.Rank, t.Step, t.Node, how)
+	}
+	if f.Ended != nil {
+		p.Add("  Ended", "%s", describe.DateTime(*f.Ended))
+		if f.Failed != nil && f.Ended.After(*f.Failed) {
+			p.Add("  Detected", "%.0f s after the failure", f.Ended.Sub(*f.Failed).Seconds())
+		}
+	}
+	switch lost := describe.Duration(time.Duration(f.LostSeconds) * time.Second); {
+	case f.LostSteps > 0:
+		p.Add("  Lost", "%d training steps, %s", f.LostSteps, lost)
+	case f.LostSeconds > 0:
+		p.Add("  Lost", "%s of training", lost)
+	}
+	p.Add("  Action", "%s", f.actionTaken)
+	p.Add("  Next", "%s", f.Next)
+	p.Write(a.Out)
+	if f.Task != nil && f.Task.LastLines != "" {
+		fmt.Fprintf(a.Out, "  Last output:\n")
+		for line := range strings.Lines(f.Task.LastLines) {
+			fmt.Fprintf(a.Out, "    %s\n", value.Safe(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
+		}
+	}
+}
+
+// instant is a time of the cluster for JSON; nil for none.
+func instant(t *timestamppb.Timestamp) *time.Time {
+	if t == nil {
+		return nil
+	}
+	at := t.AsTime()
+	return &at
+}

@@ -1,0 +1,213 @@
+package reports
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/checkpoint/usage"
+	"github.com/muster-hpc/muster/cmd/internal/job/spreadsheet"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+// usageOptions are the flags of `muster usage`.
+type usageOptions struct {
+	from, to, zone      string
+	by, accounts, users []string
+	csv                 bool
+}
+
+// UsageCommand is `muster usage`.
+func UsageCommand(a *cli.App) *cobra.Command {
+	var o usageOptions
+	c := &cobra.Command{
+		Use: "usage", Short: "Report GPU-hours and goodput by account, user and period", Args: cli.NoArguments,
+		Long: `Report the GPU-hours and the goodput of running, finished and archived jobs. A job counts with the part of its time
+that lies in each period. CPU hours are those of jobs without GPUs.
+
+A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 3339 with an offset. Weeks begin on Monday.`,
+		Example: "  muster usage\n  muster usage --from 2026-01 --to 2026-04 --by month,account --timezone Europe/Berlin --csv",
+		RunE: func(c *cobra.Command, _ []string) error {
+			if o.csv && a.JSON {
+				return cli.Usagef("choose either --csv or --json")
+			}
+			zone, err := time.LoadLocation(o.zone)
+			if err != nil || o.zone == "Local" {
+				return cli.Usagef("--timezone: unknown time zone %q: use an IANA name such as Europe/Berlin (package tzdata has them)", o.zone)
+			}
+			request, err := o.request(time.Now().In(zone))
+			if err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(api *client.Client) error {
+				answer, err := api.Usage().GetUsageReport(c.Context(), request)
+				if err != nil {
+					return err
+				}
+				if answer.Restricted {
+					fmt.Fprintln(a.ErrOut, "Jobs are private on this cluster: the report covers only those that you may see.")
+				}
+				printer := usagePrinter{request: request, answer: answer, zone: zone}
+				switch {
+				case a.JSON:
+					return a.PrintJSON(answer)
+				case o.csv:
+					return printer.writeCSV(a.Out)
+				}
+				printer.writeTable(a.Out, a.Colour)
+				return nil
+			})
+		},
+	}
+	flags := c.Flags()
+	flags.StringVar(&o.from, "from", "", "start `time`, inclusive (default: the start of this month)")
+	flags.StringVar(&o.to, "to", "", "end `time`, exclusive (default: now)")
+	flags.StringSliceVar(&o.by, "by", []string{"account"}, "`groups`: account, user, and one of day, week and month")
+	flags.StringVar(&o.zone, "timezone", "UTC", "IANA time `zone` of times and periods")
+	flags.StringSliceVarP(&o.accounts, "account", "A", nil, "only jobs of these `accounts`, without their sub-accounts")
+	flags.StringSliceVarP(&o.users, "user", "u", nil, "only jobs of these `users`")
+	flags.BoolVar(&o.csv, "csv", false, "print CSV that is safe to open in a spreadsheet")
+	return c
+}
+
+var usagePeriods = map[string]apiv1.UsagePeriod{
+	"day":   apiv1.UsagePeriod_USAGE_PERIOD_DAY,
+	"week":  apiv1.UsagePeriod_USAGE_PERIOD_WEEK,
+	"month": apiv1.UsagePeriod_USAGE_PERIOD_MONTH,
+}
+
+// request translates the flags; now is in the report's time zone.
+func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, error) {
+	request := &apiv1.GetUsageReportRequest{TimeZone: now.Location().String(), Accounts: o.accounts, Users: o.users}
+	var err error
+	request.StartTime, err = parseUsageTime("--from", cmp.Or(o.from, now.Format("2006-01")), now.Location())
+	if err != nil {
+		return nil, err
+	}
+	if o.to != "" {
+		request.EndTime, err = parseUsageTime("--to", o.to, now.Location())
+		if err != nil {
+			return nil, err
+		}
+	}
+	for _, group := range o.by {
+		period, isPeriod := usagePeriods[group]
+		switch {
+		case group == "account":
+			request.ByAccount = true
+		case group == "user":
+			request.ByUser = true
+		case !isPeriod:
+			return nil, cli.Usagef("--by: unknown group %q: use account, user, day, week or month", group)
+		case request.Period != apiv1.UsagePeriod_USAGE_PERIOD_UNSPECIFIED:
+			return nil, cli.Usagef("--by takes only one of day, week and month")
+		default:
+			request.Period = period
+		}
+	}
+	return request, nil
+}
+
+func parseUsageTime(flag, text string, zone *time.Location) (*timestamppb.Timestamp, error) {
+	for _, layout := range []string{"2006-01", time.DateOnly} {
+		if date, err := time.Parse(layout, text); err == nil {
+			return timestamppb.New(usage.StartOfDay(date.Year(), date.Month(), date.Day(), zone)), nil
+		}
+	}
+	for _, layout := range []string{"2006-01-02T15:04", "2006-01-02T15:04:05", time.RFC3339} {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
+			return timestamppb.New(t), nil
+		}
+	}
+	return nil, cli.Usagef("%s: invalid time %q: use 2026-03, 2026-03-01 or 2026-03-01T08:00", flag, text)
+}
+
+// usagePrinter prints a usage report.
+type usagePrinter struct {
+	request *apiv1.GetUsageReportRequest
+	answer  *apiv1.GetUsageReportResponse
+	zone    *time.Location
+}
+
+func (p usagePrinter) formatTime(t *timestamppb.Timestamp, layout string) string {
+	return t.AsTime().In(p.zone).Format(layout)
+}
+
+// groupCells returns those of the two cells that the report is grouped by.
+func (p usagePrinter) groupCells(account, user string) []string {
+	var cells []string
+	if p.request.ByAccount {
+		cells = append(cells, account)
+	}
+	if p.request.ByUser {
+		cells = append(cells, user)
+	}
+	return cells
+}
+
+// writeCSV writes no total, so that a spreadsheet can add up the columns.
+func (p usagePrinter) writeCSV(w io.Writer) error {
+	rows := [][]string{slices.Concat([]string{"start", "end"}, p.groupCells("account", "user"),
+		[]string{"jobs", "gpu_hours", "useful_gpu_hours", "lost_gpu_hours", "cpu_hours", "goodput"})}
+	for _, r := range p.answer.Rows {
+		cells := []string{p.formatTime(r.StartTime, time.RFC3339), p.formatTime(r.EndTime, time.RFC3339)}
+		cells = append(cells, p.groupCells(r.Account, r.User)...)
+		cells = append(cells, fmt.Sprint(r.Jobs))
+		for _, number := range []float64{r.GpuHours, r.UsefulGpuHours, r.LostGpuHours, r.CpuHours, r.Goodput} {
+			cells = append(cells, fmt.Sprintf("%.6f", number))
+		}
+		rows = append(rows, cells)
+	}
+	return spreadsheet.WriteCSV(w, rows)
+}
+
+func (p usagePrinter) writeTable(w io.Writer, colour bool) {
+	const minutes = "2006-01-02T15:04"
+	total := p.answer.Total
+	fmt.Fprintf(w, "Usage from %s to %s (%s)\n", p.formatTime(total.GetStartTime(), minutes), p.formatTime(total.GetEndTime(), minutes), p.answer.TimeZone)
+
+	labels := p.labelCells("PERIOD", "ACCOUNT", "USER")
+	t := cli.Table{Header: slices.Concat(labels, []string{"JOBS", "GPU HOURS", "USEFUL", "LOST", "CPU HOURS", "GOODPUT"}), Right: map[int]bool{}}
+	for column := len(labels); column < len(t.Header); column++ {
+		t.Right[column] = true
+	}
+	for _, r := range p.answer.Rows {
+		t.Add(append(p.labelCells(p.periodName(r), cmp.Or(r.Account, "(none)"), r.User), usageFigures(r)...)...)
+	}
+	if len(labels) > 0 {
+		totalLabels := make([]string, len(labels))
+		totalLabels[0] = "TOTAL"
+		t.Add(append(totalLabels, usageFigures(total)...)...)
+	}
+	t.Write(w, colour)
+}
+
+// labelCells is groupCells with the period in front, if the report has periods.
+func (p usagePrinter) labelCells(period, account, user string) []string {
+	if p.request.Period == apiv1.UsagePeriod_USAGE_PERIOD_UNSPECIFIED {
+		return p.groupCells(account, user)
+	}
+	return append([]string{period}, p.groupCells(account, user)...)
+}
+
+func (p usagePrinter) periodName(r *apiv1.UsageRow) string {
+	if p.request.Period == apiv1.UsagePeriod_USAGE_PERIOD_MONTH {
+		return p.formatTime(r.StartTime, "2006-01")
+	}
+	return p.formatTime(r.StartTime, time.DateOnly)
+}
+
+func usageFigures(r *apiv1.UsageRow) []string {
+	cells := []string{fmt.Sprint(r.GetJobs())}
+	for _, hours := range []float64{r.GetGpuHours(), r.GetUsefulGpuHours(), r.GetLostGpuHours(), r.GetCpuHours()} {
+		cells = append(cells, fmt.Sprintf("%.1f", hours))
+	}
+	return append(cells, fmt.Sprintf("%.1f %%", 100*r.GetGoodput()))
+}

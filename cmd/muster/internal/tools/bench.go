@@ -1,0 +1,198 @@
+package tools
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/muster-hpc/muster/cmd/internal/tools/bench"
+	"github.com/muster-hpc/muster/cmd/internal/tools/bench/sidebyside"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+)
+
+const benchHelp = `Run benchmarks. Each starts its own local cluster, by default of 3 controllers and 4 nodes.
+
+  submit       durable submissions per second, with 1 and with 100 jobs per request
+  throughput   1,000 jobs that each run "true", from submission until the last one ends
+  launch       sbatch and srun latency on an idle cluster, from exec to exit
+  list         squeue and scontrol latency and controller memory with 100,000 pending jobs
+  failover     time from SIGKILL of the leader to the next acknowledged submission
+  checkpoints  scan of 1,000 checkpoints of 64 files: first scan, rescan, and after a new checkpoint (no cluster)
+  all          all of the above (the default)
+
+These take minutes and run only when named:
+
+  queue        --jobs pending jobs of 32 users: submission rate compared with a short queue, one scheduling pass, time
+               to the first placement after the leader is killed, and the controllers' peak memory
+  queue-distinct
+               the same with jobs that each have their own script, directory and resource request
+  backup       --jobs held jobs: time of a backup under load, submission rate during it compared with before and
+               after, and time of a restore until the restored controller answers
+  history      --archived finished jobs on one controller: sacct -j compared with 1,000 jobs, sacct for one user's day,
+               memory and restart time compared with a tenth of the jobs, and the rate at which jobs are archived
+  steady       full load for --minutes; counts leader elections
+  wide         one task on each of --nodes declared nodes (100 per process), started by srun and by a batch script on
+               --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component.
+               With --simulated: srun on --nodes simulated agents, and the restart of a --requeue job after a node fails
+  plan         scheduler CPU time with 10,000 nodes of 8 GPUs and 10,000 pending jobs: a plain pass, a pass with 100
+               backfill reservations, a pass after a job ends, and a pass over 1,000,000 jobs
+  agents       --agents simulated agents, each with its own certificate, TLS connections and a job with --requeue: CPU per
+               agent-minute, memory and log entries; then three leaders and all controllers are killed: leases and attempts lost
+  output       --ranks tasks on 4 nodes each write --bytes through srun --label, and every byte is verified: throughput
+               and peak memory of agents, supervisors, controllers and srun
+  container    a step in a cached small image, and in one of --bytes, compared with a plain step; needs mksquashfs and a runtime
+  telemetry    submission rate with metrics and traces scraped and exported, compared with OTEL_SDK_DISABLED; time of a
+               scrape with 10,000 busy nodes and --pending jobs, compared with an empty cluster
+  pollers      200 API clients, of many users or of one, each list 10,000 jobs every 5 s as protobuf or JSON: by what
+               factor another user's submissions slow down, in rate and in mean latency, and how long the listings take
+  console      --agents simulated nodes and --pending jobs: time until Chromium has drawn each page of the web console,
+               and the submission rate with 50 open consoles compared with none; needs chromium
+
+The machine is measured first, because figures from different machines are comparable only as ratios.
+With --json: {"machine": {"cpus", "fsync_ms", "fork_exec_ms", "http_echo_per_second"}, "figures": [{"benchmark", "name", "unit",
+"median", "values", "target", "higher_is_better", "met", "no_target"}]}. Exit code 1 if a target is missed.`
+
+// BenchCommand is `muster bench`.
+func BenchCommand(a *cli.App) *cobra.Command {
+	o := bench.Options{}
+	c := &cobra.Command{
+		Use: "bench [NAME…]", Short: "Benchmark a local cluster", Long: benchHelp,
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 2 && args[0] == bench.EmitCommand { // a task of "output"
+				return emit(a.Out, args[1])
+			}
+			if len(args) == 1 && args[0] == bench.HostAgentsCommand { // a process of "agents"
+				return bench.HostAgents(c.Context(), os.Stdin, a.Out)
+			}
+			o.Names = args
+			o.Progress = func(line string) { fmt.Fprintln(a.ErrOut, line) }
+			report, err := bench.Run(c.Context(), o)
+			if report != nil {
+				print := func() error { return report.Print(a.Out) }
+				if a.JSON {
+					print = func() error { return a.PrintValue(report) }
+				}
+				err = errors.Join(err, print())
+			}
+			if err != nil {
+				return err
+			}
+			var missed []string
+			for _, f := range report.Figures {
+				if !f.Met {
+					missed = append(missed, f.Benchmark+" "+f.Name)
+				}
+			}
+			if len(missed) > 0 {
+				fmt.Fprintf(a.ErrOut, "muster: targets missed: %s\n", strings.Join(missed, ", "))
+				return &cli.ExitError{Code: cli.ExitFailed}
+			}
+			return nil
+		},
+	}
+	c.Flags().IntVar(&o.Repeat, "repeat", 3, "number of `runs` per benchmark; the median is reported")
+	c.Flags().IntVar(&o.Clients, "clients", 256, "concurrent `clients` (submit, steady, backup, console)")
+	c.Flags().IntVar(&o.Seconds, "seconds", 5, "`seconds` per run (submit, pollers, telemetry, console) or baseline (backup)")
+	c.Flags().IntVar(&o.Pending, "pending", 100_000, "number of pending `jobs` (list, telemetry, console)")
+	c.Flags().IntVar(&o.Jobs, "jobs", 1_000_000, "number of job `records` (backup, queue)")
+	c.Flags().IntVar(&o.Archived, "archived", 5_000_000, "number of finished `jobs`, about 1.5 KB of disk each (history)")
+	c.Flags().IntVar(&o.Minutes, "minutes", 10, "duration in `minutes` (steady)")
+	c.Flags().IntVar(&o.Nodes, "nodes", 1000, "number of declared or simulated `nodes` (wide)")
+	c.Flags().IntVar(&o.BatchNodes, "batch-nodes", 500, "number of `nodes` for the batch script (wide)")
+	c.Flags().BoolVar(&o.Simulated, "simulated", false, "launch on simulated agents, and restart a job on them (wide)")
+	c.Flags().IntVar(&o.Agents, "agents", 10_000, "number of virtual `agents` (agents, console)")
+	c.Flags().BoolVar(&o.Idle, "idle", false, "run no jobs on the simulated nodes (agents)")
+	c.Flags().IntVar(&o.Stretch, "stretch", 1, "`factor` for the lease and fence window, for a machine with too few cores (agents, wide --simulated)")
+	c.Flags().IntVar(&o.Ranks, "ranks", 64, "number of `tasks` (output)")
+	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of each task's output (output) or of the large image (container), where M means MiB")
+	c.Flags().StringVar(&o.Screenshots, "screenshots", "", "existing `directory` for a PNG of each page (console)")
+	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
+	c.AddCommand(benchSlurmCommand(a))
+	return c
+}
+
+// emit writes so many bytes as the rank that the environment names.
+func emit(out io.Writer, size string) error {
+	bytes, err := strconv.ParseInt(size, 10, 64)
+	if err != nil {
+		return fmt.Errorf("the number of bytes: %w", err)
+	}
+	rank, err := strconv.Atoi(os.Getenv("SLURM_PROCID"))
+	if err != nil {
+		return fmt.Errorf("the rank in SLURM_PROCID: %w", err)
+	}
+	return bench.Emit(out, rank, bytes)
+}
+
+const benchSlurmHelp = `Run the same work on Slurm and on Muster, one cluster at a time, and print how many times better Muster is.
+Needs root and Debian's slurm-wlm, munge, libslurm-dev and gcc. A Slurm cluster that this machine belongs to is not used.
+
+Both clusters have 4 declared nodes of 16 CPUs and 8 GPUs on loopback. Slurm has one controller and default scheduler
+settings; Muster has three controllers with production timing. The last two columns are of Muster with one controller,
+and show what replication costs; no ratio is required of them. Without arguments, all rows are measured:
+
+  srun          srun -N4 -n4 hostname, median of 11 runs
+  sinfo         sinfo, median of 30 runs
+  short-jobs    an array of 500 jobs that run "true", from submission until the queue is empty
+  sbatch        sbatch of a held job, median of 50 runs
+  sbatch-loops  2,000 held jobs from 8 loops of sbatch
+  squeue        squeue with 2,050 held jobs, median of 9 runs
+  api           one held job per API call for 5 s: 8 threads on Slurm's C library, 512 callers on Muster's Go client
+  squeue-long   squeue with 100,000 separate held jobs, median of 3 runs; only in the last round, because filling
+                Slurm's queue takes minutes
+
+With --json: {"slurm_version", "muster_version", "cpus", "rounds", "quick", "rows": [{"name", "work", "unit", "slurm",
+"muster", "slurm_values", "muster_values", "ratio", "required_ratio", "sufficient_rate", "met", "one_controller",
+"one_controller_values", "one_controller_ratio"}]}.
+Exit code 1 if a required ratio is missed, except with --quick.`
+
+func benchSlurmCommand(a *cli.App) *cobra.Command {
+	options := sidebyside.Options{Progress: func(line string) { fmt.Fprintln(a.ErrOut, line) }}
+	command := &cobra.Command{
+		Use: "slurm [ROW…]", Short: "Compare with Slurm on this machine", Long: benchSlurmHelp,
+		RunE: func(command *cobra.Command, args []string) error {
+			options.Rows = args
+			if options.Quick && !command.Flags().Changed("rounds") {
+				options.Rounds = 1
+			}
+			// Neither a closed pipe nor a closed terminal may end the program while a cluster runs.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+			ctx, stop := signal.NotifyContext(command.Context(), syscall.SIGHUP)
+			defer stop()
+			report, err := sidebyside.Run(ctx, options)
+			if err != nil {
+				return err
+			}
+			return printComparison(a, report)
+		},
+	}
+	flags := command.Flags()
+	flags.IntVar(&options.Rounds, "rounds", sidebyside.DefaultRounds, "number of `rounds`, each on fresh clusters; the median is reported")
+	flags.BoolVar(&options.Quick, "quick", false, "do one round with little work, to check the setup")
+	flags.StringVar(&options.SlurmPath, "slurm-path", sidebyside.DefaultSlurmPath, "`directories` of Slurm's and munge's programs, separated by colons")
+	flags.StringVar(&options.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
+	return command
+}
+
+func printComparison(a *cli.App, report *sidebyside.Report) (err error) {
+	if a.JSON {
+		err = a.PrintValue(report)
+	} else {
+		err = report.Print(a.Out)
+	}
+	if err != nil {
+		return err
+	}
+	if missed := report.Missed(); len(missed) > 0 {
+		fmt.Fprintf(a.ErrOut, "muster: required ratios missed: %s\n", strings.Join(missed, ", "))
+		return &cli.ExitError{Code: cli.ExitFailed}
+	}
+	return nil
+}
