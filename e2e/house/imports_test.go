@@ -145,17 +145,22 @@ var rules = []rule{
 	{"cmd/muster-gpu", []string{"proto/muster/node", "ops/version"}},
 	{"cmd/muster-agent", []string{"proto", "node", "rpc", "ops", "cmd/internal", "checkpoint"}},
 	{"cmd/muster-controller", []string{"proto", "fsm", "sched", "rpc", "ops", "cmd/internal", "checkpoint"}},
+	// It checks its output with the state machine's own rules.
+	{"cmd/internal/slurm/slurmimport", []string{"proto", "rpc", "fsm", "node/gpu", "cmd/internal"}},
 	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/version", "ops/nss", "ops/mounts", "ops/filepattern", "ops/stepbinding", "cmd/internal"}},
-	{"cmd/internal/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/launch", "cmd/internal/wholelines"}},
-	{"cmd/internal/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
+	{"cmd/internal/job/launch", []string{"proto", "rpc/client", "rpc", "cmd/internal/job/launch", "cmd/internal/job/wholelines"}},
+	{"cmd/internal/tools/bench", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched", "node/simulated", "cmd"}},
 	{"cmd/internal/container", []string{"proto/muster/api", "proto/muster/supervisor", "proto/containerspec", "node/run", "ops/nss", "cmd/internal", "ops/subprocess"}},
-	{"cmd/internal/controllermetrics", []string{"proto", "ops", "fsm", "checkpoint"}},
-	{"cmd/internal/disaster", []string{"proto", "rpc", "ops", "fsm"}},
+	{"cmd/internal/daemon/controllermetrics", []string{"proto", "ops", "fsm", "checkpoint"}},
+	{"cmd/internal/host/disaster", []string{"proto", "rpc", "ops", "fsm"}},
 	// These check files with the state machine's own rules, or write a controller's directory, while no cluster runs.
-	{"cmd/internal/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
-	{"cmd/internal/slurmimport", []string{"proto", "rpc", "fsm", "node/gpu", "cmd/internal"}},
-	{"cmd/internal/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
-	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal"}},
+	{"cmd/internal/config/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
+	{"cmd/internal/host/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
+	// What the commands of muster share imports no command.
+	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value"}},
+	{"cmd/muster/internal/describe", []string{"proto", "ops/jobreport", "cmd/internal/slurm"}},
+	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/nss", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
+	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal", "cmd/muster/internal"}},
 	{"cmd", []string{"proto", "rpc", "ops", "checkpoint", "sched/simulate", "cmd"}},
 	{"examples/submit", []string{"proto/muster/api", "rpc/client"}},
 	{"examples", []string{"examples"}},
@@ -264,6 +269,8 @@ func TestAgentAndControllerAreApart(t *testing.T) {
 				t.Errorf("%s depends on %s: the agent never imports the state machine or the planner", path, our)
 			case within(path, []string{"cmd/muster-controller", "rpc/server", "sched", "fsm"}) && within(our, []string{"node"}):
 				t.Errorf("%s depends on %s: the controller never imports the agent", path, our)
+			case within(path, []string{"cmd/muster-controller", "cmd/muster-agent"}) && within(our, []string{"cmd/internal/tools"}):
+				t.Errorf("%s depends on %s: a daemon links no development tool", path, our)
 			}
 		}
 	}
