@@ -22,4 +22,6 @@
 // fsm/replica owns the Machine and calls Apply, Publish and Restore from one goroutine; everybody else has Views. The
 // package never reads a clock, never draws random numbers, never ranges over a map where the order could matter, starts no
 // goroutine, does no I/O besides snapshots' readers and writers, does not log, and has no floating point.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package fsm

@@ -18,4 +18,6 @@
 // Some exported names predate the standard terms: [Reservation] is a backfill reservation, [Window] an advance
 // reservation, [Claim] a running job's allocation, [Yield] its preemption settings, and the policy [Promises] is
 // conservative backfill.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package sched

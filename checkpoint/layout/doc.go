@@ -9,4 +9,6 @@
 // lies behind a bound is unknown, never complete. There is no clock: Options say what time it is.
 //
 // Called by checkpoint/store in a process of its own, because file systems hang. It has io/fs's interfaces and does no I/O but through them.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package layout

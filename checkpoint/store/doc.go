@@ -10,4 +10,6 @@
 // directories themselves; contents are never executed, unpickled or changed.
 //
 // Called by the agent and by the commands that look at a checkpoint for a user.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package store

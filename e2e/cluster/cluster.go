@@ -1,6 +1,8 @@
 // Package cluster gives whole-system tests a real local cluster (`muster dev`), driven as a user drives it: by its commands, its
 // environment and its API. Each test has its own directory and ports; at its end nothing of the cluster is left, also no
 // process of a job, and the logs are kept when the test failed.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package cluster
 
 import (

@@ -4,4 +4,6 @@
 // the user is in; nothing is removed that jobs, partitions or others need.
 //
 // Called by fsm, which stores what Change returns. A pure function of a view and a request.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package accounts

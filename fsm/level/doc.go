@@ -7,4 +7,6 @@
 // of this package.
 //
 // fsm and the replica (to fill Command.level) call it. It never looks at the state.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package level

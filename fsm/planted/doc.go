@@ -6,4 +6,6 @@
 //
 // The set of switches is frozen. To check a new test, plant the bug in a copy of the source file and run the test with
 // `go test -overlay`. Tests in e2e/house enforce the frozen set and inspect the built programs.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package planted

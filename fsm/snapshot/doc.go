@@ -9,4 +9,6 @@
 // says where. The package compresses nothing (the replica does) and knows nothing of what the records mean.
 //
 // fsm/state calls it; offline verification may too.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package snapshot

@@ -7,4 +7,6 @@
 // Only fsm uses State; everybody reads through View (as fsm.View). One goroutine owns a State; Views are read by any number
 // of goroutines while the State goes on. The package reads no clock, does no I/O besides the reader and writer it is given, and
 // starts no goroutine.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package state

@@ -5,4 +5,6 @@
 // same; a change costs the same however many jobs there are; a sum that is nothing is not kept.
 //
 // Called by fsm/state, which keeps one Tally beside its tables. It is no part of the digest, and reads no clock.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package tally

@@ -7,4 +7,6 @@
 //   - What cannot be honoured is said, and then the task gets everything of the step rather than nothing.
 //
 // It is called by package node when it prepares a step. It binds nothing itself, and reads neither files nor the process.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package bind

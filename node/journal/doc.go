@@ -12,4 +12,6 @@
 //   - A failed append leaves the file as it was.
 //
 // It is called by package node. It never interprets a report.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package journal

@@ -4,4 +4,6 @@
 // language; keys are only ever added.
 //
 // It is called by package node, which tells tasks the file's name in MUSTER_NOTICE_FILE from their beginning on.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package notice

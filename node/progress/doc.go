@@ -10,4 +10,6 @@
 //   - A heartbeat costs a map entry: nothing is written for it.
 //
 // It is called by package node. It ends nothing: it reports, and the controllers decide.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package progress

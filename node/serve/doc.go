@@ -12,4 +12,6 @@
 //   - Nothing is kept of output that a client does not take: the client's pace is the reader's.
 //
 // All of it is mounted by cmd/muster-agent, which gives it an agent as Host. The package never changes what runs.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package serve

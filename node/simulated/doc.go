@@ -4,4 +4,6 @@
 // It follows orders with node.Reconcile, and answers srun with package serve. Every action succeeds at once: a step of the command
 // `true` exits with 0 as it starts, and any other step runs until it is ended. It starts no process and writes no file, and it neither
 // relays Syncs nor probes silent nodes.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package simulated

@@ -11,4 +11,6 @@
 //   - A record can be in the state and in a store at once. The state's version counts.
 //
 // The package never proposes a user's request and checks no access: package rpc/server does both.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package archive

@@ -8,4 +8,6 @@
 //   - The role and the expiry in a token's text only inform people; the cluster decides by what it stored.
 //
 // It is called by the commands that create, join and restore a cluster. It starts no daemon and writes no configuration.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package enroll

@@ -2,4 +2,6 @@
 // open, and srun for the files that srun opens itself.
 //
 // Package checkpoint has its own matcher for these patterns: Apply calls it, so its results must never change.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package filepattern

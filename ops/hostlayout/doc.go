@@ -2,4 +2,6 @@
 //
 // The installer, the daemons and the commands all take them from here. The package reads one environment variable and
 // touches no file.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package hostlayout

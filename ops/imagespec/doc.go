@@ -5,4 +5,6 @@
 // a result or a Failure. muster-container stops when its standard input closes.
 //
 // Invariants: no Event carries a credential. Fields are only added, because an agent outlives an upgrade of the program.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package imagespec

@@ -2,4 +2,6 @@
 // the time went, and what the job asked for. The muster command and the web console both use it, so that they agree.
 //
 // It makes no calls and reads no clock. Its texts may contain users' text, which the caller makes safe for its medium.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package jobreport

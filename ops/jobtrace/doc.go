@@ -16,4 +16,6 @@
 // A span that is recorded twice has the same id.
 //
 // The package does no I/O and links no OpenTelemetry; ops/telemetry/traces exports its spans.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package jobtrace

@@ -10,4 +10,6 @@
 //   - A list of groups never silently lacks those of an unreachable directory, as far as an earlier answer or the user's own
 //     entry can show that.
 //   - A name is never passed to getent as an option or as a number.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package nss

@@ -8,4 +8,6 @@
 //   - Without pools the loop only looks at the configuration, once a second at most.
 //
 // muster-controller runs it for each leader term, and chooses the providers.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package pool

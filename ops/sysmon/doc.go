@@ -8,4 +8,6 @@
 // The price: a processor whose goroutine blocks in a system call is handed to another thread up to a millisecond later.
 //
 // The controller, the agent and the supervisor call Relax. Nothing depends on its success.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package sysmon

@@ -4,4 +4,6 @@
 // Invariant: nothing is exported unless an OTLP endpoint is set. The OpenTelemetry default of localhost does not apply.
 //
 // Only muster-controller and muster-agent import it. The commands and the supervisor link no OpenTelemetry, because they start often.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package telemetry

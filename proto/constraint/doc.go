@@ -11,4 +11,6 @@
 // A node fills one place of a count: with a*2&b*1 three nodes are needed, whatever they have.
 //
 // The state machine refuses by it, and the planner chooses by it. It knows nothing of nodes but their features.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package constraint

@@ -6,4 +6,6 @@
 // Invariants: the functions are pure; a Map that New returns is a forest: no switch is below itself or below two.
 //
 // The state machine refuses by it, and the planner chooses by it.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package fabric

@@ -1,4 +1,6 @@
 // Package inventory counts a node's hardware and compares it with what the node had before.
 //
 // The state machine drains a node by this comparison, and the commands show it. The package is pure.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package inventory

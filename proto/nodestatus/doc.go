@@ -1,4 +1,6 @@
 // Package nodestatus sums up a node's record in one status and one reason.
 //
 // The functions are pure. The controllers' node map and the console's page of one node both use them, so the two agree.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package nodestatus

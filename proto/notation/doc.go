@@ -5,4 +5,6 @@
 // are part of a name and never lost or invented; nothing here allocates more than MaxNames names.
 //
 // Every room may import it. It never reads files, clocks or configuration.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package notation

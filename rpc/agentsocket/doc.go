@@ -6,4 +6,6 @@
 // Invariants: a call is tried once; a response is returned only if it arrived whole.
 //
 // It is called by rpc/client and by the Slurm-named commands. It never reaches the network.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package agentsocket

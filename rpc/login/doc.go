@@ -4,4 +4,6 @@
 // for, unless a variable names it: home directories are shared and may be slow, and jobs must keep their own identity.
 //
 // It is called by rpc/client and by the commands. It links no TLS, because muster-slurm asks it at every start.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package login

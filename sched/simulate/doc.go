@@ -10,4 +10,6 @@
 // Invariants: the same Config gives the same Result; nothing reads a clock or a file.
 //
 // Called by cmd/internal/tools/replay, which reads the files, and by tests.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package simulate

@@ -7,4 +7,6 @@
 // Faults stay within the guarantees of docs/architecture.md: a disk is erased only while the other controllers are healthy, and
 // clocks differ by less than a token's leeway. Only a node that wakes from a long pause may overlap with the next attempt, which
 // package check allows for a moment.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package faults

@@ -2,4 +2,6 @@
 // controllers' digests and the journal of faults. Package workload fills a Record, and package check judges it.
 //
 // Times are from the machine's real clock, unless a field says that it is state time. The package talks to no cluster.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package history

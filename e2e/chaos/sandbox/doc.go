@@ -3,4 +3,6 @@
 // The process that `go test` starts only supervises: it starts the test again inside the namespaces, and removes the cgroups
 // afterwards. When the first process of the sandbox ends, the kernel kills all others, which releases their mounts, links and
 // loop devices. So the cleanup does not depend on how the test ended.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package sandbox

@@ -7,4 +7,6 @@
 // them down.
 //
 // It works only inside a sandbox. It never decides which fault happens when.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package testbed

@@ -3,4 +3,6 @@
 // Time namespaces do not cover the wall clock, and Go programs ignore LD_PRELOAD. So Shift redirects clock_gettime in the process's
 // private copy of the vDSO, the way a debugger sets a breakpoint. Programs that the process starts see the real time. Only amd64 is
 // supported.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package wallclock

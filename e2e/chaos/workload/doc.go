@@ -5,4 +5,6 @@
 // own (rank.sh). The seed fixes each actor's choices, but not how the actors interleave.
 //
 // The workload injects no faults, judges nothing, and reaches the cluster only through Config.Socket and Config.Dial.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package workload

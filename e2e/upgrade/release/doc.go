@@ -2,4 +2,6 @@
 //
 // The file e2e/upgrade/releases lists them. A release is built from git history into e2e/upgrade/.cache. Callers are suites that
 // run in a directory directly below e2e.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package release

@@ -24,4 +24,6 @@
 // Callers: package node (Detect, Clean, Remove of jobs) and package supervise (everything of one step). Both may work in
 // the same job's groups at a time: making and removing tolerate that something exists, or is gone. The package has no
 // goroutine, keeps no descriptor open but those it returns, and never decides that a process should end.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package cgroup

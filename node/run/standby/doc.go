@@ -11,4 +11,6 @@
 //   - Once the watchdog runs, neither it nor the keeper needs an installed program.
 //
 // The package is linked into muster-supervisor: it uses no network and reads no key.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package standby

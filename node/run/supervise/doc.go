@@ -42,4 +42,6 @@
 // ended, processes that outlive their tasks have the whole time between TERM and KILL, and srun a little more.
 //
 // KILL goes to the tree and to the group. At the end the step's groups are removed; the job's are the agent's.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package supervise

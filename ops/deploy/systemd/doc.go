@@ -2,4 +2,6 @@
 // them on a host that got its programs in another way.
 //
 // The package writes unit files and sends readiness notifications. It never runs systemctl.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package systemd

@@ -5,4 +5,6 @@
 // exported; repeated spans have the same ids. The package reads immutable views on its own goroutine, and never delays scheduling.
 //
 // It is called by muster-controller when tracing is on.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package statespans

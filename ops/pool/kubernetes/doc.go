@@ -11,4 +11,6 @@
 //	podtemplates: get
 //
 // Only muster-controller links this package. It uses client-go's REST client, because the typed clients link every API group.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package kubernetes

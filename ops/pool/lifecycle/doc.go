@@ -9,4 +9,6 @@
 //   - One leader never has two calls running for one node.
 //
 // Which nodes are requested, and which are released for being idle or faulty, is decided in sched/control.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package lifecycle

@@ -4,4 +4,6 @@
 // collector does. Without an endpoint there is no tracer and no goroutine.
 //
 // It is called by muster-controller and muster-agent.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package traces

@@ -5,4 +5,6 @@
 // knows sbatch's options; they become a Workload too.
 //
 // Called by cmd/muster and by tests; sched/simulate replays what it returns.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package trace

@@ -7,4 +7,6 @@
 //   - Everything below ROOT/UID is the user's, so the agent follows no link out of it and waits for no lock in it.
 //
 // Callers: the agent (UserDir, Expire) and muster-container, as the user (Open). The package reads no file of a container.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package named

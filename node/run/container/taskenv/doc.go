@@ -3,4 +3,6 @@
 // Invariant: a container never replaces a variable by which Slurm's commands, MPI or Muster know the task.
 //
 // Callers: the supervisor, for each task, and muster-container, for the entrypoint. The package does no I/O.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package taskenv

@@ -19,4 +19,6 @@
 //   - The environment that the program gets is exactly the plan's, and SLURM_TASK_PID.
 //
 // Callers: package supervise, and muster-container for an entrypoint. The package never logs and never waits for anything but the kernel.
+//
+// Its exported names are kept only for compatibility; it is not meant for other programs.
 package stage
