@@ -29,11 +29,21 @@ RELEASE := 34f45343fb9c59f9c9bfbab3a3613e9540172121
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*##/\t/' | expand -t 18
 
+# A first build takes minutes. This counts the packages that `go build -v` names, and passes everything else on.
+PROGRESS = 2>&1 | while IFS= read -r line; do \
+	if [[ $$line == *[\ :]* ]]; then echo "$$line" >&2; elif (( ++n % 100 == 0 )); then echo "  $$n packages compiled"; fi; done; exit $${PIPESTATUS[0]}
+
 .PHONY: build
-build: ## build every program into bin/
-	@mkdir -p bin/slurm bin/examples
-	$(BUILD) -o bin/ ./cmd/muster ./cmd/muster-controller ./cmd/muster-agent ./cmd/muster-supervisor ./cmd/muster-container ./cmd/muster-slurm ./cmd/muster-srun
+build: build-cluster ## build every program into bin/
+	$(BUILD) -o bin/ ./cmd/muster-container
 	CGO_ENABLED=$(CC_FOUND) $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/muster-gpu ./cmd/muster-pmix
+
+# What a local cluster needs without containers, GPUs and MPI.
+.PHONY: build-cluster
+build-cluster:
+	@mkdir -p bin/slurm bin/examples
+	@echo "building the cluster's programs; a first build compiles about 1,000 packages"
+	@$(BUILD) -v -o bin/ ./cmd/muster ./cmd/muster-controller ./cmd/muster-agent ./cmd/muster-supervisor ./cmd/muster-slurm ./cmd/muster-srun $(PROGRESS)
 	$(BUILD) -o bin/examples/ ./examples/train
 	@for c in $(SLURM); do ln -sfn ../muster-slurm bin/slurm/$$c; done
 	@ln -sfn ../muster-srun bin/slurm/srun
@@ -66,7 +76,7 @@ image: build ## build the container image as bin/muster-image.tar; BASE= names a
 	GO='$(GO)' VERSION='$(VERSION)' BASE='$(BASE)' IMAGE='$(IMAGE)' ops/deploy/image/build.sh bin bin/muster-image.tar
 
 .PHONY: demo
-demo: build ## kill controllers and a node under a training job on a local cluster (under 2 minutes)
+demo: build-cluster ## kill controllers and a node under a training job on a local cluster
 	bin/muster dev demo
 
 # Tests use the flags of the build, so that both share compiled packages. So do the tests that run `make package` or `make install`.
@@ -80,7 +90,7 @@ SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/outage,$(patsub
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
 .PHONY: test
-test: build ## unit tests and quick cluster tests; needs only Go, runs as any user (under 10 minutes)
+test: build ## unit tests and quick cluster tests; needs only Go, runs as any user
 	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
 	CGO_ENABLED=$(CC_FOUND) $(GO) test -trimpath ./cmd/muster-gpu
 
