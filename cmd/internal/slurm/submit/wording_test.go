@@ -28,7 +28,7 @@ var inside = strings.Fields(`
 	IDEMPOTENCY_KEY_REUSED IDEMPOTENCY_KEYS_TOO_MANY DIRECTIVE_INVALID LOG_MISSING LOG_UNREADABLE LOG_UNAVAILABLE LOG_AGENT_TOO_OLD`)
 
 // reasonInSource finds reason codes where they are given.
-var reasonInSource = regexp.MustCompile(`(?:refuse\(|Refuse\(connect\.\w+, |Reason\w+ += )"([A-Z][A-Z_]+)"`)
+var reasonInSource = regexp.MustCompile(`(?:refuse\(|txn\.Refuse\(|Refuse\(connect\.\w+, |Reason\w+ += )"([A-Z][A-Z_]+)"`)
 
 func TestEveryReasonOfTheClusterHasSlurmsWords(t *testing.T) {
 	expected := map[string]bool{}
@@ -36,7 +36,7 @@ func TestEveryReasonOfTheClusterHasSlurmsWords(t *testing.T) {
 		expected[name] = true
 	}
 	found := map[string]bool{}
-	for _, dir := range []string{"fsm", "fsm/recovery", "rpc", "rpc/server", "rpc/server/internal/*", "rpc/client"} {
+	for _, dir := range []string{"fsm", "fsm/internal/*", "fsm/recovery", "rpc", "rpc/server", "rpc/server/internal/*", "rpc/client"} {
 		files, err := filepath.Glob(filepath.Join("../../../..", dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)
