@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/hosts"
 )
 
@@ -23,7 +24,16 @@ func TestControllerPodsAreRecoveredAndRestoredInMaintenance(t *testing.T) {
 		t.Helper()
 		r.checkOneCluster(clusterID)
 		c2.mustPrint(listPartitions, partitions)
-		r.site.Eventually("the login pod is served", func() bool { return login.RunAs(hosts.OrdinaryUser, "squeue").Code == 0 })
+		var last cluster.Outcome
+		defer func() {
+			if last.Code != 0 {
+				t.Logf("the last squeue on the login pod: %+v", last)
+			}
+		}()
+		r.site.Eventually("the login pod is served", func() bool {
+			last = login.RunAs(hosts.OrdinaryUser, "squeue")
+			return last.Code == 0
+		})
 	}
 
 	t.Log("Beside `muster host run`, the status is true and the daemons cannot be changed.")
