@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/seff"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sinfo"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmtest"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sprio"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/squeue"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sreport"
@@ -43,35 +44,6 @@ var optionTables = map[string]*option.Table{
 	"sbatch": submit.Sbatch.Table(), "sbcast": sbcast.Table(), "scancel": scancel.Table(), "scontrol": scontrol.Table(),
 	"sdiag": sdiag.Table(), "seff": seff.Table(), "sinfo": sinfo.Table(), "sprio": sprio.Table(), "squeue": squeue.Table(),
 	"sreport": sreport.Table(), "srun": submit.Srun.Table(), "sshare": sshare.Table(), "sstat": sstat.Table(), "strigger": {},
-}
-
-// differences are the options that have an effect, but not quite Slurm's.
-var differences = []struct{ commands, option, note string }{
-	{"sbatch srun salloc", "deadline", "a job still running then ends as DEADLINE"},
-	{"sbatch srun salloc", "distribution", "Pack applies only to a step on all the job's nodes whose tasks are bounded by CPUs alone; otherwise it is ignored with a warning"},
-	{"sbatch srun salloc", "exclusive", "user, mcs and topo are refused"},
-	{"sbatch srun salloc", "hint", "memory_bound is ignored with a warning"},
-	{"sbatch srun salloc", "licenses", "alternatives are refused"},
-	{"sbatch srun salloc", "gpus-per-socket", "the GPUs need not be spread over the sockets"},
-	{"sbatch srun salloc", "nodes", "of a list of counts only the smallest is used"},
-	{"sbatch srun salloc", "oversubscribe", "it has no effect on scheduling"},
-	{"sbatch srun salloc", "signal", "R: has no effect"},
-	{"sbatch srun salloc", "threads-per-core", "more than 1 means all threads"},
-	{"sbatch srun salloc", "tres-bind", "other GRES are refused"},
-	{"sbatch srun salloc", "tres-per-task", "only GPUs are bound to tasks"},
-	{"sbatch srun salloc", "uid", "root cannot submit for another user"},
-	{"sbatch srun", "propagate", "Slurm's default is ALL"},
-	{"sbatch srun", "test-only", "the estimate accounts for pending jobs"},
-	{"sbatch", "get-user-env", "Slurm runs the login shell on the node"},
-	{"sbatch", "requeue", "it turns on automatic recovery"},
-	{"srun", "accel-bind", "network adapters are not bound"},
-	{"srun", "cpu-bind", "binding by NUMA domain is refused"},
-	{"srun", "kill-on-bad-exit", "Slurm's default is off"},
-	{"srun", "label", "output files per task or node are then written on the host of srun"},
-	{"srun", "mpi", "the default is pmix; --mpi=pmix also serves PMI-1 and PMI-2"},
-	{"srun", "pty", "a file descriptor is refused"},
-	{"squeue sinfo", "sort", "keys need commas"},
-	{"sacctmgr", "json", "it prints Muster's API records"},
 }
 
 // manual is what is documented of a command.
@@ -124,10 +96,8 @@ func (m manual) describe(o option.Option) (status, text string) {
 	case o.Harmless != "":
 		return "differs", o.Help + ". No effect: " + o.Harmless
 	}
-	for _, d := range differences {
-		if d.option == o.Long && slices.Contains(strings.Fields(d.commands), m.name) {
-			return "differs", o.Help + ". Unlike Slurm: " + d.note
-		}
+	if note := slurmtest.FindDifference(m.name, o.Long); note != "" {
+		return "differs", o.Help + ". Unlike Slurm: " + note
 	}
 	return "works", o.Help
 }
@@ -153,10 +123,11 @@ const optionsIntro = `# Options of the Slurm commands
 
 <!-- Generated: ` + updateCommand + ` -->
 
-Every option of every Slurm-named command. An option **works** as in Slurm 24.11, **differs** as stated, or is **refused**
-with an error. [Differences from Slurm](../user/slurm-differences.md) covers behavior that belongs to no single option, and
-[job options](job-options.md) groups those of ~sbatch~, ~srun~ and ~salloc~ by subject. Each command also has a man page,
-such as ~man muster-sbatch~.
+The options of ~sbatch~, ~srun~ and ~salloc~ are in [Job options](job-options.md). This page has those of the other Slurm commands.
+Each command also has a man page, such as ~man muster-squeue~.
+
+An option **works** as in Slurm 24.11, **differs** as stated, or is **refused** with an error.
+[Differences from Slurm](../user/slurm-differences.md) covers behavior that belongs to no single option.
 `
 
 func markdownReference(manuals []manual) string {
@@ -173,15 +144,20 @@ func markdownReference(manuals []manual) string {
 			fmt.Fprintf(&sections, "\n## %s\n\nRefused: %s.\n", m.name, m.description)
 			continue
 		}
-		fmt.Fprintf(&sections, "\n## %s\n\n| Option | Status | Variable | Meaning or reason |\n|---|---|---|---|\n", m.name)
+		var rows strings.Builder
 		counts := map[string]int{}
 		for _, o := range m.options {
 			status, text := m.describe(o)
 			counts[status]++
 			variables := strings.Fields(strings.ReplaceAll(o.Env, ",", " "))
-			fmt.Fprintf(&sections, "| %s | %s | %s | %s |\n", code(spellings(o)), status, code(variables), prose.Replace(text))
+			fmt.Fprintf(&rows, "| %s | %s | %s | %s |\n", code(spellings(o)), status, code(variables), prose.Replace(text))
 		}
-		fmt.Fprintf(&summary, "| [%s](#%[1]s) | %d | %d | %d |\n", m.name, counts["works"], counts["differs"], counts["refused"])
+		target := "job-options.md" // The test of package submit writes that page.
+		if !slices.Contains([]string{"sbatch", "srun", "salloc"}, m.name) {
+			target = "#" + m.name
+			fmt.Fprintf(&sections, "\n## %s\n\n| Option | Status | Variable | Meaning or reason |\n|---|---|---|---|\n%s", m.name, rows.String())
+		}
+		fmt.Fprintf(&summary, "| [%s](%s) | %d | %d | %d |\n", m.name, target, counts["works"], counts["differs"], counts["refused"])
 	}
 	return strings.ReplaceAll(optionsIntro, "~", "`") + "\n| Command | Works | Differs | Refused |\n|---|---|---|---|\n" + summary.String() + sections.String()
 }
@@ -237,10 +213,10 @@ func TestReferenceIsCurrent(t *testing.T) {
 }
 
 func TestDifferencesNameAcceptedOptions(t *testing.T) {
-	for _, d := range differences {
-		for command := range strings.FieldsSeq(d.commands) {
-			if !slices.ContainsFunc(optionTables[command].Options, func(o option.Option) bool { return o.Long == d.option && o.Refused == "" }) {
-				t.Errorf("%s does not accept --%s", command, d.option)
+	for _, d := range slurmtest.Differences {
+		for command := range strings.FieldsSeq(d.Commands) {
+			if !slices.ContainsFunc(optionTables[command].Options, func(o option.Option) bool { return o.Long == d.Option && o.Refused == "" }) {
+				t.Errorf("%s does not accept --%s", command, d.Option)
 			}
 		}
 	}

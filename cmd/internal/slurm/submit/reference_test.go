@@ -4,10 +4,12 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmtest"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/reference/job-options.md from the table")
@@ -19,16 +21,20 @@ const referenceIntro = `# Job options
 
 <!-- Generated: go test ./cmd/internal/slurm/submit -run TestReference -update -->
 
-The options of 'sbatch', 'srun', 'salloc', 'muster submit' ("submit") and 'muster run' ("run").
+The options of 'sbatch', 'srun', 'salloc', 'muster submit' ("submit") and 'muster run' ("run"). A man page, such as
+'man muster-sbatch', lists those of one command alphabetically. The other Slurm commands have [their own page](slurm-options.md).
 
-- **Names.** Where the 'muster' commands have their own name for an option, they accept the Slurm name too.
-  Their switches take '=true' and '=false'; all their other options need a value. Options marked † are not in Slurm.
-- **Variables.** '*' stands for 'SBATCH', 'SALLOC' or, for 'srun', 'SLURM'. The command line overrides variables,
-  which override '#SBATCH' directives. The 'muster' commands read neither.
+- **Status.** An option works as in Slurm 24.11, unless its row says **Unlike Slurm** or **No effect**. The last two tables have the options
+  that are [ignored with a warning](#ignored-with-a-warning) or [refused](#refused-options). Options marked † are not in Slurm.
+- **Variable.** '*_QOS' stands for 'SBATCH_QOS' in 'sbatch', 'SALLOC_QOS' in 'salloc' and 'SLURM_QOS' in 'srun'. Only 'srun' reads names that
+  begin with 'SLURM' or 'SRUN', unless the row says otherwise; all three read 'PYXIS_' names. Of two variables, the first wins.
+  The command line overrides variables, which override '#SBATCH' directives.
 - **Per.** In a heterogeneous job ('sbatch A : B'), an option marked "job" may differ between components. In a
   heterogeneous step ('srun A : B'), one marked "step" may differ between parts. Give all others first.
 - **Derived values.** The Slurm commands raise '--nodes' to the length of '--nodelist', lower it to '--ntasks', and
   let '--ntasks' override '--ntasks-per-node'. The 'muster' commands send the numbers as given.
+- **The 'muster' commands** read neither variables nor directives. Where they have their own name for an option, they accept the Slurm name too.
+  Their switches take '=true' and '=false'; all their other options need a value.
 `
 
 func TestReferencePageIsCurrent(t *testing.T) {
@@ -53,33 +59,50 @@ func referencePage() string {
 	for _, s := range sections() {
 		fmt.Fprintf(&page, "\n## %s\n\n| Option | Commands | Variable | Per | Meaning |\n|---|---|---|---|---|\n", s.title)
 		for _, r := range s.rows {
-			if r.help == "" {
-				continue
+			if r.help != "" {
+				writeCells(&page, spellingCell(&r), commandsCell(r.commands), variablesCell(&r), scopeCell(r.scope), meaningCell(&r))
 			}
-			cells := []string{spellingCell(&r), commandsCell(r.commands), variablesCell(&r), scopeCell(r.scope), meaningCell(&r)}
-			for _, cell := range cells {
-				page.WriteString("| " + strings.ReplaceAll(cell, "|", `\|`) + " ")
-			}
-			page.WriteString("|\n")
 		}
 	}
-	page.WriteString("\n## Refused options\n\n| Options | Reason or alternative |\n|---|---|\n")
-	var reasons []string
-	names := map[string][]string{}
-	for _, r := range unsupportedRows() {
-		if names[r.unsupported] == nil {
-			reasons = append(reasons, r.unsupported)
+	page.WriteString("\n## Refused options\n\n| Options | Commands | Variables | Reason or alternative |\n|---|---|---|---|\n")
+	for _, group := range groupRefusedRows() {
+		var names, variables []string
+		for _, r := range group {
+			name := spellingCell(r)
+			if len(r.tolerated) > 0 {
+				name += " (except " + code(strings.Join(r.tolerated, "`, `")) + ")"
+			}
+			names = append(names, name)
+			if r.env != "" {
+				variables = append(variables, variablesCell(r))
+			}
 		}
-		name := code("--" + r.name)
-		if len(r.tolerated) > 0 {
-			name += " (except " + code(r.tolerated[0]) + ")"
-		}
-		names[r.unsupported] = append(names[r.unsupported], name)
-	}
-	for _, reason := range reasons {
-		fmt.Fprintf(&page, "| %s | %s |\n", strings.Join(names[reason], ", "), reason)
+		writeCells(&page, strings.Join(names, ", "), commandsCell(group[0].commands), strings.Join(variables, ", "), group[0].unsupported)
 	}
 	return page.String()
+}
+
+func writeCells(page *strings.Builder, cells ...string) {
+	for _, cell := range cells {
+		page.WriteString("| " + strings.ReplaceAll(cell, "|", `\|`) + " ")
+	}
+	page.WriteString("|\n")
+}
+
+// groupRefusedRows puts together the options that the same commands refuse for the same reason.
+func groupRefusedRows() [][]*row {
+	var groups [][]*row
+	for _, r := range table() {
+		if r.unsupported == "" {
+			continue
+		}
+		i := slices.IndexFunc(groups, func(g []*row) bool { return g[0].unsupported == r.unsupported && g[0].commands == r.commands })
+		if i < 0 {
+			i, groups = len(groups), append(groups, nil)
+		}
+		groups[i] = append(groups[i], r)
+	}
+	return groups
 }
 
 func code(text string) string {
@@ -104,6 +127,15 @@ func spellingCell(r *row) string {
 	if r.extension {
 		cell += " †"
 	}
+	for _, alias := range table() {
+		if alias.aliasOf != r.name || alias.help != "" {
+			continue
+		}
+		cell += ", " + code("--"+alias.name)
+		if alias.commands != r.commands && alias.name != r.muster.name {
+			cell += " (" + commandsCell(alias.commands) + ")"
+		}
+	}
 	if r.muster.name != "" {
 		cell += " (muster: " + code("--"+r.muster.name) + ")"
 	}
@@ -124,10 +156,14 @@ func commandsCell(commands Command) string {
 }
 
 func variablesCell(r *row) string {
-	if r.srunEnv == "" {
+	switch {
+	case r.sharedEnv:
+		return code(r.env) + "; all three read " + code(r.variables(Srun))
+	case r.srunEnv != "":
+		return code(r.srunEnv) + ", " + code(r.env)
+	default:
 		return code(r.env)
 	}
-	return code(r.srunEnv) + ", " + code(r.env)
 }
 
 func scopeCell(s scope) string {
@@ -144,14 +180,36 @@ func scopeCell(s scope) string {
 func meaningCell(r *row) string {
 	sentences := []string{r.help}
 	if r.harmless != "" {
-		sentences = append(sentences, "No effect: "+r.harmless)
+		sentences = append(sentences, "**No effect:** "+r.harmless)
 	}
 	if r.advice != "" {
 		sentences = append(sentences, "Ignored: "+r.advice)
+	}
+	if difference := describeDifference(r); difference != "" {
+		sentences = append(sentences, difference)
 	}
 	if r.muster.help != "" {
 		sentences = append(sentences, "**muster:** "+r.muster.help)
 	}
 	sentences[0] = strings.ReplaceAll(sentences[0], "*", `\*`)
 	return strings.Join(sentences, ". ")
+}
+
+// describeDifference names the commands only if the difference does not hold for all Slurm commands that take the option.
+func describeDifference(r *row) string {
+	var differing Command
+	var note string
+	for _, c := range []Command{Sbatch, Srun, Salloc} {
+		if found := slurmtest.FindDifference(commandNames[c], r.name); found != "" && c.isIn(r.commands) {
+			differing, note = differing|c, found
+		}
+	}
+	switch differing {
+	case 0:
+		return ""
+	case r.commands & slurmCommands:
+		return "**Unlike Slurm:** " + note
+	default:
+		return "**Unlike Slurm** (" + commandsCell(differing) + "): " + note
+	}
 }
