@@ -213,8 +213,8 @@ func TestReferenceIsCurrent(t *testing.T) {
 }
 
 func TestDifferencesNameAcceptedOptions(t *testing.T) {
-	for _, d := range slurmtest.Differences {
-		for command := range strings.FieldsSeq(d.Commands) {
+	for _, d := range slurmtest.ListDifferences() {
+		for _, command := range d.Commands {
 			if !slices.ContainsFunc(optionTables[command].Options, func(o option.Option) bool { return o.Long == d.Option && o.Refused == "" }) {
 				t.Errorf("%s does not accept --%s", command, d.Option)
 			}
