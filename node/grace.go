@@ -136,14 +136,50 @@ func endingOf(action Action) *ending {
 	case action.StepOrder != nil:
 		final := action.StepOrder.GetStep().GetFinalState()
 		end.letSave = final == apiv1.StepState_STEP_STATE_CANCELLED || final == apiv1.StepState_STEP_STATE_TIMEOUT
+		end.cause = causeOfStepEnd(final)
 	case action.Order != nil:
 		end.letSave = notice.LetsSave(action.Order.GetEndClass())
 		end.preempted = action.Order.GetEndClass() == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION
+		end.cause = causeOfAttemptEnd(action.Order)
 	}
 	return end
 }
 
+func causeOfAttemptEnd(order *nodev1.DesiredAttempt) supervisorv1.EndCause {
+	switch order.GetEndClass() {
+	case apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED:
+		if order.GetFeatureLevel() == 0 { // Such controllers may send no class.
+			return supervisorv1.EndCause_END_CAUSE_UNSPECIFIED
+		}
+	case apiv1.FailureClass_FAILURE_CLASS_CANCELLED:
+		return supervisorv1.EndCause_END_CAUSE_CANCELLED
+	case apiv1.FailureClass_FAILURE_CLASS_REQUEUED:
+		return supervisorv1.EndCause_END_CAUSE_REQUEUED
+	case apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT:
+		return supervisorv1.EndCause_END_CAUSE_TIME_LIMIT
+	case apiv1.FailureClass_FAILURE_CLASS_HARDWARE, apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE:
+		return supervisorv1.EndCause_END_CAUSE_NODE_FAILURE
+	case apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:
+		if order.GetNotice().GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN {
+			return supervisorv1.EndCause_END_CAUSE_DRAIN
+		}
+	}
+	return supervisorv1.EndCause_END_CAUSE_OTHER
+}
+
+// causeOfStepEnd gives no cause for CANCELLED: a step that srun cancels at the job's time limit has that state too.
+func causeOfStepEnd(final apiv1.StepState) supervisorv1.EndCause {
+	switch final {
+	case apiv1.StepState_STEP_STATE_TIMEOUT:
+		return supervisorv1.EndCause_END_CAUSE_TIME_LIMIT
+	case apiv1.StepState_STEP_STATE_NODE_FAIL:
+		return supervisorv1.EndCause_END_CAUSE_NODE_FAILURE
+	default:
+		return supervisorv1.EndCause_END_CAUSE_UNSPECIFIED
+	}
+}
+
 // request is the order in the supervisors' protocol.
 func (e ending) request() *supervisorv1.Terminate {
-	return &supervisorv1.Terminate{GraceMs: uint32(e.grace.Milliseconds()), Sentence: e.sentence, LetSave: e.letSave, Preempted: e.preempted}
+	return &supervisorv1.Terminate{GraceMs: uint32(e.grace.Milliseconds()), Sentence: e.sentence, Cause: e.cause, LetSave: e.letSave, Preempted: e.preempted}
 }

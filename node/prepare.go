@@ -138,7 +138,7 @@ func (a *Agent) giveUp(s *step) {
 // abortPrepare ends a step that is being prepared, as a failure of the node. a.mu is held.
 func (a *Agent) abortPrepare(s *step, message string) {
 	s.failed = &prepareError{sentence: message}
-	s.end = &ending{sentence: message}
+	s.end = &ending{sentence: message, cause: supervisorv1.EndCause_END_CAUSE_OTHER}
 	a.armForce(s, a.timeouts.forceAfter)
 	s.kick.Notify()
 }

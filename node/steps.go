@@ -102,6 +102,7 @@ type step struct {
 type ending struct {
 	grace    time.Duration
 	sentence string
+	cause    supervisorv1.EndCause
 	// letSave and preempted are those of supervisorv1.Terminate.
 	letSave, preempted bool
 	told               bool

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -76,8 +77,9 @@ func (s *supervisor) handle(r request) {
 
 // terminate carries out the order to end the step.
 func (s *supervisor) terminate(order *supervisorv1.Terminate) {
-	line := s.notified(order.GetSentence())
-	if order.GetPreempted() && !drained(order.GetSentence()) {
+	cause := cmp.Or(order.GetCause(), causeOfFrozenMessage(order.GetSentence()))
+	line := s.describeEnd(cause, order.GetSentence())
+	if order.GetPreempted() && cause != supervisorv1.EndCause_END_CAUSE_DRAIN {
 		line = strings.TrimPrefix(line+"\n"+s.words(dueToPreemption), "\n")
 	}
 	if !s.ending {
@@ -268,30 +270,43 @@ func (s *supervisor) words(cause string) string {
 	return "slurmstepd: error: *** " + subject + " CANCELLED AT " + time.Now().Format("2006-01-02T15:04:05") + cause + " ***"
 }
 
-// notified is the line for the order to end: what is said in the order, in the words that users and their tools look for where it has some.
-func (s *supervisor) notified(sentence string) string {
-	switch {
-	case strings.HasPrefix(sentence, "cancelled by "):
-		return s.words("")
-	case strings.HasPrefix(sentence, "requeued by "):
-		return s.words("DUE TO JOB REQUEUE")
-	case strings.HasPrefix(sentence, "reached its time limit"):
-		return s.words("DUE TO TIME LIMIT")
-	case drained(sentence):
-		return s.words(dueToPreemption)
-	case strings.HasPrefix(sentence, "node "): // it was lost, or booted anew
-		return s.words("DUE TO NODE FAILURE")
-	case sentence == "":
-		return ""
-	default:
-		return s.voice() + sentence
-	}
+// slurmCauses are the words that users and their tools look for in the output.
+var slurmCauses = map[supervisorv1.EndCause]string{
+	supervisorv1.EndCause_END_CAUSE_CANCELLED:    "",
+	supervisorv1.EndCause_END_CAUSE_REQUEUED:     "DUE TO JOB REQUEUE",
+	supervisorv1.EndCause_END_CAUSE_TIME_LIMIT:   "DUE TO TIME LIMIT",
+	supervisorv1.EndCause_END_CAUSE_NODE_FAILURE: "DUE TO NODE FAILURE",
+	supervisorv1.EndCause_END_CAUSE_DRAIN:        dueToPreemption,
 }
 
-// drained tells whether a step makes way because an operator drains a node: "node n2 is drained: new fans".
-func drained(sentence string) bool {
-	word := strings.Fields(sentence)
-	return len(word) > 3 && word[0] == "node" && word[2] == "is" && word[3] == "drained:"
+// describeEnd returns Slurm's line for a cause, or else the message. An order without a message is silent.
+func (s *supervisor) describeEnd(cause supervisorv1.EndCause, message string) string {
+	if message == "" {
+		return ""
+	}
+	if words, isKnown := slurmCauses[cause]; isKnown {
+		return s.words(words)
+	}
+	return s.voice() + message
+}
+
+// causeOfFrozenMessage is the fallback for an order without a cause. It reads the messages of released controllers.
+func causeOfFrozenMessage(message string) supervisorv1.EndCause {
+	word := strings.Fields(message)
+	switch {
+	case strings.HasPrefix(message, "cancelled by "):
+		return supervisorv1.EndCause_END_CAUSE_CANCELLED
+	case strings.HasPrefix(message, "requeued by "):
+		return supervisorv1.EndCause_END_CAUSE_REQUEUED
+	case strings.HasPrefix(message, "reached its time limit"):
+		return supervisorv1.EndCause_END_CAUSE_TIME_LIMIT
+	case !strings.HasPrefix(message, "node "):
+		return supervisorv1.EndCause_END_CAUSE_OTHER
+	case len(word) > 3 && word[2] == "is" && word[3] == "drained:":
+		return supervisorv1.EndCause_END_CAUSE_DRAIN
+	default:
+		return supervisorv1.EndCause_END_CAUSE_NODE_FAILURE
+	}
 }
 
 // batchStep is the number of the batch script's step.

@@ -284,3 +284,26 @@ func TestTheOrderToEndIsSaidInSlurmsWords(t *testing.T) {
 		}
 	}
 }
+
+func TestTheCauseOfAnEndSelectsItsLineWhateverTheWording(t *testing.T) {
+	const message = "node n2 has a message of a later release"
+	for cause, want := range map[supervisorv1.EndCause]string{
+		supervisorv1.EndCause_END_CAUSE_CANCELLED:    `\d \*\*\*`,
+		supervisorv1.EndCause_END_CAUSE_REQUEUED:     `DUE TO JOB REQUEUE \*\*\*`,
+		supervisorv1.EndCause_END_CAUSE_TIME_LIMIT:   `DUE TO TIME LIMIT \*\*\*`,
+		supervisorv1.EndCause_END_CAUSE_NODE_FAILURE: `DUE TO NODE FAILURE \*\*\*`,
+		supervisorv1.EndCause_END_CAUSE_DRAIN:        `DUE TO PREEMPTION \*\*\*`,
+		supervisorv1.EndCause_END_CAUSE_OTHER:        message,
+	} {
+		s := launch(t, normal, shell("sleep 60"))
+		s.start()
+		order := &supervisorv1.Terminate{Cause: cause, Sentence: message, Preempted: cause == supervisorv1.EndCause_END_CAUSE_DRAIN}
+		if _, err := s.End(bound(t), order); err != nil {
+			t.Fatal(err)
+		}
+		s.ended()
+		if got := s.file("err.0"); !regexp.MustCompile(`^slurmstepd.*` + want + `\n$`).MatchString(got) {
+			t.Errorf("%v is told as %q", cause, got)
+		}
+	}
+}

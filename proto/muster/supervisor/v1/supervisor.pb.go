@@ -91,6 +91,75 @@ func (Phase) EnumDescriptor() ([]byte, []int) {
 	return file_muster_supervisor_v1_supervisor_proto_rawDescGZIP(), []int{0}
 }
 
+// EndCause is why a step is ended, as far as Slurm has a line for it.
+type EndCause int32
+
+const (
+	// The agent or its controllers are of a release that sends no cause.
+	EndCause_END_CAUSE_UNSPECIFIED EndCause = 0
+	// Slurm has no line for it: the message is printed.
+	EndCause_END_CAUSE_OTHER EndCause = 1
+	// The job or step was cancelled.
+	EndCause_END_CAUSE_CANCELLED EndCause = 2
+	// The job was requeued.
+	EndCause_END_CAUSE_REQUEUED EndCause = 3
+	// The job or step reached its time limit.
+	EndCause_END_CAUSE_TIME_LIMIT EndCause = 4
+	// One of its nodes failed.
+	EndCause_END_CAUSE_NODE_FAILURE EndCause = 5
+	// One of its nodes is drained.
+	EndCause_END_CAUSE_DRAIN EndCause = 6
+)
+
+// Enum value maps for EndCause.
+var (
+	EndCause_name = map[int32]string{
+		0: "END_CAUSE_UNSPECIFIED",
+		1: "END_CAUSE_OTHER",
+		2: "END_CAUSE_CANCELLED",
+		3: "END_CAUSE_REQUEUED",
+		4: "END_CAUSE_TIME_LIMIT",
+		5: "END_CAUSE_NODE_FAILURE",
+		6: "END_CAUSE_DRAIN",
+	}
+	EndCause_value = map[string]int32{
+		"END_CAUSE_UNSPECIFIED":  0,
+		"END_CAUSE_OTHER":        1,
+		"END_CAUSE_CANCELLED":    2,
+		"END_CAUSE_REQUEUED":     3,
+		"END_CAUSE_TIME_LIMIT":   4,
+		"END_CAUSE_NODE_FAILURE": 5,
+		"END_CAUSE_DRAIN":        6,
+	}
+)
+
+func (x EndCause) Enum() *EndCause {
+	p := new(EndCause)
+	*p = x
+	return p
+}
+
+func (x EndCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EndCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_supervisor_v1_supervisor_proto_enumTypes[1].Descriptor()
+}
+
+func (EndCause) Type() protoreflect.EnumType {
+	return &file_muster_supervisor_v1_supervisor_proto_enumTypes[1]
+}
+
+func (x EndCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EndCause.Descriptor instead.
+func (EndCause) EnumDescriptor() ([]byte, []int) {
+	return file_muster_supervisor_v1_supervisor_proto_rawDescGZIP(), []int{1}
+}
+
 // GraceSignal says whether tasks get SIGTERM when a grace period begins.
 type GraceSignal int32
 
@@ -128,11 +197,11 @@ func (x GraceSignal) String() string {
 }
 
 func (GraceSignal) Descriptor() protoreflect.EnumDescriptor {
-	return file_muster_supervisor_v1_supervisor_proto_enumTypes[1].Descriptor()
+	return file_muster_supervisor_v1_supervisor_proto_enumTypes[2].Descriptor()
 }
 
 func (GraceSignal) Type() protoreflect.EnumType {
-	return &file_muster_supervisor_v1_supervisor_proto_enumTypes[1]
+	return &file_muster_supervisor_v1_supervisor_proto_enumTypes[2]
 }
 
 func (x GraceSignal) Number() protoreflect.EnumNumber {
@@ -141,7 +210,7 @@ func (x GraceSignal) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GraceSignal.Descriptor instead.
 func (GraceSignal) EnumDescriptor() ([]byte, []int) {
-	return file_muster_supervisor_v1_supervisor_proto_rawDescGZIP(), []int{1}
+	return file_muster_supervisor_v1_supervisor_proto_rawDescGZIP(), []int{2}
 }
 
 // StepPlan is what a supervisor shall do. The agent writes it to "plan" in the step's directory before it starts the
@@ -2357,7 +2426,9 @@ type Terminate struct {
 	// Processes that outlive their tasks have the whole grace too, and an srun among them a little longer, to write the last output of its step.
 	LetSave bool `protobuf:"varint,3,opt,name=let_save,json=letSave,proto3" json:"let_save,omitempty"`
 	// The job is preempted: Slurm's line for that goes to the output.
-	Preempted     bool `protobuf:"varint,4,opt,name=preempted,proto3" json:"preempted,omitempty"`
+	Preempted bool `protobuf:"varint,4,opt,name=preempted,proto3" json:"preempted,omitempty"`
+	// Selects the line for the output.
+	Cause         EndCause `protobuf:"varint,5,opt,name=cause,proto3,enum=muster.supervisor.v1.EndCause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2418,6 +2489,13 @@ func (x *Terminate) GetPreempted() bool {
 		return x.Preempted
 	}
 	return false
+}
+
+func (x *Terminate) GetCause() EndCause {
+	if x != nil {
+		return x.Cause
+	}
+	return EndCause_END_CAUSE_UNSPECIFIED
 }
 
 // Input writes to stdin.
@@ -3456,12 +3534,13 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x06Signal\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x12\n" +
-	"\x04tree\x18\x03 \x01(\bR\x04tree\"{\n" +
+	"\x04tree\x18\x03 \x01(\bR\x04tree\"\xb1\x01\n" +
 	"\tTerminate\x12\x19\n" +
 	"\bgrace_ms\x18\x01 \x01(\rR\agraceMs\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x19\n" +
 	"\blet_save\x18\x03 \x01(\bR\aletSave\x12\x1c\n" +
-	"\tpreempted\x18\x04 \x01(\bR\tpreempted\"E\n" +
+	"\tpreempted\x18\x04 \x01(\bR\tpreempted\x124\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x1e.muster.supervisor.v1.EndCauseR\x05cause\"E\n" +
 	"\x05Input\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x10\n" +
@@ -3529,7 +3608,15 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\rPHASE_RUNNING\x10\x02\x12\x10\n" +
 	"\fPHASE_ENDING\x10\x03\x12\x0f\n" +
 	"\vPHASE_ENDED\x10\x04\x12\x10\n" +
-	"\fPHASE_FAILED\x10\x05*a\n" +
+	"\fPHASE_FAILED\x10\x05*\xb6\x01\n" +
+	"\bEndCause\x12\x19\n" +
+	"\x15END_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fEND_CAUSE_OTHER\x10\x01\x12\x17\n" +
+	"\x13END_CAUSE_CANCELLED\x10\x02\x12\x16\n" +
+	"\x12END_CAUSE_REQUEUED\x10\x03\x12\x18\n" +
+	"\x14END_CAUSE_TIME_LIMIT\x10\x04\x12\x1a\n" +
+	"\x16END_CAUSE_NODE_FAILURE\x10\x05\x12\x13\n" +
+	"\x0fEND_CAUSE_DRAIN\x10\x06*a\n" +
 	"\vGraceSignal\x12\x1c\n" +
 	"\x18GRACE_SIGNAL_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17GRACE_SIGNAL_IF_HANDLED\x10\x01\x12\x17\n" +
@@ -3547,95 +3634,97 @@ func file_muster_supervisor_v1_supervisor_proto_rawDescGZIP() []byte {
 	return file_muster_supervisor_v1_supervisor_proto_rawDescData
 }
 
-var file_muster_supervisor_v1_supervisor_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_muster_supervisor_v1_supervisor_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_muster_supervisor_v1_supervisor_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_muster_supervisor_v1_supervisor_proto_goTypes = []any{
 	(Phase)(0),                // 0: muster.supervisor.v1.Phase
-	(GraceSignal)(0),          // 1: muster.supervisor.v1.GraceSignal
-	(*StepPlan)(nil),          // 2: muster.supervisor.v1.StepPlan
-	(*Witness)(nil),           // 3: muster.supervisor.v1.Witness
-	(*Warning)(nil),           // 4: muster.supervisor.v1.Warning
-	(*Terminal)(nil),          // 5: muster.supervisor.v1.Terminal
-	(*ControlGroups)(nil),     // 6: muster.supervisor.v1.ControlGroups
-	(*ControlRoot)(nil),       // 7: muster.supervisor.v1.ControlRoot
-	(*PrivateDevice)(nil),     // 8: muster.supervisor.v1.PrivateDevice
-	(*GroupLimits)(nil),       // 9: muster.supervisor.v1.GroupLimits
-	(*ResourceLimit)(nil),     // 10: muster.supervisor.v1.ResourceLimit
-	(*ProcessManager)(nil),    // 11: muster.supervisor.v1.ProcessManager
-	(*TaskPlan)(nil),          // 12: muster.supervisor.v1.TaskPlan
-	(*TaskState)(nil),         // 13: muster.supervisor.v1.TaskState
-	(*TaskUsage)(nil),         // 14: muster.supervisor.v1.TaskUsage
-	(*StuckProcess)(nil),      // 15: muster.supervisor.v1.StuckProcess
-	(*StepState)(nil),         // 16: muster.supervisor.v1.StepState
-	(*FirstFailure)(nil),      // 17: muster.supervisor.v1.FirstFailure
-	(*Request)(nil),           // 18: muster.supervisor.v1.Request
-	(*Watch)(nil),             // 19: muster.supervisor.v1.Watch
-	(*Start)(nil),             // 20: muster.supervisor.v1.Start
-	(*Extend)(nil),            // 21: muster.supervisor.v1.Extend
-	(*Signal)(nil),            // 22: muster.supervisor.v1.Signal
-	(*Terminate)(nil),         // 23: muster.supervisor.v1.Terminate
-	(*Input)(nil),             // 24: muster.supervisor.v1.Input
-	(*Dismiss)(nil),           // 25: muster.supervisor.v1.Dismiss
-	(*Limit)(nil),             // 26: muster.supervisor.v1.Limit
-	(*Resize)(nil),            // 27: muster.supervisor.v1.Resize
-	(*Event)(nil),             // 28: muster.supervisor.v1.Event
-	(*Suspend)(nil),           // 29: muster.supervisor.v1.Suspend
-	(*Grace)(nil),             // 30: muster.supervisor.v1.Grace
-	(*ContainerPlan)(nil),     // 31: muster.supervisor.v1.ContainerPlan
-	(*ContainerImage)(nil),    // 32: muster.supervisor.v1.ContainerImage
-	(*ContainerGpu)(nil),      // 33: muster.supervisor.v1.ContainerGpu
-	(*ContainerRequest)(nil),  // 34: muster.supervisor.v1.ContainerRequest
-	(*ContainerReady)(nil),    // 35: muster.supervisor.v1.ContainerReady
-	(*PmixPlan)(nil),          // 36: muster.supervisor.v1.PmixPlan
-	(*v1.TaskExit)(nil),       // 37: muster.api.v1.TaskExit
-	(*v1.Container)(nil),      // 38: muster.api.v1.Container
-	(*v1.ContainerMount)(nil), // 39: muster.api.v1.ContainerMount
+	(EndCause)(0),             // 1: muster.supervisor.v1.EndCause
+	(GraceSignal)(0),          // 2: muster.supervisor.v1.GraceSignal
+	(*StepPlan)(nil),          // 3: muster.supervisor.v1.StepPlan
+	(*Witness)(nil),           // 4: muster.supervisor.v1.Witness
+	(*Warning)(nil),           // 5: muster.supervisor.v1.Warning
+	(*Terminal)(nil),          // 6: muster.supervisor.v1.Terminal
+	(*ControlGroups)(nil),     // 7: muster.supervisor.v1.ControlGroups
+	(*ControlRoot)(nil),       // 8: muster.supervisor.v1.ControlRoot
+	(*PrivateDevice)(nil),     // 9: muster.supervisor.v1.PrivateDevice
+	(*GroupLimits)(nil),       // 10: muster.supervisor.v1.GroupLimits
+	(*ResourceLimit)(nil),     // 11: muster.supervisor.v1.ResourceLimit
+	(*ProcessManager)(nil),    // 12: muster.supervisor.v1.ProcessManager
+	(*TaskPlan)(nil),          // 13: muster.supervisor.v1.TaskPlan
+	(*TaskState)(nil),         // 14: muster.supervisor.v1.TaskState
+	(*TaskUsage)(nil),         // 15: muster.supervisor.v1.TaskUsage
+	(*StuckProcess)(nil),      // 16: muster.supervisor.v1.StuckProcess
+	(*StepState)(nil),         // 17: muster.supervisor.v1.StepState
+	(*FirstFailure)(nil),      // 18: muster.supervisor.v1.FirstFailure
+	(*Request)(nil),           // 19: muster.supervisor.v1.Request
+	(*Watch)(nil),             // 20: muster.supervisor.v1.Watch
+	(*Start)(nil),             // 21: muster.supervisor.v1.Start
+	(*Extend)(nil),            // 22: muster.supervisor.v1.Extend
+	(*Signal)(nil),            // 23: muster.supervisor.v1.Signal
+	(*Terminate)(nil),         // 24: muster.supervisor.v1.Terminate
+	(*Input)(nil),             // 25: muster.supervisor.v1.Input
+	(*Dismiss)(nil),           // 26: muster.supervisor.v1.Dismiss
+	(*Limit)(nil),             // 27: muster.supervisor.v1.Limit
+	(*Resize)(nil),            // 28: muster.supervisor.v1.Resize
+	(*Event)(nil),             // 29: muster.supervisor.v1.Event
+	(*Suspend)(nil),           // 30: muster.supervisor.v1.Suspend
+	(*Grace)(nil),             // 31: muster.supervisor.v1.Grace
+	(*ContainerPlan)(nil),     // 32: muster.supervisor.v1.ContainerPlan
+	(*ContainerImage)(nil),    // 33: muster.supervisor.v1.ContainerImage
+	(*ContainerGpu)(nil),      // 34: muster.supervisor.v1.ContainerGpu
+	(*ContainerRequest)(nil),  // 35: muster.supervisor.v1.ContainerRequest
+	(*ContainerReady)(nil),    // 36: muster.supervisor.v1.ContainerReady
+	(*PmixPlan)(nil),          // 37: muster.supervisor.v1.PmixPlan
+	(*v1.TaskExit)(nil),       // 38: muster.api.v1.TaskExit
+	(*v1.Container)(nil),      // 39: muster.api.v1.Container
+	(*v1.ContainerMount)(nil), // 40: muster.api.v1.ContainerMount
 }
 var file_muster_supervisor_v1_supervisor_proto_depIdxs = []int32{
-	12, // 0: muster.supervisor.v1.StepPlan.tasks:type_name -> muster.supervisor.v1.TaskPlan
-	6,  // 1: muster.supervisor.v1.StepPlan.control_groups:type_name -> muster.supervisor.v1.ControlGroups
-	10, // 2: muster.supervisor.v1.StepPlan.resource_limits:type_name -> muster.supervisor.v1.ResourceLimit
-	11, // 3: muster.supervisor.v1.StepPlan.process_manager:type_name -> muster.supervisor.v1.ProcessManager
-	4,  // 4: muster.supervisor.v1.StepPlan.warnings:type_name -> muster.supervisor.v1.Warning
-	3,  // 5: muster.supervisor.v1.StepPlan.witness:type_name -> muster.supervisor.v1.Witness
-	8,  // 6: muster.supervisor.v1.StepPlan.private_device:type_name -> muster.supervisor.v1.PrivateDevice
-	31, // 7: muster.supervisor.v1.StepPlan.containers:type_name -> muster.supervisor.v1.ContainerPlan
-	7,  // 8: muster.supervisor.v1.ControlGroups.roots:type_name -> muster.supervisor.v1.ControlRoot
-	9,  // 9: muster.supervisor.v1.ControlGroups.job:type_name -> muster.supervisor.v1.GroupLimits
-	9,  // 10: muster.supervisor.v1.ControlGroups.step:type_name -> muster.supervisor.v1.GroupLimits
-	36, // 11: muster.supervisor.v1.ProcessManager.pmix:type_name -> muster.supervisor.v1.PmixPlan
-	5,  // 12: muster.supervisor.v1.TaskPlan.terminal:type_name -> muster.supervisor.v1.Terminal
-	37, // 13: muster.supervisor.v1.TaskState.exit:type_name -> muster.api.v1.TaskExit
-	14, // 14: muster.supervisor.v1.TaskState.usage:type_name -> muster.supervisor.v1.TaskUsage
+	13, // 0: muster.supervisor.v1.StepPlan.tasks:type_name -> muster.supervisor.v1.TaskPlan
+	7,  // 1: muster.supervisor.v1.StepPlan.control_groups:type_name -> muster.supervisor.v1.ControlGroups
+	11, // 2: muster.supervisor.v1.StepPlan.resource_limits:type_name -> muster.supervisor.v1.ResourceLimit
+	12, // 3: muster.supervisor.v1.StepPlan.process_manager:type_name -> muster.supervisor.v1.ProcessManager
+	5,  // 4: muster.supervisor.v1.StepPlan.warnings:type_name -> muster.supervisor.v1.Warning
+	4,  // 5: muster.supervisor.v1.StepPlan.witness:type_name -> muster.supervisor.v1.Witness
+	9,  // 6: muster.supervisor.v1.StepPlan.private_device:type_name -> muster.supervisor.v1.PrivateDevice
+	32, // 7: muster.supervisor.v1.StepPlan.containers:type_name -> muster.supervisor.v1.ContainerPlan
+	8,  // 8: muster.supervisor.v1.ControlGroups.roots:type_name -> muster.supervisor.v1.ControlRoot
+	10, // 9: muster.supervisor.v1.ControlGroups.job:type_name -> muster.supervisor.v1.GroupLimits
+	10, // 10: muster.supervisor.v1.ControlGroups.step:type_name -> muster.supervisor.v1.GroupLimits
+	37, // 11: muster.supervisor.v1.ProcessManager.pmix:type_name -> muster.supervisor.v1.PmixPlan
+	6,  // 12: muster.supervisor.v1.TaskPlan.terminal:type_name -> muster.supervisor.v1.Terminal
+	38, // 13: muster.supervisor.v1.TaskState.exit:type_name -> muster.api.v1.TaskExit
+	15, // 14: muster.supervisor.v1.TaskState.usage:type_name -> muster.supervisor.v1.TaskUsage
 	0,  // 15: muster.supervisor.v1.StepState.phase:type_name -> muster.supervisor.v1.Phase
-	13, // 16: muster.supervisor.v1.StepState.tasks:type_name -> muster.supervisor.v1.TaskState
-	15, // 17: muster.supervisor.v1.StepState.stuck:type_name -> muster.supervisor.v1.StuckProcess
-	17, // 18: muster.supervisor.v1.StepState.first_failure:type_name -> muster.supervisor.v1.FirstFailure
-	19, // 19: muster.supervisor.v1.Request.watch:type_name -> muster.supervisor.v1.Watch
-	20, // 20: muster.supervisor.v1.Request.start:type_name -> muster.supervisor.v1.Start
-	21, // 21: muster.supervisor.v1.Request.extend:type_name -> muster.supervisor.v1.Extend
-	22, // 22: muster.supervisor.v1.Request.signal:type_name -> muster.supervisor.v1.Signal
-	23, // 23: muster.supervisor.v1.Request.terminate:type_name -> muster.supervisor.v1.Terminate
-	24, // 24: muster.supervisor.v1.Request.input:type_name -> muster.supervisor.v1.Input
-	25, // 25: muster.supervisor.v1.Request.dismiss:type_name -> muster.supervisor.v1.Dismiss
-	26, // 26: muster.supervisor.v1.Request.limit:type_name -> muster.supervisor.v1.Limit
-	27, // 27: muster.supervisor.v1.Request.resize:type_name -> muster.supervisor.v1.Resize
-	29, // 28: muster.supervisor.v1.Request.suspend:type_name -> muster.supervisor.v1.Suspend
-	30, // 29: muster.supervisor.v1.Request.grace:type_name -> muster.supervisor.v1.Grace
-	4,  // 30: muster.supervisor.v1.Limit.warnings:type_name -> muster.supervisor.v1.Warning
-	5,  // 31: muster.supervisor.v1.Resize.size:type_name -> muster.supervisor.v1.Terminal
-	16, // 32: muster.supervisor.v1.Event.state:type_name -> muster.supervisor.v1.StepState
-	1,  // 33: muster.supervisor.v1.Grace.signal:type_name -> muster.supervisor.v1.GraceSignal
-	38, // 34: muster.supervisor.v1.ContainerPlan.options:type_name -> muster.api.v1.Container
-	32, // 35: muster.supervisor.v1.ContainerPlan.image:type_name -> muster.supervisor.v1.ContainerImage
-	33, // 36: muster.supervisor.v1.ContainerPlan.gpus:type_name -> muster.supervisor.v1.ContainerGpu
-	39, // 37: muster.supervisor.v1.ContainerImage.mounts:type_name -> muster.api.v1.ContainerMount
-	31, // 38: muster.supervisor.v1.ContainerRequest.plan:type_name -> muster.supervisor.v1.ContainerPlan
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	14, // 16: muster.supervisor.v1.StepState.tasks:type_name -> muster.supervisor.v1.TaskState
+	16, // 17: muster.supervisor.v1.StepState.stuck:type_name -> muster.supervisor.v1.StuckProcess
+	18, // 18: muster.supervisor.v1.StepState.first_failure:type_name -> muster.supervisor.v1.FirstFailure
+	20, // 19: muster.supervisor.v1.Request.watch:type_name -> muster.supervisor.v1.Watch
+	21, // 20: muster.supervisor.v1.Request.start:type_name -> muster.supervisor.v1.Start
+	22, // 21: muster.supervisor.v1.Request.extend:type_name -> muster.supervisor.v1.Extend
+	23, // 22: muster.supervisor.v1.Request.signal:type_name -> muster.supervisor.v1.Signal
+	24, // 23: muster.supervisor.v1.Request.terminate:type_name -> muster.supervisor.v1.Terminate
+	25, // 24: muster.supervisor.v1.Request.input:type_name -> muster.supervisor.v1.Input
+	26, // 25: muster.supervisor.v1.Request.dismiss:type_name -> muster.supervisor.v1.Dismiss
+	27, // 26: muster.supervisor.v1.Request.limit:type_name -> muster.supervisor.v1.Limit
+	28, // 27: muster.supervisor.v1.Request.resize:type_name -> muster.supervisor.v1.Resize
+	30, // 28: muster.supervisor.v1.Request.suspend:type_name -> muster.supervisor.v1.Suspend
+	31, // 29: muster.supervisor.v1.Request.grace:type_name -> muster.supervisor.v1.Grace
+	1,  // 30: muster.supervisor.v1.Terminate.cause:type_name -> muster.supervisor.v1.EndCause
+	5,  // 31: muster.supervisor.v1.Limit.warnings:type_name -> muster.supervisor.v1.Warning
+	6,  // 32: muster.supervisor.v1.Resize.size:type_name -> muster.supervisor.v1.Terminal
+	17, // 33: muster.supervisor.v1.Event.state:type_name -> muster.supervisor.v1.StepState
+	2,  // 34: muster.supervisor.v1.Grace.signal:type_name -> muster.supervisor.v1.GraceSignal
+	39, // 35: muster.supervisor.v1.ContainerPlan.options:type_name -> muster.api.v1.Container
+	33, // 36: muster.supervisor.v1.ContainerPlan.image:type_name -> muster.supervisor.v1.ContainerImage
+	34, // 37: muster.supervisor.v1.ContainerPlan.gpus:type_name -> muster.supervisor.v1.ContainerGpu
+	40, // 38: muster.supervisor.v1.ContainerImage.mounts:type_name -> muster.api.v1.ContainerMount
+	32, // 39: muster.supervisor.v1.ContainerRequest.plan:type_name -> muster.supervisor.v1.ContainerPlan
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_muster_supervisor_v1_supervisor_proto_init() }
@@ -3663,7 +3752,7 @@ func file_muster_supervisor_v1_supervisor_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_supervisor_v1_supervisor_proto_rawDesc), len(file_muster_supervisor_v1_supervisor_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
