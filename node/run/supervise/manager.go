@@ -343,7 +343,7 @@ func (s *supervisor) failed(f pmi.Failure) {
 		return
 	}
 	s.log.Warn("the MPI processes cannot continue", "why", f.Sentence, "remote", f.Remote)
-	public := withoutAbortMessage(f.Sentence)
+	public := withoutAbortMessage(f)
 	sentence, line := strings.ToUpper(public[:1])+public[1:]+".", ""
 	s.say(sentence)
 	if !f.Remote { // the node that found it says it to the user, once, and to the controllers: the exchange may have ended on other nodes
@@ -352,14 +352,13 @@ func (s *supervisor) failed(f pmi.Failure) {
 	s.end(s.grace(), line)
 }
 
-// withoutAbortMessage cuts the task's own text from "task 1 aborted the step with exit code 7: TEXT". That text is output: it goes to
-// the task's standard error, and not into the job's record, which other users read.
-func withoutAbortMessage(failure string) string {
-	cause, _, _ := strings.Cut(failure, ": ")
-	if strings.Contains(cause, " aborted the step ") {
-		return cause
+// withoutAbortMessage describes a failure without the text that an aborting task gave. That text is output: it goes to the task's
+// standard error, and not into the job's record, which other users read.
+func withoutAbortMessage(f pmi.Failure) string {
+	if f.Code == 0 {
+		return f.Sentence
 	}
-	return failure
+	return fmt.Sprintf("task %d aborted the step with exit code %d", f.Rank, f.Code)
 }
 
 // close ends what runs beside the loop, without waiting.
