@@ -245,9 +245,9 @@ func (p *pass) waitForQuota(q *query, short *shortfall) outcome {
 	c := q.class
 	if !c.blocked {
 		c.verdict = verdictForAll(short.reason)
-		c.verdict.quota = true
+		c.verdict.quota, c.verdict.stem = true, short.stem
 	} else if c.next <= c.cursor+1 {
-		c.verdict.quota, c.verdict.rest = true, short.reason
+		c.verdict.quota, c.verdict.rest, c.verdict.stem = true, short.reason, short.stem
 	}
 	p.backfill.cancel(q.own)
 	p.quotas.holdForWaiter(q, short)

@@ -5,6 +5,7 @@ import (
 	"container/heap"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // class is the jobs that ask for the same thing: if one does not fit, none behind it does. A pass spends most of its
@@ -93,6 +94,8 @@ type verdict struct {
 	quota bool
 	// first is for the job at the cursor, rest for those behind it.
 	first, rest Reason
+	// stem is the quotaReason.stem of rest.
+	stem string
 }
 
 func (c *class) resetStaleVerdict() {
@@ -105,7 +108,9 @@ func (c *class) resetStaleVerdict() {
 func verdictForAll(why Reason) verdict { return verdict{known: true, first: why, rest: why} }
 
 // tells finds out whether two verdicts on those behind the first say the same; what is in use of a quota does not matter.
-func (v *verdict) tells(o Reason) bool { return v.rest == o || v.quota && sameStem(v.rest, o) }
+func (v *verdict) tells(o Reason) bool {
+	return v.rest == o || v.stem != "" && v.rest.Code == o.Code && strings.HasPrefix(o.Sentence, v.stem)
+}
 
 // rank orders the jobs of a tier: the highest is first.
 func (j *job) rank() uint64 {

@@ -120,3 +120,11 @@ func TestElementsOfOneJobArePlacedOneByOne(t *testing.T) {
 		t.Errorf("%+v", d.Placements)
 	}
 }
+
+func TestTheUseOfAQuotaIsIgnoredWhateverTheWording(t *testing.T) {
+	reason := func(message string) Reason { return Reason{AssociationLimit, message} }
+	v := verdict{quota: true, rest: reason("lab has 8 GPUs (7 taken; wait)"), stem: "lab has 8 GPUs ("}
+	if !v.tells(reason("lab has 8 GPUs (5 taken; wait)")) || v.tells(reason("lab has 9 GPUs (7 taken; wait)")) {
+		t.Error("only a new bound makes a new reason")
+	}
+}

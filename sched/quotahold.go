@@ -3,7 +3,6 @@ package sched
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 const (
@@ -22,8 +21,15 @@ const (
 type quotaHolds struct {
 	table *quotaTable
 	now   Time
-	// messages caches reasons: many jobs get the same.
-	messages map[shortage]string
+	// reasons is a cache: many jobs get the same.
+	reasons map[shortage]quotaReason
+}
+
+// quotaReason is why a job waits for a quota.
+type quotaReason struct {
+	Reason
+	// stem is the beginning of the message that does not change with the usage; empty if it names no usage.
+	stem string
 }
 
 // quotaHold is usage that has not begun. Its start is Never if jobs without a time limit are in the way: it then
@@ -46,6 +52,7 @@ type waiter struct {
 // shortfall is a need for which a quota has no capacity now.
 type shortfall struct {
 	reason Reason
+	stem   string
 	quota  *quota
 	need   Use
 	// draws are all quotas of the job in that partition.
@@ -80,16 +87,16 @@ func (h *quotaHolds) check(q *query, partition string, use Use) *shortfall {
 	for _, d := range draws {
 		use.Units = d.units
 		if why := h.checkOne(q, d.quota, &use); why.Code != None {
-			return &shortfall{reason: why, quota: d.quota, need: use, draws: draws}
+			return &shortfall{reason: why.Reason, stem: why.stem, quota: d.quota, need: use, draws: draws}
 		}
 	}
 	return nil
 }
 
 // checkOne checks one quota. Holds do not stop a job whose victims are being preempted.
-func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) Reason {
+func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
 	if why := of.checkPerJobLimit(need); why.Code != None {
-		return why
+		return quotaReason{Reason: why}
 	}
 	taken := of.unavailableNow(q.own)
 	s := shortage{quota: of, measure: of.exceeded(&taken, need)}
@@ -98,10 +105,10 @@ func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) Reason {
 		s.heldFor, s.measure = of.firstDelayedHold(&u, h.now)
 	}
 	if s.measure == nil {
-		return Reason{}
+		return quotaReason{}
 	}
 	s.asked, s.used = s.measure.of(need), s.measure.of(&taken)
-	return Reason{of.Code, h.message(s)}
+	return h.explain(s)
 }
 
 // charge counts a job that starts now against its quotas. The caller has checked them.
@@ -319,36 +326,32 @@ type shortage struct {
 	heldFor JobID
 }
 
-func (h *quotaHolds) message(s shortage) string {
-	if h.messages == nil {
-		h.messages = map[shortage]string{}
+func (h *quotaHolds) explain(s shortage) quotaReason {
+	if h.reasons == nil {
+		h.reasons = map[shortage]quotaReason{}
 	}
-	message, known := h.messages[s]
+	why, known := h.reasons[s]
 	if !known {
-		message = s.String()
-		h.messages[s] = message
+		stem, usage := s.describe()
+		why = quotaReason{Reason{s.quota.Code, stem + usage}, stem}
+		h.reasons[s] = why
 	}
-	return message
+	return why
 }
 
-// String returns the message. The part before its last semicolon does not change with the usage; see sameStem.
-func (s shortage) String() string {
+// describe returns the message in two parts, of which only the second changes with the usage.
+func (s shortage) describe() (stem, usage string) {
 	m, name := s.measure, s.quota.Name
 	asked, most, used := m.format(s.asked), m.format(m.of(&s.quota.Most)), m.format(s.used)
 	if s.asked == NoLimit {
 		asked = "an unlimited time"
 	}
-	switch {
-	case m.isTime():
-		return fmt.Sprintf("needs %s; %s may use %s in total; %s used or committed to running jobs", asked, name, most, used)
-	case s.heldFor != 0:
-		return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use, and job %d comes first", asked, name, most, used, s.heldFor)
+	if m.isTime() {
+		return fmt.Sprintf("needs %s; %s may use %s in total; ", asked, name, most), used + " used or committed to running jobs"
 	}
-	return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use", asked, name, most, used)
-}
-
-// sameStem reports whether two messages about a quota differ only in the usage.
-func sameStem(a, b Reason) bool {
-	i := strings.LastIndexByte(b.Sentence, ';')
-	return a.Code == b.Code && i >= 0 && strings.HasPrefix(a.Sentence, b.Sentence[:i+1])
+	usage = used + " in use"
+	if s.heldFor != 0 {
+		usage += fmt.Sprintf(", and job %d comes first", s.heldFor)
+	}
+	return fmt.Sprintf("needs %s; %s may have %s at a time; ", asked, name, most), usage
 }

@@ -163,7 +163,7 @@ func (d *Decisions) reason(j *job) Reason {
 	if !c.verdict.known {
 		return j.Shown // The pass stopped before its turn.
 	}
-	if c.verdict.quota && c.reasonOf(j) == c.verdict.rest && sameStem(c.verdict.rest, j.Shown) {
+	if c.verdict.quota && c.reasonOf(j) == c.verdict.rest && c.verdict.tells(j.Shown) {
 		return j.Shown // What was in use when it was written.
 	}
 	return c.reasonOf(j)

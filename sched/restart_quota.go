@@ -60,7 +60,7 @@ func (r *restartQuotas) checkOne(d quotaDraw, need, secured Use) Reason {
 		return Reason{}
 	}
 	ofOthers := taken.minus(secured)
-	return Reason{d.Code, r.holds.message(shortage{quota: d.quota, measure: m, asked: m.of(&need), used: m.of(&ofOthers)})}
+	return r.holds.explain(shortage{quota: d.quota, measure: m, asked: m.of(&need), used: m.of(&ofOthers)}).Reason
 }
 
 // await makes a job wait for a quota, and returns its reason. kept is the number of nodes that the job keeps meanwhile.
