@@ -1,10 +1,7 @@
 package privacy
 
 import (
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,33 +9,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 )
-
-// hiddenID stands for the id of a hidden job in a message. In a numeric field 0 does.
-const hiddenID = "(private)"
-
-var (
-	jobMention = regexp.MustCompile(`\bjobs? \d+(, \d+)*\b`)
-	number     = regexp.MustCompile(`\d+`)
-)
-
-// Text takes the ids of hidden jobs out of a message such as "waits behind job 17".
-func (v *Viewer) Text(text string) string { return v.textAbout(0, text) }
-
-// textAbout is Text for a message about a visible job, which need not be in the state.
-func (v *Viewer) textAbout(visible uint32, text string) string {
-	if v == nil || !strings.Contains(text, "job") {
-		return text
-	}
-	return jobMention.ReplaceAllStringFunc(text, func(mention string) string {
-		return number.ReplaceAllStringFunc(mention, func(digits string) string {
-			id, err := strconv.ParseUint(digits, 10, 32)
-			if err == nil && uint32(id) != visible && v.hidesID(uint32(id)) {
-				return hiddenID
-			}
-			return digits
-		})
-	})
-}
 
 func (v *Viewer) id(id uint32) uint32 {
 	if v.hidesID(id) {
