@@ -154,7 +154,7 @@ func (m *Machine) explainJobs(e *logv1.ExplainJobs) *logv1.Result {
 		if unchanged && m.s.Level() < level.DigestWithoutText {
 			continue
 		}
-		m.changeJob(job, func(s *apiv1.JobStatus) { s.Reason, s.Sentence = r.Reason, r.Sentence })
+		m.changeJob(job, func(s *apiv1.JobStatus) { s.Reason, s.Sentence, s.Obstacle = r.Reason, r.Sentence, r.Obstacle })
 	}
 	return &logv1.Result{}
 }

@@ -46,6 +46,9 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	next.Status = state.CopyJobStatus(job.Status)
 	next.Revision = m.rev
 	change(next.Status)
+	if next.Status.Reason != job.Status.Reason && next.Status.Obstacle == job.Status.Obstacle {
+		next.Status.Obstacle = nil // It belongs to the old reason.
+	}
 	showRestoreHold(job.Status, next.Status)
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)

@@ -27,10 +27,10 @@ type pass struct {
 
 // newPass connects the parts. Each part refers only to parts made before it, and none refers to the pass or the View.
 func newPass(v *View, now Time, limits Limits) *pass {
-	decisions := &Decisions{view: v, Queued: len(v.jobs)}
+	decisions := &Decisions{view: v, Queued: len(v.jobs), obstacles: obstacleIndex{}}
 	ledger := &ledger{idx: v.idx, now: now, free: &v.scratch.free}
 	calendar := &calendar{ledger: ledger, claims: v.claims}
-	quotas := &quotaHolds{table: &v.quotas, now: now}
+	quotas := &quotaHolds{table: &v.quotas, now: now, obstacles: decisions.obstacles}
 	timeline := &timeline{ledger: ledger, state: &v.backfill, quotas: &v.quotas, scratch: &v.scratch.timeline}
 	fitter := &fitter{ledger: ledger, calendar: calendar, timeline: timeline, demands: &v.demands, scratch: &v.scratch.search}
 	supply := newSupply(v.idx, timeline)
@@ -46,7 +46,8 @@ func newPass(v *View, now Time, limits Limits) *pass {
 	backfill := &backfiller{now: now, idx: v.idx, limits: limits, state: &v.backfill, timeline: timeline, finder: finder, quotas: quotas}
 	preemptor := &preemptor{now: now, idx: v.idx, victims: victims, backfill: backfill, timeline: timeline, finder: finder,
 		quotas: quotas, decisions: decisions}
-	explainer := &explainer{inventory: &v.inventory, ledger: ledger, calendar: calendar, timeline: timeline, fitter: fitter, finder: finder}
+	explainer := &explainer{inventory: &v.inventory, ledger: ledger, calendar: calendar, timeline: timeline, fitter: fitter, finder: finder,
+		obstacles: decisions.obstacles}
 
 	return &pass{
 		view: v, limits: limits, decisions: decisions,

@@ -3,6 +3,8 @@ package sched
 import (
 	"maps"
 	"slices"
+
+	"github.com/muster-hpc/muster/sched/internal/obstacle"
 )
 
 // Decisions are what a pass decided.
@@ -34,9 +36,16 @@ type Decisions struct {
 	// Requests are for the nodes that jobs wait for and that are powered down, in queue order.
 	Requests []NodeRequest
 
-	view   *View
-	placed map[JobID]bool
+	view      *View
+	placed    map[JobID]bool
+	obstacles obstacleIndex
 }
+
+// obstacleIndex has the facts behind the messages that a pass wrote.
+type obstacleIndex map[string]obstacle.Obstacle
+
+// Obstacle returns the facts behind a reason from these Decisions. It serves sched/control.
+func (d *Decisions) Obstacle(why Reason) obstacle.Obstacle { return d.obstacles[why.Sentence] }
 
 // Reservation is a backfill reservation: the nodes and start time of a job that does not fit now, going by the time
 // limits of running jobs. The job may start earlier. It starts later only if the cluster gets worse.

@@ -215,23 +215,24 @@ func (q *quota) exceeded(taken, need *Use) *measure {
 	return nil
 }
 
-// checkPerJobLimit says what a job would have more of than one job may; None if it is within the limit.
-func (q *Quota) checkPerJobLimit(need *Use) Reason {
+// checkPerJobLimit says what a job would have more of than one job may; the measure is nil if it is within the limit.
+func (q *Quota) checkPerJobLimit(need *Use) (Reason, *measure) {
 	if !q.BoundsEach {
-		return Reason{}
+		return Reason{}, nil
 	}
 	for i, most := range q.Each.numbers() {
 		if m := &measures[i]; m.of(need) > most {
-			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job, and this one would have %d", q.Name, m.format(most), m.of(need))}
+			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job, and this one would have %d", q.Name, m.format(most), m.of(need))}, m
 		}
 	}
-	return Reason{}
+	return Reason{}, nil
 }
 
 // checkPerJobLimits is checkPerJobLimit for several quotas.
 func checkPerJobLimits(quotas []Quota, need Use) (why Reason) {
 	for i := range quotas {
-		why = cmp.Or(why, quotas[i].checkPerJobLimit(&need))
+		exceeded, _ := quotas[i].checkPerJobLimit(&need)
+		why = cmp.Or(why, exceeded)
 	}
 	return why
 }

@@ -3,6 +3,8 @@ package sched
 import (
 	"fmt"
 	"slices"
+
+	"github.com/muster-hpc/muster/sched/internal/obstacle"
 )
 
 const (
@@ -22,7 +24,8 @@ type quotaHolds struct {
 	table *quotaTable
 	now   Time
 	// reasons is a cache: many jobs get the same.
-	reasons map[shortage]quotaReason
+	reasons   map[shortage]quotaReason
+	obstacles obstacleIndex
 }
 
 // quotaReason is why a job waits for a quota.
@@ -95,7 +98,8 @@ func (h *quotaHolds) check(q *query, partition string, use Use) *shortfall {
 
 // checkOne checks one quota. Holds do not stop a job whose victims are being preempted.
 func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
-	if why := of.checkPerJobLimit(need); why.Code != None {
+	if why, m := of.checkPerJobLimit(need); m != nil {
+		h.obstacles[why.Sentence] = obstacle.Obstacle{Quota: of.Name, Measure: m.index, IsPerJob: true}
 		return quotaReason{Reason: why}
 	}
 	taken := of.unavailableNow(q.own)
@@ -225,7 +229,7 @@ func (h *quotaHolds) earliestStartOn(q *query, draws []quotaDraw, use *Use, from
 func (q *quota) waitingHelps(own *backfillReservation, need Use) bool {
 	taken := q.unavailableNow(own)
 	spent := Use{GPUSeconds: taken.GPUSeconds, CPUSeconds: taken.CPUSeconds}
-	if q.checkPerJobLimit(&need).Code != None || q.exceeded(&spent, &need) != nil {
+	if _, exceeded := q.checkPerJobLimit(&need); exceeded != nil || q.exceeded(&spent, &need) != nil {
 		return false
 	}
 	return q.Code != ArrayLimit || q.exceeded(&taken, &need) == nil
@@ -335,6 +339,7 @@ func (h *quotaHolds) explain(s shortage) quotaReason {
 		stem, usage := s.describe()
 		why = quotaReason{Reason{s.quota.Code, stem + usage}, stem}
 		h.reasons[s] = why
+		h.obstacles[why.Sentence] = obstacle.Obstacle{Quota: s.quota.Name, Measure: s.measure.index}
 	}
 	return why
 }

@@ -203,7 +203,7 @@ func TestAQuotaHoldAdmitsOnlyWhatEndsBeforeItOrFitsBesideIt(t *testing.T) {
 	lab.Most.GPUs = 10
 	v.SetQuota(lab)
 	v.SetClaim(Claim{Job: 100, End: 100_000, Draws: []Draw{ofLab}, Use: lab.Used})
-	holds := &quotaHolds{table: &v.quotas}
+	holds := &quotaHolds{table: &v.quotas, obstacles: obstacleIndex{}}
 	c := &class{draws: []Draw{ofLab}, quotasOf: -1, shapes: []classShape{{}}}
 	queryOf := func(id JobID, limitS uint32) *query { return &query{class: c, place: position{id: id}, limitS: limitS} }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/muster-hpc/muster/sched/internal/obstacle"
 )
 
 // explainer words the reasons of jobs that did not start in a pass.
@@ -14,6 +16,7 @@ type explainer struct {
 	timeline  *timeline
 	fitter    *fitter
 	finder    *startFinder
+	obstacles obstacleIndex
 }
 
 // missingNodes says what a blocked job lacks in its first usable partition, in the last advance reservation tried.
@@ -26,8 +29,11 @@ func (e *explainer) missingNodes(q *query, shapes []classShape) string {
 // missingFor says what a shape needs and how much of that is free now.
 func (e *explainer) missingFor(q *query, s *classShape) string {
 	s = s.withSpares()
-	return fmt.Sprintf("needs %s in partition %s; %s%s%s%s", need(s), s.part.Name,
-		e.describeFreeNodes(q, s), e.inventory.absent(s, false), e.describeReservedNodes(q, s), e.ledger.idx.describePools(s))
+	free, reserved := e.describeFreeNodes(q, s), e.describeReservedNodes(q, s)
+	message := fmt.Sprintf("needs %s in partition %s; %s%s%s%s", need(s), s.part.Name,
+		free, e.inventory.absent(s, false), reserved, e.ledger.idx.describePools(s))
+	e.obstacles[message] = obstacle.Obstacle{IsReservation: reserved != "" && q.within == nil}
+	return message
 }
 
 // missingCode returns the code that goes with missingNodes for the first blocked job of a partition.
@@ -171,8 +177,10 @@ func (e *explainer) tooLongForGaps(q *query, shapes []classShape) Reason {
 	if !check.tooLong {
 		return Reason{}
 	}
-	return Reason{NodeNotAvail, fmt.Sprintf("asks for %s; reservation %s recurs after at most %s on nodes that it needs: give it a shorter time limit",
-		duration(q.limitS), first.Name, duration(uint32(first.gap/1000)))}
+	message := fmt.Sprintf("asks for %s; reservation %s recurs after at most %s on nodes that it needs: give it a shorter time limit",
+		duration(q.limitS), first.Name, duration(uint32(first.gap/1000)))
+	e.obstacles[message] = obstacle.Obstacle{IsReservation: true}
+	return Reason{NodeNotAvail, message}
 }
 
 func (e *explainer) everFitsOutside(q *query, shapes []classShape, closed bitset) bool {

@@ -6,7 +6,6 @@ import (
 	"time"
 )
 
-// TestPendingReasonsNameTheLimitOrTheNodes fails when a message of the scheduler changes so that squeue can no longer tell the detail.
 func TestPendingReasonsNameTheLimitOrTheNodes(t *testing.T) {
 	c := limited(t)
 	submit := func(options string) string {

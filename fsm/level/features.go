@@ -170,4 +170,6 @@ const (
 	Witnesses = 9
 	// ControlPlaneFailures records outages of the control plane, and charges neither a node nor a job for an attempt that one ended.
 	ControlPlaneFailures = 9
+	// Obstacles stores the limit or reservation that a pending job waits for as codes.
+	Obstacles = 9
 )

@@ -338,6 +338,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 
 	"muster.log.v1.Tick.outage":                 ControlPlaneFailures,
 	"muster.api.v1.FAILURE_CLASS_CONTROL_PLANE": ControlPlaneFailures,
+
+	"muster.log.v1.JobReason.obstacle": Obstacles,
+	"muster.api.v1.JobStatus.obstacle": Obstacles,
 }))
 
 func must(l *Ladder, err error) *Ladder {

@@ -77,6 +77,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		RestoreHold:        from.RestoreHold,
 		Images:             from.Images,
 		PartitionContainer: from.PartitionContainer,
+		Obstacle:           from.Obstacle,
 	}
 }
 

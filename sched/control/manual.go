@@ -86,7 +86,7 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 		return commands
 	}
 	if !p.mirror.IsPartial() && at.Sub(p.explained) >= explainEvery {
-		if reasons, _ := explanation(p.last); reasons != nil {
+		if reasons, _ := p.explanation(p.last); reasons != nil {
 			p.explained = at
 			return []*logv1.Command{m.decided(&logv1.Command{Op: &logv1.Command_ExplainJobs{ExplainJobs: reasons}})}
 		}

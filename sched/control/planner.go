@@ -279,14 +279,15 @@ func (p *planning) refuse(id sched.JobID, at sched.Time) time.Duration {
 }
 
 // explanation is the command with the reasons that changed, nil if none did, and whether there are more.
-func explanation(d *sched.Decisions) (*logv1.ExplainJobs, bool) {
+func (p *planning) explanation(d *sched.Decisions) (*logv1.ExplainJobs, bool) {
 	reasons, more := d.Changes(explainMost)
 	if len(reasons) == 0 {
 		return nil, false
 	}
 	cmd := &logv1.ExplainJobs{}
 	for id, reason := range reasons {
-		cmd.Reasons = append(cmd.Reasons, &logv1.JobReason{JobId: uint32(id), Reason: mirror.WaitReason(reason.Code), Sentence: reason.Sentence})
+		cmd.Reasons = append(cmd.Reasons, &logv1.JobReason{JobId: uint32(id), Reason: mirror.WaitReason(reason.Code), Sentence: reason.Sentence,
+			Obstacle: p.mirror.Obstacle(d, reason)})
 	}
 	slices.SortFunc(cmd.Reasons, func(a, b *logv1.JobReason) int { return int(a.JobId) - int(b.JobId) })
 	return cmd, more
@@ -311,7 +312,7 @@ func (p *planning) explain(ctx context.Context, d *sched.Decisions, at time.Time
 	if due > 0 {
 		return min(wait, due)
 	}
-	cmd, more := explanation(d)
+	cmd, more := p.explanation(d)
 	if cmd == nil {
 		return wait
 	}

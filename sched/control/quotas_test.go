@@ -43,6 +43,10 @@ func TestAJobWaitsForItsAccount(t *testing.T) {
 			s := r.job(second).Status
 			return s.Reason == apiv1.WaitReason_WAIT_REASON_ASSOCIATION_LIMIT && s.Sentence == want
 		})
+		limit := &apiv1.Obstacle{Kind: apiv1.Obstacle_KIND_TOTAL_LIMIT, Resource: apiv1.Obstacle_RESOURCE_GPUS}
+		if got := r.job(second).Status.Obstacle; !proto.Equal(got, limit) {
+			t.Errorf("its obstacle is %v, want %v", got, limit)
+		}
 		time.Sleep(6 * time.Minute)
 		gpus := func() uint64 { return r.log.View().Entry("usage/lab/alice").GetUsage().GetGpuS() }
 		if used := gpus(); used < 8*290 || used > 8*310 {
@@ -58,6 +62,9 @@ func TestAJobWaitsForItsAccount(t *testing.T) {
 			t.Errorf("%d GPU-seconds are charged for %v; want %d", used, ran, want)
 		}
 		r.eventually(time.Minute, "the second runs", r.running(second))
+		if got := r.job(second).Status.Obstacle; got != nil {
+			t.Errorf("a running job has the obstacle %v", got)
+		}
 		r.end()
 	})
 }

@@ -165,6 +165,22 @@ func TestPendingReasonsCarrySlurmsDetails(t *testing.T) {
 	}
 }
 
+func TestPendingReasonsFollowTheStoredCodesWhateverTheMessage(t *testing.T) {
+	c := slurmtest.Recorded(t)
+	for i, test := range []struct{ reason, obstacle, want string }{
+		{"RESOURCES", "kind:KIND_RESERVATION", "ReqNodeNotAvail, May be reserved for other job"},
+		{"ASSOCIATION_LIMIT", "kind:KIND_TOTAL_LIMIT resource:RESOURCE_GPU_TIME", "AssocGrpGRESMinutes"},
+		{"ASSOCIATION_LIMIT", "kind:KIND_JOB_LIMIT resource:RESOURCE_CPUS", "AssocMaxCpuPerJobLimit"},
+		{"QOS_LIMIT", "kind:KIND_USER_LIMIT resource:RESOURCE_GPUS", "QOSMaxGRESPerUser"},
+		{"QOS_LIMIT", "kind:KIND_ACCOUNT_LIMIT resource:RESOURCE_MEMORY", "MaxMemoryPerAccount"},
+		{"QOS_LIMIT", "kind:KIND_TOTAL_LIMIT resource:99", "QOSResourceLimit"},
+	} {
+		addListedJob(t, c, fmt.Sprintf(`id:%d spec{resources{}} status{state:JOB_STATE_PENDING partition:"main" reason:WAIT_REASON_%s
+			sentence:"qos low allows 2 nodes for a job" obstacle{%s}}`, 40+i, test.reason, test.obstacle))
+		expectListings(t, c, map[string]string{fmt.Sprint("squeue -h -o %R -j ", 40+i): "(" + test.want + ")"})
+	}
+}
+
 func TestComponentsHaveTheirOwnRecordsInEveryListing(t *testing.T) {
 	c := slurmtest.Recorded(t)
 	addListedJob(t, c, `id:40 spec{resources{components{nodes_min:1} components{nodes_min:2}}}

@@ -3,7 +3,6 @@ package record
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -78,16 +77,10 @@ func (r *Row) fewestNodes() uint32 {
 // nodesUnavailable is Slurm's reason for a job whose nodes are down, drained or reserved.
 const nodesUnavailable = "ReqNodeNotAvail"
 
-// waitsForReservedNodes reports whether an advance reservation closes free nodes to the job. Only the scheduler's message tells.
+// waitsForReservedNodes reports whether an advance reservation closes free nodes to the job.
 func waitsForReservedNodes(status *apiv1.JobStatus) bool {
-	switch status.GetReason() {
-	case apiv1.WaitReason_WAIT_REASON_RESOURCES:
-		return strings.Contains(status.GetSentence(), " reserved (")
-	case apiv1.WaitReason_WAIT_REASON_REQ_NODE_NOT_AVAIL:
-		return strings.Contains(status.GetSentence(), " recurs after ")
-	default:
-		return false
-	}
+	kind, _ := obstacleOf(status)
+	return kind == apiv1.Obstacle_KIND_RESERVATION
 }
 
 // DetailedReason is Reason with the detail that Slurm adds to ReqNodeNotAvail.

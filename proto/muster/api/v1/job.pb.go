@@ -1096,6 +1096,152 @@ func (RestoreHold) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
+// Kind says whose limit it is.
+type Obstacle_Kind int32
+
+const (
+	// Not known.
+	Obstacle_KIND_UNSPECIFIED Obstacle_Kind = 0
+	// An advance reservation closes nodes to the job.
+	Obstacle_KIND_RESERVATION Obstacle_Kind = 1
+	// The limit on all jobs of the account or QOS.
+	Obstacle_KIND_TOTAL_LIMIT Obstacle_Kind = 2
+	// The limit on one user's jobs in the account or QOS.
+	Obstacle_KIND_USER_LIMIT Obstacle_Kind = 3
+	// The limit on one account's jobs in the QOS.
+	Obstacle_KIND_ACCOUNT_LIMIT Obstacle_Kind = 4
+	// The limit on a single job.
+	Obstacle_KIND_JOB_LIMIT Obstacle_Kind = 5
+)
+
+// Enum value maps for Obstacle_Kind.
+var (
+	Obstacle_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_RESERVATION",
+		2: "KIND_TOTAL_LIMIT",
+		3: "KIND_USER_LIMIT",
+		4: "KIND_ACCOUNT_LIMIT",
+		5: "KIND_JOB_LIMIT",
+	}
+	Obstacle_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":   0,
+		"KIND_RESERVATION":   1,
+		"KIND_TOTAL_LIMIT":   2,
+		"KIND_USER_LIMIT":    3,
+		"KIND_ACCOUNT_LIMIT": 4,
+		"KIND_JOB_LIMIT":     5,
+	}
+)
+
+func (x Obstacle_Kind) Enum() *Obstacle_Kind {
+	p := new(Obstacle_Kind)
+	*p = x
+	return p
+}
+
+func (x Obstacle_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Obstacle_Kind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
+}
+
+func (Obstacle_Kind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[14]
+}
+
+func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Obstacle_Kind.Descriptor instead.
+func (Obstacle_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21, 0}
+}
+
+// Resource says what a limit counts.
+type Obstacle_Resource int32
+
+const (
+	// It is no limit.
+	Obstacle_RESOURCE_UNSPECIFIED Obstacle_Resource = 0
+	// Running jobs.
+	Obstacle_RESOURCE_JOBS Obstacle_Resource = 1
+	// Nodes.
+	Obstacle_RESOURCE_NODES Obstacle_Resource = 2
+	// CPUs.
+	Obstacle_RESOURCE_CPUS Obstacle_Resource = 3
+	// GPUs.
+	Obstacle_RESOURCE_GPUS Obstacle_Resource = 4
+	// Memory.
+	Obstacle_RESOURCE_MEMORY Obstacle_Resource = 5
+	// Units of a licence.
+	Obstacle_RESOURCE_LICENSES Obstacle_Resource = 6
+	// GPU time.
+	Obstacle_RESOURCE_GPU_TIME Obstacle_Resource = 7
+	// CPU time.
+	Obstacle_RESOURCE_CPU_TIME Obstacle_Resource = 8
+)
+
+// Enum value maps for Obstacle_Resource.
+var (
+	Obstacle_Resource_name = map[int32]string{
+		0: "RESOURCE_UNSPECIFIED",
+		1: "RESOURCE_JOBS",
+		2: "RESOURCE_NODES",
+		3: "RESOURCE_CPUS",
+		4: "RESOURCE_GPUS",
+		5: "RESOURCE_MEMORY",
+		6: "RESOURCE_LICENSES",
+		7: "RESOURCE_GPU_TIME",
+		8: "RESOURCE_CPU_TIME",
+	}
+	Obstacle_Resource_value = map[string]int32{
+		"RESOURCE_UNSPECIFIED": 0,
+		"RESOURCE_JOBS":        1,
+		"RESOURCE_NODES":       2,
+		"RESOURCE_CPUS":        3,
+		"RESOURCE_GPUS":        4,
+		"RESOURCE_MEMORY":      5,
+		"RESOURCE_LICENSES":    6,
+		"RESOURCE_GPU_TIME":    7,
+		"RESOURCE_CPU_TIME":    8,
+	}
+)
+
+func (x Obstacle_Resource) Enum() *Obstacle_Resource {
+	p := new(Obstacle_Resource)
+	*p = x
+	return p
+}
+
+func (x Obstacle_Resource) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Obstacle_Resource) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
+}
+
+func (Obstacle_Resource) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[15]
+}
+
+func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Obstacle_Resource.Descriptor instead.
+func (Obstacle_Resource) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21, 1}
+}
+
 // RecoveryRule sets the action for one class of failures.
 type RecoveryRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3539,8 +3685,10 @@ type JobStatus struct {
 	// Default image and mounts of the partition when the job was placed; unset if it had none. Once the job has pinned an image or
 	// started, changes of the partition do not affect it (feature level 8).
 	PartitionContainer *Container `protobuf:"bytes,321,opt,name=partition_container,json=partitionContainer,proto3" json:"partition_container,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The limit or reservation behind the reason; unset if there is none or it is not known (feature level 9).
+	Obstacle      *Obstacle `protobuf:"bytes,56,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -3896,6 +4044,69 @@ func (x *JobStatus) GetPartitionContainer() *Container {
 	return nil
 }
 
+func (x *JobStatus) GetObstacle() *Obstacle {
+	if x != nil {
+		return x.Obstacle
+	}
+	return nil
+}
+
+// Obstacle refines the reason of a pending job.
+type Obstacle struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whose limit it is.
+	Kind Obstacle_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.Obstacle_Kind" json:"kind,omitempty"`
+	// What the limit counts.
+	Resource      Obstacle_Resource `protobuf:"varint,2,opt,name=resource,proto3,enum=muster.api.v1.Obstacle_Resource" json:"resource,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Obstacle) Reset() {
+	*x = Obstacle{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Obstacle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Obstacle) ProtoMessage() {}
+
+func (x *Obstacle) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
+func (*Obstacle) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Obstacle) GetKind() Obstacle_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Obstacle_KIND_UNSPECIFIED
+}
+
+func (x *Obstacle) GetResource() Obstacle_Resource {
+	if x != nil {
+		return x.Resource
+	}
+	return Obstacle_RESOURCE_UNSPECIFIED
+}
+
 // JobInput refers to the outputs of a job that another job depends on.
 type JobInput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3911,7 +4122,7 @@ type JobInput struct {
 
 func (x *JobInput) Reset() {
 	*x = JobInput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4135,7 @@ func (*JobInput) ProtoMessage() {}
 
 func (x *JobInput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4148,7 @@ func (x *JobInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInput.ProtoReflect.Descriptor instead.
 func (*JobInput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobInput) GetJobId() uint32 {
@@ -3982,7 +4193,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4206,7 @@ func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4219,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Job) GetId() uint32 {
@@ -4068,7 +4279,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,7 +4292,7 @@ func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4094,7 +4305,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TraceContext) GetTraceparent() string {
@@ -4134,7 +4345,7 @@ type NodeGroup struct {
 
 func (x *NodeGroup) Reset() {
 	*x = NodeGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4358,7 @@ func (*NodeGroup) ProtoMessage() {}
 
 func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4371,7 @@ func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeGroup.ProtoReflect.Descriptor instead.
 func (*NodeGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NodeGroup) GetNodes() []uint32 {
@@ -4225,7 +4436,7 @@ type GresShare struct {
 
 func (x *GresShare) Reset() {
 	*x = GresShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4238,7 +4449,7 @@ func (*GresShare) ProtoMessage() {}
 
 func (x *GresShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4251,7 +4462,7 @@ func (x *GresShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresShare.ProtoReflect.Descriptor instead.
 func (*GresShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GresShare) GetName() string {
@@ -4281,7 +4492,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4294,7 +4505,7 @@ func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4307,7 +4518,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Placement) GetGroups() []*NodeGroup {
@@ -4343,7 +4554,7 @@ type PreparedNode struct {
 
 func (x *PreparedNode) Reset() {
 	*x = PreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4356,7 +4567,7 @@ func (*PreparedNode) ProtoMessage() {}
 
 func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4369,7 +4580,7 @@ func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedNode.ProtoReflect.Descriptor instead.
 func (*PreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PreparedNode) GetNode() uint32 {
@@ -4426,7 +4637,7 @@ type SignalOrder struct {
 
 func (x *SignalOrder) Reset() {
 	*x = SignalOrder{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4439,7 +4650,7 @@ func (*SignalOrder) ProtoMessage() {}
 
 func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4452,7 +4663,7 @@ func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalOrder.ProtoReflect.Descriptor instead.
 func (*SignalOrder) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SignalOrder) GetOrdinal() uint32 {
@@ -4569,7 +4780,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4793,7 @@ func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4806,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Attempt) GetJobId() uint32 {
@@ -4853,7 +5064,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4866,7 +5077,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4879,7 +5090,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -4934,7 +5145,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5158,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5171,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -5028,7 +5239,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5252,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5265,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -5107,7 +5318,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5120,7 +5331,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5133,7 +5344,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -5205,7 +5416,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5218,7 +5429,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5231,7 +5442,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -5266,7 +5477,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5490,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5503,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -5352,7 +5563,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5576,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5589,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -5459,7 +5670,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5683,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5696,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -5522,7 +5733,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5746,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5759,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -5596,7 +5807,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5609,7 +5820,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5622,7 +5833,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -5746,7 +5957,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5970,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5983,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -6154,7 +6365,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6167,7 +6378,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6180,7 +6391,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -6210,7 +6421,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6223,7 +6434,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6236,7 +6447,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -6266,7 +6477,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6279,7 +6490,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6292,7 +6503,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -6322,7 +6533,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6335,7 +6546,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6348,7 +6559,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -6378,7 +6589,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6391,7 +6602,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6404,7 +6615,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -6440,7 +6651,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6453,7 +6664,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6466,7 +6677,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -6536,7 +6747,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6549,7 +6760,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6562,7 +6773,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -6663,7 +6874,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6676,7 +6887,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6689,7 +6900,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -6751,7 +6962,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6764,7 +6975,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6777,7 +6988,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -6822,7 +7033,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6835,7 +7046,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6848,7 +7059,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -6885,7 +7096,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6898,7 +7109,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6911,7 +7122,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -6993,7 +7204,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7006,7 +7217,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7019,7 +7230,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StepSpec) GetName() string {
@@ -7164,7 +7375,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7177,7 +7388,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7190,7 +7401,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -7309,7 +7520,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7322,7 +7533,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7335,7 +7546,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -7555,7 +7766,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7568,7 +7779,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7581,7 +7792,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -7641,7 +7852,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7654,7 +7865,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7667,7 +7878,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -7716,7 +7927,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7729,7 +7940,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7742,7 +7953,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -7811,7 +8022,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7824,7 +8035,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7837,7 +8048,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -7886,7 +8097,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7899,7 +8110,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7912,7 +8123,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -7954,7 +8165,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7967,7 +8178,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7980,7 +8191,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -8007,7 +8218,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8020,7 +8231,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8033,7 +8244,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -8079,7 +8290,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8092,7 +8303,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8105,7 +8316,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -8147,7 +8358,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8160,7 +8371,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8173,7 +8384,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -8217,7 +8428,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8230,7 +8441,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8243,7 +8454,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -8275,7 +8486,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8288,7 +8499,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8301,7 +8512,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -8340,7 +8551,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8353,7 +8564,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8366,7 +8577,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -8646,7 +8857,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xba\x0f\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xef\x0f\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -8708,7 +8919,28 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"preemption\x12=\n" +
 	"\frestore_hold\x18n \x01(\x0e2\x1a.muster.api.v1.RestoreHoldR\vrestoreHold\x123\n" +
 	"\x06images\x18\xc0\x02 \x03(\v2\x1a.muster.api.v1.PinnedImageR\x06images\x12J\n" +
-	"\x13partition_container\x18\xc1\x02 \x01(\v2\x18.muster.api.v1.ContainerR\x12partitionContainer\"k\n" +
+	"\x13partition_container\x18\xc1\x02 \x01(\v2\x18.muster.api.v1.ContainerR\x12partitionContainer\x123\n" +
+	"\bobstacle\x188 \x01(\v2\x17.muster.api.v1.ObstacleR\bobstacle\"\xd4\x03\n" +
+	"\bObstacle\x120\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
+	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\x89\x01\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10KIND_RESERVATION\x10\x01\x12\x14\n" +
+	"\x10KIND_TOTAL_LIMIT\x10\x02\x12\x13\n" +
+	"\x0fKIND_USER_LIMIT\x10\x03\x12\x16\n" +
+	"\x12KIND_ACCOUNT_LIMIT\x10\x04\x12\x12\n" +
+	"\x0eKIND_JOB_LIMIT\x10\x05\"\xcb\x01\n" +
+	"\bResource\x12\x18\n" +
+	"\x14RESOURCE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rRESOURCE_JOBS\x10\x01\x12\x12\n" +
+	"\x0eRESOURCE_NODES\x10\x02\x12\x11\n" +
+	"\rRESOURCE_CPUS\x10\x03\x12\x11\n" +
+	"\rRESOURCE_GPUS\x10\x04\x12\x13\n" +
+	"\x0fRESOURCE_MEMORY\x10\x05\x12\x15\n" +
+	"\x11RESOURCE_LICENSES\x10\x06\x12\x15\n" +
+	"\x11RESOURCE_GPU_TIME\x10\a\x12\x15\n" +
+	"\x11RESOURCE_CPU_TIME\x10\b\"k\n" +
 	"\bJobInput\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12$\n" +
 	"\varray_index\x18\x02 \x01(\rH\x00R\n" +
@@ -9284,8 +9516,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -9301,270 +9533,276 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(AttemptState)(0),              // 11: muster.api.v1.AttemptState
 	(StepState)(0),                 // 12: muster.api.v1.StepState
 	(RestoreHold)(0),               // 13: muster.api.v1.RestoreHold
-	(*RecoveryRule)(nil),           // 14: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 15: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 16: muster.api.v1.RecoveryPolicy
-	(*Notice)(nil),                 // 17: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 18: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 19: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 20: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 21: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 22: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 23: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 24: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 25: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 26: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 27: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 28: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 29: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 30: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 31: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 32: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 33: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 34: muster.api.v1.JobStatus
-	(*JobInput)(nil),               // 35: muster.api.v1.JobInput
-	(*Job)(nil),                    // 36: muster.api.v1.Job
-	(*TraceContext)(nil),           // 37: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 38: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 39: muster.api.v1.GresShare
-	(*Placement)(nil),              // 40: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 41: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 42: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 43: muster.api.v1.Attempt
-	(*UnpreparedNode)(nil),         // 44: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 45: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 46: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 47: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 48: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 49: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 50: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 51: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 52: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 53: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 54: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 55: muster.api.v1.JobEdit
-	(*StepTimeLimit)(nil),          // 56: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 57: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 58: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 59: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 60: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 61: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 62: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 63: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 64: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 65: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 66: muster.api.v1.StepSpec
-	(*StepUsage)(nil),              // 67: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 68: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 69: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 70: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 71: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 72: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 73: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 74: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 75: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 76: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 77: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 78: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 79: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 80: muster.api.v1.PreemptionTimes
-	nil,                            // 81: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 82: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 83: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 84: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 85: muster.api.v1.Revision
-	(*Fence)(nil),                  // 86: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 87: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 88: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 89: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 90: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 91: muster.api.v1.Page
-	(*TaskExit)(nil),               // 92: muster.api.v1.TaskExit
+	(Obstacle_Kind)(0),             // 14: muster.api.v1.Obstacle.Kind
+	(Obstacle_Resource)(0),         // 15: muster.api.v1.Obstacle.Resource
+	(*RecoveryRule)(nil),           // 16: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 17: muster.api.v1.HangDetection
+	(*RecoveryPolicy)(nil),         // 18: muster.api.v1.RecoveryPolicy
+	(*Notice)(nil),                 // 19: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 20: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 21: muster.api.v1.Progress
+	(*FailedTask)(nil),             // 22: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 23: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 24: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 25: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 26: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 27: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 28: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 29: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 30: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 31: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 32: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 33: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 34: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 35: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 36: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 37: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 38: muster.api.v1.JobInput
+	(*Job)(nil),                    // 39: muster.api.v1.Job
+	(*TraceContext)(nil),           // 40: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 41: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 42: muster.api.v1.GresShare
+	(*Placement)(nil),              // 43: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 44: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 45: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 46: muster.api.v1.Attempt
+	(*UnpreparedNode)(nil),         // 47: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 48: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 49: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 50: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 51: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 52: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 53: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 54: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 55: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 56: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 57: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 58: muster.api.v1.JobEdit
+	(*StepTimeLimit)(nil),          // 59: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 60: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 61: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 62: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 63: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 64: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 65: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 66: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 67: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 68: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 69: muster.api.v1.StepSpec
+	(*StepUsage)(nil),              // 70: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 71: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 72: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 73: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 74: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 75: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 76: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 77: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 78: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 79: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 80: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 81: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 82: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 83: muster.api.v1.PreemptionTimes
+	nil,                            // 84: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 85: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 86: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 87: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 88: muster.api.v1.Revision
+	(*Fence)(nil),                  // 89: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 90: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 91: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 92: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 93: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 94: muster.api.v1.Page
+	(*TaskExit)(nil),               // 95: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	14,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	15,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	16,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	17,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	5,   // 4: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	83,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	83,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	86,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	86,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 7: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	83,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	83,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	83,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	23,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	22,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	21,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	28,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	29,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	25,  // 16: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	26,  // 17: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	86,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	86,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	86,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	25,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	24,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	23,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	30,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	31,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	27,  // 16: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	28,  // 17: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	6,   // 18: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	7,   // 19: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
 	8,   // 20: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
 	0,   // 21: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	21,  // 22: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	24,  // 23: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	83,  // 24: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	30,  // 25: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	16,  // 26: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	84,  // 27: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	32,  // 28: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	83,  // 29: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	23,  // 22: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	26,  // 23: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	86,  // 24: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	32,  // 25: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	18,  // 26: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	87,  // 27: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	34,  // 28: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	86,  // 29: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 30: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	25,  // 31: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	27,  // 31: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 32: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 33: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 34: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	83,  // 35: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	83,  // 36: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	83,  // 37: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	83,  // 38: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	83,  // 39: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	18,  // 40: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	35,  // 41: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	77,  // 42: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	85,  // 43: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	78,  // 44: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	79,  // 45: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	80,  // 46: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	86,  // 35: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	86,  // 36: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	86,  // 37: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	86,  // 38: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	86,  // 39: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	20,  // 40: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	38,  // 41: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	80,  // 42: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	88,  // 43: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	81,  // 44: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	82,  // 45: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	83,  // 46: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	13,  // 47: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	27,  // 48: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	25,  // 49: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	85,  // 50: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	31,  // 51: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	33,  // 52: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	34,  // 53: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	37,  // 54: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	39,  // 55: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	38,  // 56: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	85,  // 57: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	86,  // 58: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 59: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	40,  // 60: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	41,  // 61: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	83,  // 62: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	83,  // 63: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	83,  // 64: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 65: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	42,  // 66: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 67: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	45,  // 68: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	44,  // 69: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	45,  // 70: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	83,  // 71: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	87,  // 72: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 73: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	83,  // 74: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	17,  // 75: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	19,  // 76: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	83,  // 77: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	77,  // 78: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	85,  // 79: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	39,  // 80: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	47,  // 81: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	31,  // 82: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	81,  // 83: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	49,  // 84: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	85,  // 85: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	88,  // 86: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	53,  // 87: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	88,  // 88: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	85,  // 89: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 90: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	83,  // 91: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	83,  // 92: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	52,  // 93: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	57,  // 94: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	83,  // 95: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	83,  // 96: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	21,  // 97: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	55,  // 98: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	56,  // 99: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	52,  // 100: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	31,  // 101: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	32,  // 102: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	88,  // 103: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	85,  // 104: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	89,  // 105: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	36,  // 106: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	43,  // 107: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	68,  // 108: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	90,  // 109: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	61,  // 110: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	82,  // 111: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	53,  // 112: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	91,  // 113: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	89,  // 114: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	36,  // 115: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	68,  // 116: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	90,  // 117: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	53,  // 118: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	85,  // 119: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	36,  // 120: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	68,  // 121: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	85,  // 122: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	21,  // 123: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	24,  // 124: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	66,  // 125: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	30,  // 126: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	85,  // 127: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	66,  // 128: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	12,  // 129: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	40,  // 130: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	92,  // 131: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	83,  // 132: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	83,  // 133: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	83,  // 134: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	41,  // 135: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	12,  // 136: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	67,  // 137: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	83,  // 138: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	83,  // 139: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	20,  // 140: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	37,  // 141: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	25,  // 142: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	66,  // 143: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	68,  // 144: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	61,  // 145: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	85,  // 146: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	89,  // 147: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	68,  // 148: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	61,  // 149: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	90,  // 150: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	85,  // 151: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	89,  // 152: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	90,  // 153: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	83,  // 154: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	83,  // 155: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	83,  // 156: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	83,  // 157: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	46,  // 158: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	50,  // 159: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	54,  // 160: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	59,  // 161: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	62,  // 162: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	64,  // 163: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	69,  // 164: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	71,  // 165: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	73,  // 166: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	75,  // 167: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	48,  // 168: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	51,  // 169: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	58,  // 170: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	60,  // 171: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	63,  // 172: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	65,  // 173: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	70,  // 174: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	72,  // 175: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	74,  // 176: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	76,  // 177: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	168, // [168:178] is the sub-list for method output_type
-	158, // [158:168] is the sub-list for method input_type
-	158, // [158:158] is the sub-list for extension type_name
-	158, // [158:158] is the sub-list for extension extendee
-	0,   // [0:158] is the sub-list for field type_name
+	29,  // 48: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	27,  // 49: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	37,  // 50: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	14,  // 51: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	15,  // 52: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	88,  // 53: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	33,  // 54: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	35,  // 55: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	36,  // 56: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	40,  // 57: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	42,  // 58: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	41,  // 59: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	88,  // 60: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	89,  // 61: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	11,  // 62: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	43,  // 63: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	44,  // 64: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	86,  // 65: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	86,  // 66: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	86,  // 67: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 68: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	45,  // 69: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 70: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	48,  // 71: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	47,  // 72: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	48,  // 73: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	86,  // 74: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	90,  // 75: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 76: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	86,  // 77: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	19,  // 78: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	21,  // 79: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	86,  // 80: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	80,  // 81: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	88,  // 82: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	42,  // 83: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	50,  // 84: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	33,  // 85: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	84,  // 86: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	52,  // 87: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	88,  // 88: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	91,  // 89: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	56,  // 90: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	91,  // 91: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	88,  // 92: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 93: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	86,  // 94: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	86,  // 95: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	55,  // 96: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	60,  // 97: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	86,  // 98: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	86,  // 99: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	23,  // 100: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	58,  // 101: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	59,  // 102: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	55,  // 103: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	33,  // 104: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	34,  // 105: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	91,  // 106: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	88,  // 107: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	92,  // 108: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	39,  // 109: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	46,  // 110: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	71,  // 111: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	93,  // 112: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	64,  // 113: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	85,  // 114: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	56,  // 115: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	94,  // 116: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	92,  // 117: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	39,  // 118: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	71,  // 119: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	93,  // 120: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	56,  // 121: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	88,  // 122: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	39,  // 123: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	71,  // 124: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	88,  // 125: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	23,  // 126: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	26,  // 127: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	69,  // 128: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	32,  // 129: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	88,  // 130: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	69,  // 131: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	12,  // 132: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	43,  // 133: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	95,  // 134: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	86,  // 135: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	86,  // 136: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	86,  // 137: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	44,  // 138: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	12,  // 139: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	70,  // 140: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	86,  // 141: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	86,  // 142: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	22,  // 143: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	40,  // 144: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	27,  // 145: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	69,  // 146: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	71,  // 147: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	64,  // 148: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	88,  // 149: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	92,  // 150: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	71,  // 151: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	64,  // 152: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	93,  // 153: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	88,  // 154: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	92,  // 155: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	93,  // 156: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	86,  // 157: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	86,  // 158: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	86,  // 159: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	86,  // 160: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	49,  // 161: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	53,  // 162: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	57,  // 163: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	62,  // 164: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	65,  // 165: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	67,  // 166: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	72,  // 167: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	74,  // 168: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	76,  // 169: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	78,  // 170: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	51,  // 171: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	54,  // 172: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	61,  // 173: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	63,  // 174: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	66,  // 175: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	68,  // 176: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	73,  // 177: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	75,  // 178: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	77,  // 179: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	79,  // 180: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	171, // [171:181] is the sub-list for method output_type
+	161, // [161:171] is the sub-list for method input_type
+	161, // [161:161] is the sub-list for extension type_name
+	161, // [161:161] is the sub-list for extension extendee
+	0,   // [0:161] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -9578,11 +9816,11 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[7].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[11].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[21].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[28].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[33].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[36].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[22].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[29].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[34].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[37].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[41].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -9604,16 +9842,16 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Edit)(nil),
 		(*UpdateJobRequest_StepTimeLimit)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[61].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[43].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[58].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      14,
-			NumMessages:   69,
+			NumEnums:      16,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

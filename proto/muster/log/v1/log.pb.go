@@ -4509,7 +4509,9 @@ type JobReason struct {
 	// Reason.
 	Reason v1.WaitReason `protobuf:"varint,2,opt,name=reason,proto3,enum=muster.api.v1.WaitReason" json:"reason,omitempty"`
 	// Sentence; empty means the reason's standard sentence.
-	Sentence      string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	Sentence string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	// See JobStatus.obstacle (feature level 9).
+	Obstacle      *v1.Obstacle `protobuf:"bytes,4,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4563,6 +4565,13 @@ func (x *JobReason) GetSentence() string {
 		return x.Sentence
 	}
 	return ""
+}
+
+func (x *JobReason) GetObstacle() *v1.Obstacle {
+	if x != nil {
+		return x.Obstacle
+	}
+	return nil
 }
 
 // Prune removes finished jobs.
@@ -6707,11 +6716,12 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x17\n" +
 	"\astep_id\x18\x03 \x01(\rR\x06stepId\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"q\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xa6\x01\n" +
 	"\tJobReason\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
-	"\bsentence\x18\x03 \x01(\tR\bsentence\"y\n" +
+	"\bsentence\x18\x03 \x01(\tR\bsentence\x123\n" +
+	"\bobstacle\x18\x04 \x01(\v2\x17.muster.api.v1.ObstacleR\bobstacle\"y\n" +
 	"\x05Prune\x12\x17\n" +
 	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x12\x14\n" +
 	"\x05blobs\x18\x02 \x03(\tR\x05blobs\x12A\n" +
@@ -6972,37 +6982,38 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.PutBlobRequest)(nil),           // 114: muster.api.v1.PutBlobRequest
 	(*v1.Member)(nil),                   // 115: muster.api.v1.Member
 	(v1.WaitReason)(0),                  // 116: muster.api.v1.WaitReason
-	(*v1.ChangeReservationRequest)(nil), // 117: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 118: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 119: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 120: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 121: muster.api.v1.Account
-	(*v1.User)(nil),                     // 122: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 123: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 124: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 125: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 126: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 127: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 128: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 129: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 130: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 131: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 132: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 133: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 134: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 135: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 136: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 137: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 138: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 139: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 140: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 141: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 142: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 143: muster.api.v1.PoolStatus
-	(*v1.Job)(nil),                      // 144: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 145: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 146: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 147: muster.api.v1.Node
+	(*v1.Obstacle)(nil),                 // 117: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 118: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 119: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 120: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 121: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 122: muster.api.v1.Account
+	(*v1.User)(nil),                     // 123: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 124: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 125: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 126: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 127: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 128: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 129: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 130: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 131: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 132: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 133: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 134: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 135: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 136: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 137: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 138: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 139: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 140: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 141: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 142: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 143: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 144: muster.api.v1.PoolStatus
+	(*v1.Job)(nil),                      // 145: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 146: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 147: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 148: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -7138,73 +7149,74 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	46,  // 130: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
 	90,  // 131: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
 	116, // 132: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	64,  // 133: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	113, // 134: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	117, // 135: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	80,  // 136: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	118, // 137: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	119, // 138: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	120, // 139: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	80,  // 140: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	121, // 141: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	122, // 142: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	123, // 143: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	124, // 144: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	125, // 145: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	126, // 146: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	127, // 147: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	119, // 148: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	128, // 149: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	129, // 150: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	130, // 151: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	131, // 152: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	132, // 153: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	133, // 154: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	134, // 155: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	135, // 156: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	136, // 157: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	137, // 158: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	138, // 159: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	139, // 160: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	140, // 161: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	141, // 162: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	142, // 163: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	143, // 164: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	65,  // 165: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 166: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	64,  // 167: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	64,  // 168: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	80,  // 169: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	82,  // 170: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	80,  // 171: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	64,  // 172: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	80,  // 173: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	64,  // 174: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 175: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 176: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	33,  // 177: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	62,  // 178: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	58,  // 179: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	144, // 180: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	145, // 181: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	146, // 182: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	147, // 183: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	115, // 184: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	57,  // 185: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	56,  // 186: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	63,  // 187: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	61,  // 188: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	60,  // 189: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	55,  // 190: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	80,  // 191: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	97,  // 192: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	80,  // 193: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	80,  // 194: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	195, // [195:195] is the sub-list for method output_type
-	195, // [195:195] is the sub-list for method input_type
-	195, // [195:195] is the sub-list for extension type_name
-	195, // [195:195] is the sub-list for extension extendee
-	0,   // [0:195] is the sub-list for field type_name
+	117, // 133: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	64,  // 134: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	113, // 135: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	118, // 136: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	80,  // 137: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	119, // 138: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	120, // 139: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	121, // 140: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	80,  // 141: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	122, // 142: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	123, // 143: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	124, // 144: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	125, // 145: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	126, // 146: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	127, // 147: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	128, // 148: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	120, // 149: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	129, // 150: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	130, // 151: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	131, // 152: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	132, // 153: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	133, // 154: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	134, // 155: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	135, // 156: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	136, // 157: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	137, // 158: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	138, // 159: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	139, // 160: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	140, // 161: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	141, // 162: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	142, // 163: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	143, // 164: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	144, // 165: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	65,  // 166: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 167: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	64,  // 168: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	64,  // 169: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	80,  // 170: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	82,  // 171: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 172: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	64,  // 173: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	80,  // 174: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	64,  // 175: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 176: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 177: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	33,  // 178: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	62,  // 179: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	58,  // 180: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	145, // 181: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	146, // 182: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	147, // 183: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	148, // 184: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	115, // 185: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	57,  // 186: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	56,  // 187: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	63,  // 188: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	61,  // 189: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	60,  // 190: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	55,  // 191: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	80,  // 192: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	97,  // 193: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	80,  // 194: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	80,  // 195: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	196, // [196:196] is the sub-list for method output_type
+	196, // [196:196] is the sub-list for method input_type
+	196, // [196:196] is the sub-list for extension type_name
+	196, // [196:196] is the sub-list for extension extendee
+	0,   // [0:196] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }

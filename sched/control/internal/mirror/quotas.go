@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/tally"
@@ -130,6 +131,31 @@ func quotaOf(v *fsm.View, q *quota.Quota) sched.Quota {
 	each, bounded := q.Each()
 	return sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Most: useOf(q.Most()), Used: useOf(q.Used(v.Sums().Of(q.Key))),
 		Each: useOf(each), BoundsEach: bounded}
+}
+
+// limitKinds leaves out licences, which have a reason of their own.
+var limitKinds = map[tally.Kind]apiv1.Obstacle_Kind{
+	tally.Account: apiv1.Obstacle_KIND_TOTAL_LIMIT, tally.Qos: apiv1.Obstacle_KIND_TOTAL_LIMIT,
+	tally.Member: apiv1.Obstacle_KIND_USER_LIMIT, tally.QosUser: apiv1.Obstacle_KIND_USER_LIMIT,
+	tally.QosAccount: apiv1.Obstacle_KIND_ACCOUNT_LIMIT,
+}
+
+// Obstacle returns the codes to store with a reason; nil if it has none, or the cluster's level stores none.
+func (m *Mirror) Obstacle(d *sched.Decisions, why sched.Reason) *apiv1.Obstacle {
+	facts := d.Obstacle(why)
+	limit := m.quotas.known[facts.Quota]
+	resource := apiv1.Obstacle_RESOURCE_JOBS + apiv1.Obstacle_Resource(facts.Measure) // The enum has the order of sched.Use.
+	switch {
+	case m.customs.level < level.Obstacles:
+		return nil
+	case facts.IsReservation:
+		return &apiv1.Obstacle{Kind: apiv1.Obstacle_KIND_RESERVATION}
+	case limit == nil || limit.Key.Kind == tally.License:
+		return nil
+	case facts.IsPerJob:
+		return &apiv1.Obstacle{Kind: apiv1.Obstacle_KIND_JOB_LIMIT, Resource: resource}
+	}
+	return &apiv1.Obstacle{Kind: limitKinds[limit.Key.Kind], Resource: resource}
 }
 
 func useOf(u tally.Use) sched.Use {
