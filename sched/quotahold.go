@@ -3,7 +3,8 @@ package sched
 import (
 	"fmt"
 	"slices"
-	"strings"
+
+	"github.com/muster-hpc/muster/sched/internal/obstacle"
 )
 
 const (
@@ -22,8 +23,16 @@ const (
 type quotaHolds struct {
 	table *quotaTable
 	now   Time
-	// messages caches reasons: many jobs get the same.
-	messages map[shortage]string
+	// reasons is a cache: many jobs get the same.
+	reasons   map[shortage]quotaReason
+	obstacles obstacleIndex
+}
+
+// quotaReason is why a job waits for a quota.
+type quotaReason struct {
+	Reason
+	// stem is the beginning of the message that does not change with the usage; empty if it names no usage.
+	stem string
 }
 
 // quotaHold is usage that has not begun. Its start is Never if jobs without a time limit are in the way: it then
@@ -46,6 +55,7 @@ type waiter struct {
 // shortfall is a need for which a quota has no capacity now.
 type shortfall struct {
 	reason Reason
+	stem   string
 	quota  *quota
 	need   Use
 	// draws are all quotas of the job in that partition.
@@ -80,16 +90,17 @@ func (h *quotaHolds) check(q *query, partition string, use Use) *shortfall {
 	for _, d := range draws {
 		use.Units = d.units
 		if why := h.checkOne(q, d.quota, &use); why.Code != None {
-			return &shortfall{reason: why, quota: d.quota, need: use, draws: draws}
+			return &shortfall{reason: why.Reason, stem: why.stem, quota: d.quota, need: use, draws: draws}
 		}
 	}
 	return nil
 }
 
 // checkOne checks one quota. Holds do not stop a job whose victims are being preempted.
-func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) Reason {
-	if why := of.checkPerJobLimit(need); why.Code != None {
-		return why
+func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
+	if why, m := of.checkPerJobLimit(need); m != nil {
+		h.obstacles[why.Sentence] = obstacle.Obstacle{Quota: of.Name, Measure: m.index, IsPerJob: true}
+		return quotaReason{Reason: why}
 	}
 	taken := of.unavailableNow(q.own)
 	s := shortage{quota: of, measure: of.exceeded(&taken, need)}
@@ -98,10 +109,10 @@ func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) Reason {
 		s.heldFor, s.measure = of.firstDelayedHold(&u, h.now)
 	}
 	if s.measure == nil {
-		return Reason{}
+		return quotaReason{}
 	}
 	s.asked, s.used = s.measure.of(need), s.measure.of(&taken)
-	return Reason{of.Code, h.message(s)}
+	return h.explain(s)
 }
 
 // charge counts a job that starts now against its quotas. The caller has checked them.
@@ -218,7 +229,7 @@ func (h *quotaHolds) earliestStartOn(q *query, draws []quotaDraw, use *Use, from
 func (q *quota) waitingHelps(own *backfillReservation, need Use) bool {
 	taken := q.unavailableNow(own)
 	spent := Use{GPUSeconds: taken.GPUSeconds, CPUSeconds: taken.CPUSeconds}
-	if q.checkPerJobLimit(&need).Code != None || q.exceeded(&spent, &need) != nil {
+	if _, exceeded := q.checkPerJobLimit(&need); exceeded != nil || q.exceeded(&spent, &need) != nil {
 		return false
 	}
 	return q.Code != ArrayLimit || q.exceeded(&taken, &need) == nil
@@ -319,36 +330,33 @@ type shortage struct {
 	heldFor JobID
 }
 
-func (h *quotaHolds) message(s shortage) string {
-	if h.messages == nil {
-		h.messages = map[shortage]string{}
+func (h *quotaHolds) explain(s shortage) quotaReason {
+	if h.reasons == nil {
+		h.reasons = map[shortage]quotaReason{}
 	}
-	message, known := h.messages[s]
+	why, known := h.reasons[s]
 	if !known {
-		message = s.String()
-		h.messages[s] = message
+		stem, usage := s.describe()
+		why = quotaReason{Reason{s.quota.Code, stem + usage}, stem}
+		h.reasons[s] = why
+		h.obstacles[why.Sentence] = obstacle.Obstacle{Quota: s.quota.Name, Measure: s.measure.index}
 	}
-	return message
+	return why
 }
 
-// String returns the message. The part before its last semicolon does not change with the usage; see sameStem.
-func (s shortage) String() string {
+// describe returns the message in two parts, of which only the second changes with the usage.
+func (s shortage) describe() (stem, usage string) {
 	m, name := s.measure, s.quota.Name
 	asked, most, used := m.format(s.asked), m.format(m.of(&s.quota.Most)), m.format(s.used)
 	if s.asked == NoLimit {
 		asked = "an unlimited time"
 	}
-	switch {
-	case m.isTime():
-		return fmt.Sprintf("needs %s; %s may use %s in total; %s used or committed to running jobs", asked, name, most, used)
-	case s.heldFor != 0:
-		return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use, and job %d comes first", asked, name, most, used, s.heldFor)
+	if m.isTime() {
+		return fmt.Sprintf("needs %s; %s may use %s in total; ", asked, name, most), used + " used or committed to running jobs"
 	}
-	return fmt.Sprintf("needs %s; %s may have %s at a time; %s in use", asked, name, most, used)
-}
-
-// sameStem reports whether two messages about a quota differ only in the usage.
-func sameStem(a, b Reason) bool {
-	i := strings.LastIndexByte(b.Sentence, ';')
-	return a.Code == b.Code && i >= 0 && strings.HasPrefix(a.Sentence, b.Sentence[:i+1])
+	usage = used + " in use"
+	if s.heldFor != 0 {
+		usage += fmt.Sprintf(", and job %d comes first", s.heldFor)
+	}
+	return fmt.Sprintf("needs %s; %s may have %s at a time; ", asked, name, most), usage
 }
