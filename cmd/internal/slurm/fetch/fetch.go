@@ -9,6 +9,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -74,11 +76,9 @@ func Recent(now time.Time) *timestamppb.Timestamp { return timestamppb.New(now.A
 
 // JobID reads a job id; forms of array elements and heterogeneous components ("7_1", "7+0") are no ids of jobs: see JobIDs.
 func JobID(word string) (id uint32, known bool, err error) {
-	head := strings.TrimRight(word, " ")
+	head, known := strings.TrimRight(word, " "), true
 	if i := strings.IndexAny(head, "_+"); i > 0 {
 		head, known = head[:i], false
-	} else {
-		known = true
 	}
 	n, err := strconv.ParseUint(head, 10, 32)
 	if err != nil || n == 0 {
@@ -176,15 +176,9 @@ func ListNodesOrStale(ctx context.Context, cluster session.Cluster, withLoads bo
 	return old, nil
 }
 
-// ListNodes reads nodes and partitions, and asks which of the jobs there are being ended.
-func ListNodes(ctx context.Context, cluster session.Cluster, names []string) (*Nodes, error) {
-	list, _, err := listNodes(ctx, cluster, &apiv1.ListNodesRequest{Names: names})
-	return list, err
-}
-
-// ListNodesWithLoads is ListNodes for all nodes, with their samples.
-func ListNodesWithLoads(ctx context.Context, cluster session.Cluster) (*Nodes, error) {
-	list, _, err := listNodes(ctx, cluster, &apiv1.ListNodesRequest{WithLoads: true})
+// ListNodes reads nodes and partitions, and asks which of the jobs there are being ended. withLoads adds the nodes' samples.
+func ListNodes(ctx context.Context, cluster session.Cluster, withLoads bool) (*Nodes, error) {
+	list, _, err := listNodes(ctx, cluster, &apiv1.ListNodesRequest{WithLoads: withLoads})
 	return list, err
 }
 
@@ -217,10 +211,7 @@ func listNodes(ctx context.Context, cluster session.Cluster, request *apiv1.List
 	if len(jobs) == 0 {
 		return out, answer.GetInfo(), nil
 	}
-	filter := &apiv1.JobFilter{}
-	for id := range jobs {
-		filter.JobIds = append(filter.JobIds, id)
-	}
+	filter := &apiv1.JobFilter{JobIds: slices.Collect(maps.Keys(jobs))}
 	listing, err := Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: filter, Brief: true, Read: read})
 	if err != nil {
 		return nil, nil, err
@@ -245,12 +236,8 @@ func (n *Nodes) State(node *apiv1.Node) record.NodeState {
 
 // AllCompleting tells whether a node has jobs and all of them are being ended.
 func (n *Nodes) AllCompleting(node *apiv1.Node) bool {
-	for _, owner := range node.GetOwners() {
-		if !n.Completing[uint32(owner>>32)] {
-			return false
-		}
-	}
-	return len(node.GetOwners()) > 0
+	isActive := func(owner uint64) bool { return !n.Completing[uint32(owner>>32)] }
+	return len(node.GetOwners()) > 0 && !slices.ContainsFunc(node.GetOwners(), isActive)
 }
 
 // reserved finds the reservations in force at a time, by node; of several the one for maintenance. Without an answer there are none to be seen.

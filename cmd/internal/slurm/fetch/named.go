@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -122,13 +123,8 @@ func (n *Named) HasComponent(id, offset uint32) bool {
 // Some returns which elements of a job's record were named; empty if all of it was.
 func (n *Named) Some(job *apiv1.Job) string {
 	array := job.GetStatus().GetArrayJobId()
-	if n == nil || array == 0 {
+	if n == nil || array == 0 || slices.Contains(n.IDs, array) || slices.Contains(n.IDs, job.GetId()) {
 		return ""
-	}
-	for _, id := range n.IDs {
-		if id == array || id == job.GetId() {
-			return ""
-		}
 	}
 	all, err := indexes.Read(job.GetStatus().GetArrayIndexes())
 	if err != nil {
@@ -151,14 +147,12 @@ func (n *Named) Choose(jobs []*apiv1.Job) *apiv1.JobFilter {
 	filter := &apiv1.JobFilter{}
 	single := map[uint32][]uint32{}
 	for _, job := range jobs {
-		array, list := job.GetStatus().GetArrayJobId(), job.GetStatus().GetArrayIndexes()
+		array := job.GetStatus().GetArrayJobId()
 		if array == 0 {
 			filter.JobIds = append(filter.JobIds, job.GetId())
 			continue
 		}
-		if some := n.Some(job); some != "" {
-			list = some
-		}
+		list := cmp.Or(n.Some(job), job.GetStatus().GetArrayIndexes())
 		if index, err := strconv.ParseUint(list, 10, 32); err == nil {
 			single[array] = append(single[array], uint32(index))
 		} else {

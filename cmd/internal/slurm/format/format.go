@@ -10,6 +10,7 @@ package format
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -35,8 +36,6 @@ type Column[T any] struct {
 	Width int
 	// Right aligns to the right.
 	Right bool
-	// Grow makes the column as wide as its longest value, at least Width.
-	Grow bool
 	// Suffix is printed after the field.
 	Suffix string
 }
@@ -51,12 +50,7 @@ type Layout[T any] struct {
 
 // NeedsFull tells whether any column needs what brief listings leave out.
 func (l *Layout[T]) NeedsFull() bool {
-	for _, c := range l.Columns {
-		if c.Field.Full {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.Columns, func(c Column[T]) bool { return c.Field.Full })
 }
 
 // maxWidth bounds the width of a field. Scripts ask for thousands of characters so that nothing is cut; every row is padded to the width.
@@ -184,19 +178,6 @@ func (l *Layout[T]) AppendRow(to []byte, row T) []byte {
 	return append(to, '\n')
 }
 
-// Grown widens the columns that grow to their longest value.
-func (l *Layout[T]) Grown(rows []T) {
-	for i := range l.Columns {
-		c := &l.Columns[i]
-		if !c.Grow {
-			continue
-		}
-		for _, row := range rows {
-			c.Width = max(c.Width, utf8.RuneCountInString(value.Safe(c.Field.Value(row))))
-		}
-	}
-}
-
 // Pad appends text in a field of the given width; 0 means as it is.
 func Pad(to []byte, text string, width int, right bool) []byte {
 	if width <= 0 {
@@ -259,4 +240,26 @@ func SortKeys(text string, known func(letter byte) bool) ([]SortKey, error) {
 		}
 	}
 	return keys, nil
+}
+
+// Sort orders rows by the first key that tells them apart; equal rows keep their order. comparison returns nil for a letter to ignore.
+func Sort[T any](rows []T, keys []SortKey, comparison func(letter byte) func(a, b T) int) {
+	var compare []func(a, b T) int
+	for _, key := range keys {
+		switch by := comparison(key.Letter); {
+		case by == nil:
+		case key.Down:
+			compare = append(compare, func(a, b T) int { return by(b, a) })
+		default:
+			compare = append(compare, by)
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b T) int {
+		for _, by := range compare {
+			if n := by(a, b); n != 0 {
+				return n
+			}
+		}
+		return 0
+	})
 }

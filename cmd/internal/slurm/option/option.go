@@ -135,6 +135,15 @@ func (o *Option) Refuses(text string) bool {
 	return o.Refused != "" && !slices.Contains(o.Only, strings.ToLower(text))
 }
 
+// ParseOptions is Parse for a command that takes no operands.
+func (t *Table) ParseOptions(words []string) (*Set, error) {
+	set, operands, err := t.Parse(words)
+	if len(operands) > 0 {
+		return nil, &UsageError{"unknown argument " + operands[0]}
+	}
+	return set, err
+}
+
 // Parse splits words (without the program's name) into options and operands.
 func (t *Table) Parse(words []string) (*Set, []string, error) {
 	set := &Set{}
@@ -302,7 +311,6 @@ type Value struct {
 // Set is the options that were given; of a repeated one the last counts. The zero value is empty.
 type Set struct {
 	values map[string]Value
-	asked  map[string]bool
 }
 
 // take stores an option of a command line.
@@ -343,10 +351,6 @@ func (s *Set) Add(t *Table, long, text string) error {
 
 // Get returns an option and whether it was given.
 func (s *Set) Get(name string) (Value, bool) {
-	if s.asked == nil {
-		s.asked = map[string]bool{}
-	}
-	s.asked[name] = true
 	v, ok := s.values[name]
 	return v, ok
 }
@@ -366,12 +370,8 @@ func (s *Set) Text(name string) string {
 // Over returns s with the options of lower where s does not have them.
 func (s *Set) Over(lower *Set) *Set {
 	out := &Set{values: map[string]Value{}}
-	for name, v := range lower.values {
-		out.values[name] = v
-	}
-	for name, v := range s.values {
-		out.values[name] = v
-	}
+	maps.Copy(out.values, lower.values)
+	maps.Copy(out.values, s.values)
 	return out
 }
 
@@ -392,16 +392,3 @@ func (s *Set) Names() []string { return slices.Sorted(maps.Keys(s.values)) }
 
 // Drop removes an option.
 func (s *Set) Drop(name string) { delete(s.values, name) }
-
-// Unasked lists options that were given and that nobody asked for, sorted: an option that is neither refused nor
-// harmless must never be among them.
-func (s *Set) Unasked() []string {
-	var names []string
-	for name, v := range s.values {
-		if !s.asked[name] && v.Option.Harmless == "" && len(v.Option.Only) == 0 {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}

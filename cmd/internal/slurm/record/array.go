@@ -14,11 +14,7 @@ const elementsShown = 64
 
 // Elements are the elements of an array that the row is about: those of the job's record, or fewer if only some are shown.
 func (r *Row) Elements() indexes.Set {
-	text := r.Job.GetStatus().GetArrayIndexes()
-	if r.Some != "" {
-		text = r.Some
-	}
-	set, err := indexes.Read(text)
+	set, err := indexes.Read(cmp.Or(r.Some, r.Job.GetStatus().GetArrayIndexes()))
 	if err != nil {
 		return indexes.Set{}
 	}
@@ -26,12 +22,7 @@ func (r *Row) Elements() indexes.Set {
 }
 
 // ArrayID is the id by which the elements of the job's array are named, and its own if it is no array.
-func (r *Row) ArrayID() uint32 {
-	if id := r.Job.GetStatus().GetArrayJobId(); id != 0 {
-		return id
-	}
-	return r.Job.GetId()
-}
+func (r *Row) ArrayID() uint32 { return cmp.Or(r.Job.GetStatus().GetArrayJobId(), r.Job.GetId()) }
 
 // Task is the element of an array, or several that wait with how many may run at a time: "3", "5-9%2". Empty if the job is no array.
 func (r *Row) Task() string {

@@ -1,6 +1,8 @@
 package record
 
 import (
+	"cmp"
+
 	"github.com/muster-hpc/muster/ops/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -11,13 +13,10 @@ func (r *Row) expandForFirstTask(pattern string) string {
 	values := filepattern.Values{
 		JobID: r.Job.GetId(), ArrayJob: status.GetArrayJobId(), JobName: r.Job.GetSpec().GetName(), User: r.User(),
 		IsBatchStep: r.Job.GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_BATCH, Restarts: status.GetRestarts(),
-		Task: &filepattern.Task{Node: "%N"},
+		Task: &filepattern.Task{Node: cmp.Or(r.FirstHost(), "%N")},
 	}
 	if values.ArrayJob != 0 {
 		values.ArrayTask = r.Elements().First()
-	}
-	if host := r.FirstHost(); host != "" {
-		values.Task.Node = host
 	}
 	return values.Expand(pattern)
 }

@@ -202,11 +202,7 @@ func GresUsed(n *apiv1.Node) string {
 				units = append(units, unit)
 			}
 		}
-		list := notation.FoldIndexes(units)
-		if list == "" {
-			list = "N/A"
-		}
-		parts = append(parts, fmt.Sprintf("%s%d(IDX:%s)", gresName(g), len(units), list))
+		parts = append(parts, fmt.Sprintf("%s%d(IDX:%s)", gresName(g), len(units), cmp.Or(notation.FoldIndexes(units), "N/A")))
 	}
 	return joined(parts)
 }
@@ -245,11 +241,7 @@ func gresText(n *apiv1.Node, index string, wanted func(int) bool) string {
 		}
 		text += strconv.Itoa(len(by[kind]))
 		if index != "" {
-			list := notation.FoldIndexes(by[kind])
-			if list == "" {
-				list = "N/A"
-			}
-			text += fmt.Sprintf(index, list)
+			text += fmt.Sprintf(index, cmp.Or(notation.FoldIndexes(by[kind]), "N/A"))
 		}
 		parts = append(parts, text)
 	}
@@ -301,12 +293,7 @@ func OwnerJobs(n *apiv1.Node) []uint32 {
 }
 
 // PriorityTier is the tier of a partition; one that was not given is 1, as in Slurm.
-func PriorityTier(p *apiv1.Partition) uint32 {
-	if tier := p.GetPriorityTier(); tier != 0 {
-		return tier
-	}
-	return 1
-}
+func PriorityTier(p *apiv1.Partition) uint32 { return cmp.Or(p.GetPriorityTier(), 1) }
 
 // PreemptMode is how jobs of a partition make way for others, as Slurm writes it, and in how many seconds; settings are the cluster's.
 func PreemptMode(p *apiv1.Partition, settings *apiv1.Settings) (mode string, graceS uint32) {

@@ -156,10 +156,7 @@ func (r *Row) PlannedNodes() string {
 
 // LimitSeconds is the time limit in force; ok is false if there is none. A job with only a deadline may run until then.
 func (r *Row) LimitSeconds() (seconds int64, ok bool) {
-	limit := r.Job.GetStatus().GetTimeLimitS()
-	if limit == 0 {
-		limit = r.Job.GetSpec().GetTimeLimitS()
-	}
+	limit := cmp.Or(r.Job.GetStatus().GetTimeLimitS(), r.Job.GetSpec().GetTimeLimitS())
 	if limit != value.Unlimited && limit != 0 {
 		return int64(limit), true
 	}
@@ -324,10 +321,7 @@ func (r *Row) Reason() string {
 	if waitsForReservedNodes(r.Job.GetStatus()) {
 		return nodesUnavailable
 	}
-	if limit := limitReason(r.Job.GetStatus()); limit != "" {
-		return limit
-	}
-	return value.Reason(r.Job.GetStatus())
+	return cmp.Or(limitReason(r.Job.GetStatus()), value.Reason(r.Job.GetStatus()))
 }
 
 // Where is the node list of a job that has one and the reason in brackets otherwise; a failed job shows its reason.
@@ -358,10 +352,7 @@ func (r *Row) ExecHost() string {
 	if r.Job.GetSpec().GetKind() != apiv1.JobKind_JOB_KIND_BATCH {
 		return r.Job.GetSpec().GetSubmitHost()
 	}
-	if host := r.FirstHost(); host != "" {
-		return host
-	}
-	return "n/a"
+	return cmp.Or(r.FirstHost(), "n/a")
 }
 
 // Size writes MiB.
@@ -578,9 +569,4 @@ func (r *Row) Stderr() string {
 }
 
 // Stdin is the file of its standard input.
-func (r *Row) Stdin() string {
-	if path := r.Job.GetSpec().GetStdinPath(); path != "" {
-		return r.File(path)
-	}
-	return "/dev/null"
-}
+func (r *Row) Stdin() string { return r.File(cmp.Or(r.Job.GetSpec().GetStdinPath(), "/dev/null")) }

@@ -21,3 +21,9 @@ func codeFrom(s *session.Session, variable string, fallback int) int {
 	}
 	return int(code)
 }
+
+// Refuse prints why sattach or sbcast cannot use its command line, and returns the exit code.
+func Refuse(s *session.Session, err error) int {
+	s.Wrong(err)
+	return submit.CodeOf(err)
+}

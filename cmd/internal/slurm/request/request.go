@@ -58,18 +58,14 @@ func Parse(s *session.Session, table *option.Table, operands, purpose string, fa
 
 // Say prints why a command line, a value or a script is wrong, and returns the exit code.
 func (f Failure) Say(s *session.Session, err error) int {
-	var usage *option.UsageError
-	if errors.As(err, &usage) {
+	if usage, ok := errors.AsType[*option.UsageError](err); ok {
 		s.Usage(usage)
 		return submit.CodeUsage
 	}
 	text, fatal, code := err.Error(), false, submit.CodeOf(err)
-	var script *directive.Error
-	var bad *submit.Error
-	switch {
-	case errors.As(err, &script):
+	if script, ok := errors.AsType[*directive.Error](err); ok {
 		text, fatal, code = script.Error(), script.Fatal, script.Code
-	case errors.As(err, &bad):
+	} else if bad, ok := errors.AsType[*submit.Error](err); ok {
 		text, fatal = bad.Text, bad.Fatal
 	}
 	text = strings.Replace(text, string(Batch)+": ", string(f)+": ", 1)
@@ -94,11 +90,7 @@ func (f Failure) Open(ctx context.Context, s *session.Session, o *option.Set) (c
 		s.Errorf("%s: Unable to contact the cluster\n%s", f, s.Sentence(err))
 		return nil, false
 	}
-	if name := o.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster.\nThis is cluster %s; there is no other here.", name, cluster.ClusterName())
-		return nil, false
-	}
-	return cluster, true
+	return cluster, s.CheckCluster(o.Text("clusters"), cluster)
 }
 
 // Send stores a job; ok is false if it was refused, which was said.

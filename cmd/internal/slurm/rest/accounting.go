@@ -30,7 +30,7 @@ var switchFilters = map[string]string{
 }
 
 func listAccountingJobs(ctx context.Context, c *call) *failure {
-	if names := c.parameter("cluster"); names != "" && !session.NamesCluster(names, c.caller.ClusterName) {
+	if names := c.parameter("cluster"); !session.NamesCluster(names, c.caller.ClusterName) {
 		return invalidQuery("cluster", "it does not name this cluster, "+c.caller.ClusterName)
 	}
 	var args []string

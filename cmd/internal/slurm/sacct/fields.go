@@ -137,12 +137,7 @@ func (l *line) nodes() uint32 {
 	return l.Nodes()
 }
 
-func (l *line) hosts() string {
-	if list := l.NodeList(); list != "" {
-		return list
-	}
-	return "None assigned"
-}
+func (l *line) hosts() string { return cmp.Or(l.NodeList(), "None assigned") }
 
 // size writes MiB in the unit that was asked for.
 func (l *line) size(mb uint64) string {
@@ -260,12 +255,8 @@ var fields = []field{
 	})},
 	{"End", 19, stamp((*line).end)},
 	{"ExitCode", 8, func(l *line) string { return value.AccountedExitCode(l.exit()) }},
-	{"Extra", 20, jobOnly(spec((*apiv1.JobSpec).GetExtra))}, {"FailedNode", 20, func(l *line) string {
-		if l.attempt != nil {
-			return l.attempt.GetFaultNode()
-		}
-		return ""
-	}},
+	{"Extra", 20, jobOnly(spec((*apiv1.JobSpec).GetExtra))},
+	{"FailedNode", 20, func(l *line) string { return l.attempt.GetFaultNode() }},
 	{"Flags", 20, jobOnly(func(*line) string { return "SchedMain" })},
 	{"GID", 6, jobOnly(func(l *line) string { return number(l.Job.GetOwner().GetGid()) })},
 	{"Group", 9, jobOnly(func(l *line) string { return l.Group() })},

@@ -15,9 +15,6 @@ func sortLines(lines []*line) {
 		}
 	}
 	slices.SortStableFunc(lines, func(a, b *line) int {
-		if a.ArrayID() != b.ArrayID() {
-			return cmp.Compare(a.ArrayID(), b.ArrayID())
-		}
-		return cmp.Compare(firstIndex[a], firstIndex[b])
+		return cmp.Or(cmp.Compare(a.ArrayID(), b.ArrayID()), cmp.Compare(firstIndex[a], firstIndex[b]))
 	})
 }

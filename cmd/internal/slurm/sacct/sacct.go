@@ -98,10 +98,7 @@ func Table() *option.Table {
 // Run is the command. It returns 0, also if nothing is found, or 1.
 func Run(ctx context.Context, s *session.Session) int {
 	table := Table()
-	o, words, err := table.Parse(s.Args)
-	if err == nil && len(words) > 0 {
-		err = &option.UsageError{Text: "unknown argument " + words[0]}
-	}
+	o, err := table.ParseOptions(s.Args)
 	if err != nil {
 		return s.Wrong(err)
 	}
@@ -123,30 +120,25 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	env, err := table.Environment(s.Lookup)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	if err := addLayouts(table, o); err != nil {
 		return s.Wrong(err)
 	}
 	q, err := parse(s, o.Over(env))
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurmdb_jobs_get", err))
-		return 1
+		return s.Fail(fetch.Error("slurmdb_jobs_get", err))
 	}
-	if name := q.options.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster: this is cluster %s", name, cluster.ClusterName())
-		return 1
+	if list := q.options.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+		return s.Wrong(session.UnknownCluster(list, cluster.ClusterName()))
 	}
 	lines, view, err := q.lines(ctx, s, cluster)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurmdb_jobs_get", err))
-		return 1
+		return s.Fail(fetch.Error("slurmdb_jobs_get", err))
 	}
 	if q.options.Has("batch-script") {
 		return writeScripts(ctx, s, cluster, lines)
@@ -487,17 +479,12 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 	for i, r := range rows {
 		details[i] = steps[r.Job.GetId()]
 	}
-	if each {
-		err := q.details(ctx, cluster, rows, details, func(*record.Row) bool { return true })
-		if err == nil {
-			q.hosts, err = nodeNames(ctx, cluster, details)
-		}
-		if err != nil {
-			return nil, nil, err
-		}
+	if err := q.details(ctx, cluster, rows, details, func(r *record.Row) bool { return each || isHeterogeneous(r) }); err != nil {
+		return nil, nil, err
 	}
-	if !each {
-		if err := q.details(ctx, cluster, rows, details, isHeterogeneous); err != nil {
+	if each {
+		var err error
+		if q.hosts, err = nodeNames(ctx, cluster, details); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -535,15 +522,14 @@ func (q *query) details(ctx context.Context, cluster session.Cluster, rows []*re
 			continue
 		}
 		slots <- struct{}{}
-		group.Add(1)
-		go func() {
-			defer func() { <-slots; group.Done() }()
+		group.Go(func() {
+			defer func() { <-slots }()
 			answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.Job.GetId()})
 			if err != nil && connect.CodeOf(err) != connect.CodeNotFound { // it may have left the hot state meanwhile
 				errs[i] = err
 			}
 			into[i] = answer
-		}()
+		})
 	}
 	group.Wait()
 	return errors.Join(errs...)

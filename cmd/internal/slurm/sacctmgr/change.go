@@ -1,6 +1,7 @@
 package sacctmgr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,44 +24,31 @@ func (c *call) withRoot() {
 	}
 }
 
-func (c *call) account(name string) *apiv1.Account {
-	for _, a := range slices.Concat(c.request.GetAccounts(), c.have.Accounts) {
-		if a.Name == name {
-			return a
-		}
+// findNamed returns the record with a name, or nil.
+func findNamed[T interface{ GetName() string }](records []T, name string) (none T) {
+	if i := slices.IndexFunc(records, func(each T) bool { return each.GetName() == name }); i >= 0 {
+		return records[i]
 	}
-	return nil
+	return none
+}
+
+func (c *call) account(name string) *apiv1.Account {
+	return findNamed(slices.Concat(c.request.GetAccounts(), c.have.Accounts), name)
 }
 
 // edit returns an account as it is to be.
 func (c *call) edit(name string) *apiv1.Account {
-	for _, a := range c.request.Accounts {
-		if a.Name == name {
-			return a
-		}
+	if a := findNamed(c.request.Accounts, name); a != nil {
+		return a
 	}
 	a := proto.CloneOf(c.account(name))
 	c.request.Accounts = append(c.request.Accounts, a)
 	return a
 }
 
-func (c *call) user(name string) *apiv1.User {
-	for _, u := range c.have.Users {
-		if u.Name == name {
-			return u
-		}
-	}
-	return nil
-}
+func (c *call) user(name string) *apiv1.User { return findNamed(c.have.Users, name) }
 
-func (c *call) qos(name string) *apiv1.Qos {
-	for _, q := range c.have.Qos {
-		if q.Name == name {
-			return q
-		}
-	}
-	return nil
-}
+func (c *call) qos(name string) *apiv1.Qos { return findNamed(c.have.Qos, name) }
 
 func member(a *apiv1.Account, user string) *apiv1.Membership {
 	for _, m := range a.GetUsers() {
@@ -206,9 +194,7 @@ func (c *call) addUsers(names []string, settings []assignment) error {
 	accounts, _ := take(&settings, "account", "accounts")
 	first, given := take(&settings, "defaultaccount")
 	level, leveled := take(&settings, "adminlevel", "admin")
-	if accounts == "" {
-		accounts = first
-	}
+	accounts = cmp.Or(accounts, first)
 	if accounts == "" {
 		return errors.New("Need name of account to add user to.")
 	}
@@ -293,7 +279,7 @@ func (c *call) modify(entity string, w *spec) error {
 	}
 	var changed []string
 	for _, q := range candidates {
-		if len(w.names) > 0 && !slices.Contains(w.names, q.Name) {
+		if !w.selects(q.Name) {
 			continue
 		}
 		q = proto.CloneOf(q)
@@ -334,7 +320,7 @@ func (c *call) modifyAccounts(w *spec) error {
 	}
 	var lines []string
 	for _, a := range c.have.Accounts {
-		if len(w.names) > 0 && !slices.Contains(w.names, a.Name) {
+		if !w.selects(a.Name) {
 			continue
 		}
 		if reset {
@@ -346,11 +332,7 @@ func (c *call) modifyAccounts(w *spec) error {
 		}
 		line := fmt.Sprintf("  C = %-10.10s A = %s", c.cluster.ClusterName(), a.Name)
 		if a.Name != root {
-			above := a.Parent
-			if above == "" {
-				above = root
-			}
-			line += " of " + above
+			line += " of " + parentOf(a)
 		}
 		lines = append(lines, line)
 	}
@@ -372,7 +354,7 @@ func (c *call) modifyUsers(w *spec) error {
 	}
 	var people, lines []string
 	for _, u := range c.have.Users {
-		if len(w.names) > 0 && !slices.Contains(w.names, u.Name) {
+		if !w.selects(u.Name) {
 			continue
 		}
 		if leveled || given {
@@ -460,7 +442,7 @@ func (c *call) removeUsers(w *spec) error {
 	}
 	var lines, gone []string
 	for _, u := range c.have.Users {
-		if len(w.names) > 0 && !slices.Contains(w.names, u.Name) {
+		if !w.selects(u.Name) {
 			continue
 		}
 		left, removed := 0, 0

@@ -64,8 +64,7 @@ func selectBy[T interface{ GetName() string }](w *spec, records []T, key string,
 	}
 	var names []string
 	for _, each := range records {
-		isNamed := len(w.names) == 0 || slices.Contains(w.names, each.GetName())
-		if isNamed && among(list, field(each)) {
+		if w.selects(each.GetName()) && among(list, field(each)) {
 			names = append(names, each.GetName())
 		}
 	}
@@ -106,13 +105,7 @@ func (c *call) filterAssociations(w *spec, rows []*row) []*row {
 
 // liesWithin reports whether an account is in a list, or below one that is.
 func (c *call) liesWithin(a *apiv1.Account, list string) bool {
-	for depth := 0; a != nil && depth < maxAccountDepth; depth++ {
-		if among(list, a.Name) {
-			return true
-		}
-		a = c.account(parentOf(a))
-	}
-	return false
+	return slices.ContainsFunc(slices.Collect(c.lineage(a)), func(above *apiv1.Account) bool { return among(list, above.Name) })
 }
 
 // showRootUser adds user root in account root to what is listed: the cluster grants that association without storing it.

@@ -17,8 +17,7 @@ func (c *call) showConfig(ctx context.Context) int {
 	}
 	settings, err := fetch.Settings(ctx, c.cluster, nil)
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("sacctmgr", err))
-		return 1
+		return c.s.Fail(fetch.Error("sacctmgr", err))
 	}
 	enforce, private := "none", "none"
 	if settings.GetEnforceAccounts() {

@@ -135,6 +135,9 @@ func keysPer(whom string) []limitKey {
 
 // putLimits warns of limits that only the cluster file can express.
 func (d *dumper) putLimits(limits *apiv1.Limits, keys ...[]limitKey) {
+	if limits == nil {
+		return
+	}
 	readBack, isExact := &apiv1.Limits{}, true
 	for _, each := range slices.Concat(keys...) {
 		if text := each.write(limits); text != "" {
@@ -142,7 +145,7 @@ func (d *dumper) putLimits(limits *apiv1.Limits, keys ...[]limitKey) {
 			isExact = each.read(readBack, text) == nil && isExact
 		}
 	}
-	if limits != nil && (!isExact || !proto.Equal(limits, readBack)) {
+	if !isExact || !proto.Equal(limits, readBack) {
 		last := d.lines[len(d.lines)-1]
 		d.s.Line("warning: a dump cannot hold all limits of %s %s exactly; the cluster file can", last.Kind, last.Name)
 	}
@@ -162,7 +165,7 @@ func (d *dumper) addQos(q *apiv1.Qos) {
 	d.putText("Preempt", strings.Join(q.Preempts, ","))
 	d.putText("PreemptMode", q.PreemptMode)
 	d.putNumber("GraceTime", q.PreemptGraceS)
-	d.putText("PreemptExemptTime", count(q.PreemptExemptS))
+	d.putText("PreemptExemptTime", amount("%d", q.PreemptExemptS))
 	if q.UsageFactor != nil {
 		d.put("UsageFactor", strconv.FormatFloat(float64(*q.UsageFactor)/1000, 'f', -1, 64))
 	}

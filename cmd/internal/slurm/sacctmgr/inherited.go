@@ -1,7 +1,6 @@
 package sacctmgr
 
 import (
-	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -13,12 +12,8 @@ import (
 // above that sets it. m is nil for the account's own association.
 func (c *call) effectiveUserLimits(a *apiv1.Account, m *apiv1.Membership) *apiv1.Limits {
 	nearestFirst := []*apiv1.Limits{m.GetLimits()}
-	for depth := 0; a != nil && depth < maxAccountDepth; depth++ {
-		nearestFirst = append(nearestFirst, a.UserLimits)
-		if a.Name == root {
-			break
-		}
-		a = c.account(cmp.Or(a.Parent, root))
+	for above := range c.lineage(a) {
+		nearestFirst = append(nearestFirst, above.UserLimits)
 	}
 	effective := &apiv1.Limits{}
 	for _, limits := range slices.Backward(nearestFirst) {

@@ -1,6 +1,7 @@
 package sacctmgr
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -47,9 +48,7 @@ var flagWords = []keyword{
 func findKeyword(list []keyword, word string) (keyword, bool) {
 	for _, each := range list {
 		if len(word) >= each.least && strings.HasPrefix(each.name, word) {
-			if each.means == "" {
-				each.means = each.name
-			}
+			each.means = cmp.Or(each.means, each.name)
 			return each, true
 		}
 	}

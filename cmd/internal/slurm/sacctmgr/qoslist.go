@@ -3,6 +3,7 @@ package sacctmgr
 import (
 	"cmp"
 	"errors"
+	"iter"
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -14,16 +15,23 @@ const normalQos = "normal"
 // maxAccountDepth ends the walk up the accounts if a request would make a cycle; the cluster allows 16 levels.
 const maxAccountDepth = 32
 
+// lineage yields an account and those above it, up to root.
+func (c *call) lineage(a *apiv1.Account) iter.Seq[*apiv1.Account] {
+	return func(yield func(*apiv1.Account) bool) {
+		for depth := 0; a != nil && depth < maxAccountDepth && yield(a); depth++ {
+			a = c.account(parentOf(a))
+		}
+	}
+}
+
 // effectiveQos returns the QOS that an association may use: its own list, that of the nearest account above that has one, or
 // "normal" and its default QOS. m is nil for the account's own association.
 func (c *call) effectiveQos(a *apiv1.Account, m *apiv1.Membership) []string {
 	list, byDefault := m.GetQos(), m.GetDefaultQos()
-	for depth := 0; a != nil && len(list) == 0 && depth < maxAccountDepth; depth++ {
-		list, byDefault = a.Qos, cmp.Or(byDefault, a.DefaultQos)
-		if a.Name == root {
-			break
+	for above := range c.lineage(a) {
+		if len(list) == 0 {
+			list, byDefault = above.Qos, cmp.Or(byDefault, above.DefaultQos)
 		}
-		a = c.account(cmp.Or(a.Parent, root))
 	}
 	if len(list) > 0 {
 		return list

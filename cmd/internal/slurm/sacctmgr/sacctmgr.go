@@ -58,40 +58,25 @@ Without a command it reads commands from standard input.`
 
 // verbs and entities with the fewest letters that name them.
 var (
-	verbs = []struct {
-		name  string
-		least int
-		is    string
-	}{
-		{"add", 3, "add"}, {"create", 1, "add"}, {"modify", 1, "modify"}, {"update", 1, "modify"}, {"delete", 1, "delete"}, {"remove", 1, "delete"},
-		{"show", 2, "show"}, {"list", 1, "show"}, {"dump", 2, "dump"}, {"load", 2, "load"},
-		{"ping", 4, "ping"}, {"help", 1, "help"}, {"version", 4, "version"},
+	verbs = []keyword{
+		{"add", 3, "", ""}, {"create", 1, "add", ""}, {"modify", 1, "", ""}, {"update", 1, "modify", ""}, {"delete", 1, "", ""}, {"remove", 1, "delete", ""},
+		{"show", 2, "", ""}, {"list", 1, "show", ""}, {"dump", 2, "", ""}, {"load", 2, "", ""},
+		{"ping", 4, "", ""}, {"help", 1, "", ""}, {"version", 4, "", ""},
 	}
-	entities = []struct {
-		name  string
-		least int
-	}{{"accounts", 2}, {"users", 1}, {"qos", 1}, {"associations", 2}, {"coordinators", 2}, {"clusters", 2}, {"configuration", 3}, {"tres", 3}}
+	entities = []keyword{
+		{"accounts", 2, "", ""}, {"acct", 4, "accounts", ""}, {"users", 1, "", ""}, {"qos", 1, "", ""}, {"associations", 2, "", ""},
+		{"coordinators", 2, "", ""}, {"clusters", 2, "", ""}, {"configuration", 3, "", ""}, {"tres", 3, "", ""},
+	}
 )
 
 func verbOf(word string) string {
-	for _, v := range verbs {
-		if word = strings.ToLower(word); len(word) >= v.least && strings.HasPrefix(v.name, word) {
-			return v.is
-		}
-	}
-	return ""
+	verb, _ := findKeyword(verbs, strings.ToLower(word))
+	return verb.means
 }
 
 func entityOf(word string) string {
-	if strings.EqualFold(word, "acct") {
-		return "accounts"
-	}
-	for _, e := range entities {
-		if word = strings.ToLower(word); len(word) >= e.least && strings.HasPrefix(e.name, word) {
-			return e.name
-		}
-	}
-	return ""
+	entity, _ := findKeyword(entities, strings.ToLower(word))
+	return entity.means
 }
 
 // call is one call of the command.
@@ -116,8 +101,7 @@ func Run(ctx context.Context, s *session.Session) int {
 		return 0
 	}
 	if err := document.CheckParser(o); err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	if o.Has("verbose") {
 		fmt.Fprint(s.Stderr, table.Describe(o))
@@ -159,8 +143,7 @@ func runCommand(ctx context.Context, s *session.Session, o *option.Set, words []
 		return 1
 	}
 	if verb != "show" && verb != "dump" && o.Has("readonly") {
-		fmt.Fprintln(s.Stderr, "Can't run this command in readonly mode.")
-		return 1
+		return s.Fail("Can't run this command in readonly mode.")
 	}
 	var code int
 	var shown string

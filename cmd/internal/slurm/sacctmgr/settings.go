@@ -1,6 +1,7 @@
 package sacctmgr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -107,13 +108,11 @@ func number(s string) (*uint32, error) {
 	if err != nil {
 		return nil, fmt.Errorf("write a whole number up to %d, or -1 to remove the value", uint32(math.MaxUint32))
 	}
-	u := uint32(n)
-	return &u, nil
+	return new(uint32(n)), nil
 }
 
 // limits are the numbers that one key sets, by whom they bound.
 func (t *target) setLimit(a assignment) (bool, error) {
-	key := a.key
 	for _, c := range []struct {
 		keys []string
 		to   **apiv1.Limits
@@ -128,12 +127,10 @@ func (t *target) setLimit(a assignment) (bool, error) {
 		{[]string{"maxtresperaccount", "maxtrespa"}, t.account, tres},
 		{[]string{"maxwall", "maxwalldurationperjob"}, t.perJob(), wall}, {[]string{"maxtres", "maxtresperjob"}, t.perJob(), jobTres},
 	} {
-		if !slices.Contains(c.keys, key) || c.to == nil {
+		if !slices.Contains(c.keys, a.key) || c.to == nil {
 			continue
 		}
-		if *c.to == nil {
-			*c.to = &apiv1.Limits{}
-		}
+		*c.to = cmp.Or(*c.to, &apiv1.Limits{})
 		if err := c.set(*c.to, a.value); err != nil {
 			return true, fmt.Errorf("Invalid value for %s: %s. %w", a.key, a.value, err)
 		}
@@ -284,8 +281,7 @@ func (t *target) setQuality(a assignment) (bool, error) {
 		if notNumber != nil || f < 0 || f > 1000 || math.IsNaN(f) {
 			return true, fmt.Errorf("Invalid value for usagefactor: %s. It is a number from 0 to 1000", a.value)
 		}
-		n := uint32(math.Round(f * 1000))
-		q.UsageFactor = &n
+		q.UsageFactor = new(uint32(math.Round(f * 1000)))
 	case "flags":
 		switch strings.ToLower(a.value) {
 		case "denyonlimit":

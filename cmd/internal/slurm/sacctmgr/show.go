@@ -1,6 +1,7 @@
 package sacctmgr
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -36,57 +37,40 @@ func blank(name string, width int) column {
 	return column{Name: name, Width: width, Value: func(*row) string { return "" }}
 }
 
-func count(n *uint32) string {
+// amount writes a limit as an item of a TRES list; "" if it is not set.
+func amount[N uint32 | uint64](format string, n *N) string {
 	if n == nil {
 		return ""
 	}
-	return fmt.Sprint(*n)
+	return fmt.Sprintf(format, *n)
 }
 
-// list writes limits as Slurm writes TRES.
-func list(pairs ...any) string {
-	var items []string
-	for i := 0; i < len(pairs); i += 2 {
-		switch n := pairs[i+1].(type) {
-		case *uint32:
-			if n != nil {
-				items = append(items, fmt.Sprintf("%s=%d", pairs[i], *n))
-			}
-		case *uint64:
-			if n != nil {
-				items = append(items, fmt.Sprintf("%s=%d%s", pairs[i], *n, map[bool]string{true: "M"}[pairs[i] == "mem"]))
-			}
-		}
-	}
-	return strings.Join(items, ",")
+func list(items ...string) string {
+	return strings.Join(slices.DeleteFunc(items, func(item string) bool { return item == "" }), ",")
 }
 
+// These write some limits of l, which is not nil.
 func together(l *apiv1.Limits) string {
-	if l == nil {
-		return ""
-	}
-	return list("cpu", l.Cpus, "mem", l.MemoryMb, "node", l.Nodes, "gres/gpu", l.Gpus)
+	return list(amount("cpu=%d", l.Cpus), amount("mem=%dM", l.MemoryMb), amount("node=%d", l.Nodes), amount("gres/gpu=%d", l.Gpus))
 }
 
 func ofJob(l *apiv1.Limits) string {
-	if l == nil {
-		return ""
-	}
-	return list("cpu", l.JobCpus, "node", l.JobNodes, "gres/gpu", l.JobGpus)
+	return list(amount("cpu=%d", l.JobCpus), amount("node=%d", l.JobNodes), amount("gres/gpu=%d", l.JobGpus))
 }
 
 func inMinutes(l *apiv1.Limits) string {
-	if l == nil {
-		return ""
-	}
-	return list("cpu", l.CpuMinutes, "gres/gpu", l.GpuMinutes)
+	return list(amount("cpu=%d", l.CpuMinutes), amount("gres/gpu=%d", l.GpuMinutes))
 }
 
-func wallOf(l *apiv1.Limits) string {
-	if l == nil || l.JobTimeS == nil {
+func jobsOf(l *apiv1.Limits) string      { return amount("%d", l.Jobs) }
+func submittedOf(l *apiv1.Limits) string { return amount("%d", l.Submitted) }
+func wallOf(l *apiv1.Limits) string      { return duration(l.JobTimeS) }
+
+func duration(seconds *uint32) string {
+	if seconds == nil {
 		return ""
 	}
-	return value.Padded(int64(*l.JobTimeS))
+	return value.Padded(int64(*seconds))
 }
 
 // group are the limits for all jobs of an account, or a user in one; each are those of a user.
@@ -108,22 +92,16 @@ func (r *row) each() *apiv1.Limits {
 }
 
 func limit(name string, width int, of func(*row) *apiv1.Limits, write func(*apiv1.Limits) string) column {
-	return column{Name: name, Width: width, Value: func(r *row) string { return write(of(r)) }}
+	return column{Name: name, Width: width, Value: func(r *row) string { return write(cmp.Or(of(r), &apiv1.Limits{})) }}
 }
 
-func counted(get func(*apiv1.Limits) *uint32) func(*apiv1.Limits) string {
-	return func(l *apiv1.Limits) string {
-		if l == nil {
-			return ""
-		}
-		return count(get(l))
+// groupCounts is group for the numbers of jobs, which for a user are MaxJobs and MaxSubmit.
+func (r *row) groupCounts() *apiv1.Limits {
+	if r.member != nil {
+		return nil
 	}
+	return r.group()
 }
-
-var (
-	jobsOf      = counted(func(l *apiv1.Limits) *uint32 { return l.Jobs })
-	submittedOf = counted(func(l *apiv1.Limits) *uint32 { return l.Submitted })
-)
 
 func associationColumns() []column {
 	return []column{
@@ -132,13 +110,10 @@ func associationColumns() []column {
 		{Name: "User", Width: 10, Value: func(r *row) string { return r.member.GetUser() }},
 		blank("Partition", 10),
 		{Name: "ParentName", Width: 10, Value: func(r *row) string {
-			if r.member != nil || r.account.GetName() == root {
+			if r.member != nil {
 				return ""
 			}
-			if r.account.GetParent() == "" {
-				return root
-			}
-			return r.account.GetParent()
+			return parentOf(r.account)
 		}},
 		{Name: "Share", Width: 9, Value: func(r *row) string {
 			if r.member != nil {
@@ -147,19 +122,7 @@ func associationColumns() []column {
 			return fmt.Sprint(max(1, r.account.GetShares()))
 		}},
 		blank("Priority", 10),
-		limit("GrpJobs", 7, func(r *row) *apiv1.Limits {
-			if r.member != nil {
-				return nil // A user's are MaxJobs.
-			}
-			return r.group()
-		}, jobsOf),
-		limit("GrpTRES", 13, (*row).group, together),
-		limit("GrpSubmit", 9, func(r *row) *apiv1.Limits {
-			if r.member != nil {
-				return nil
-			}
-			return r.group()
-		}, submittedOf),
+		limit("GrpJobs", 7, (*row).groupCounts, jobsOf), limit("GrpTRES", 13, (*row).group, together), limit("GrpSubmit", 9, (*row).groupCounts, submittedOf),
 		blank("GrpWall", 11), limit("GrpTRESMins", 13, (*row).group, inMinutes), limit("MaxJobs", 7, (*row).each, jobsOf),
 		limit("MaxTRES", 13, (*row).each, ofJob), blank("MaxTRESPerNode", 14), limit("MaxSubmit", 9, (*row).each, submittedOf),
 		limit("MaxWall", 11, (*row).each, wallOf), blank("MaxTRESMins", 13),
@@ -171,7 +134,7 @@ func associationColumns() []column {
 			return r.account.GetDefaultQos()
 		}},
 		blank("GrpTRESRunMin", 13),
-		{Name: "MaxTRESPU", Width: 13, Value: func(r *row) string { return together(r.each()) }},
+		limit("MaxTRESPU", 13, (*row).each, together),
 	}
 }
 
@@ -217,18 +180,8 @@ func qosColumns() []column {
 		{Name: "Priority", Width: 10, Value: func(r *row) string { return fmt.Sprint(r.qos.Priority) }},
 		{Name: "GraceTime", Width: 10, Value: func(r *row) string { return value.Padded(int64(r.qos.PreemptGraceS)) }},
 		{Name: "Preempt", Width: 10, Value: func(r *row) string { return strings.Join(r.qos.Preempts, ",") }},
-		{Name: "PreemptExemptTime", Width: 19, Value: func(r *row) string {
-			if r.qos.PreemptExemptS == nil {
-				return ""
-			}
-			return value.Padded(int64(*r.qos.PreemptExemptS))
-		}},
-		{Name: "PreemptMode", Width: 11, Value: func(r *row) string {
-			if r.qos.PreemptMode == "" {
-				return "cluster"
-			}
-			return r.qos.PreemptMode
-		}},
+		{Name: "PreemptExemptTime", Width: 19, Value: func(r *row) string { return duration(r.qos.PreemptExemptS) }},
+		{Name: "PreemptMode", Width: 11, Value: func(r *row) string { return cmp.Or(r.qos.PreemptMode, "cluster") }},
 		{Name: "Flags", Width: 40, Value: func(r *row) string { return map[bool]string{true: "DenyOnLimit"}[r.qos.DenyOnLimit] }},
 		blank("UsageThres", 10),
 		{Name: "UsageFactor", Width: 11, Value: func(r *row) string {
@@ -281,13 +234,13 @@ func (c *call) show(entity string, w *spec) int {
 	case "qos":
 		columns, usual = qosColumns(), qualities
 		for _, q := range c.qosWithNormal() {
-			if len(w.names) == 0 || slices.Contains(w.names, q.Name) {
+			if w.selects(q.Name) {
 				rows = append(rows, &row{qos: q})
 			}
 		}
 	case "clusters":
 		columns, usual = c.clusterColumns(), "Cluster,ControlHost,ControlPort,RPC,Share,GrpJobs,GrpTRES,GrpSubmit,MaxJobs,MaxTRES,MaxSubmit,MaxWall,QOS,Def QOS"
-		if len(w.names) == 0 || slices.Contains(w.names, strings.ToLower(c.cluster.ClusterName())) {
+		if w.selects(strings.ToLower(c.cluster.ClusterName())) {
 			rows = []*row{{cluster: c.cluster.ClusterName(), account: c.account(root)}}
 		}
 	default:
@@ -339,8 +292,7 @@ func (c *call) show(entity string, w *spec) int {
 		return 1
 	}
 	if err := layout.Write(c.s.Stdout, rows); err != nil {
-		c.s.Errorf("%v", err)
-		return 1
+		return c.s.Wrong(err)
 	}
 	return 0
 }
@@ -349,7 +301,7 @@ func (c *call) accountRows(w *spec) (rows []*row) {
 	accounts := slices.Clone(c.have.Accounts)
 	slices.SortFunc(accounts, func(a, b *apiv1.Account) int { return strings.Compare(a.Name, b.Name) })
 	for _, a := range accounts {
-		if len(w.names) > 0 && !slices.Contains(w.names, a.Name) {
+		if !w.selects(a.Name) {
 			continue
 		}
 		rows = append(rows, &row{cluster: c.cluster.ClusterName(), account: a})
@@ -363,7 +315,7 @@ func (c *call) accountRows(w *spec) (rows []*row) {
 // userRows returns a row for each association of a user, or one without an account.
 func (c *call) userRows(w *spec) (rows []*row) {
 	for _, u := range c.have.Users {
-		if len(w.names) > 0 && !slices.Contains(w.names, u.Name) {
+		if !w.selects(u.Name) {
 			continue
 		}
 		before := len(rows)
@@ -403,7 +355,7 @@ func (c *call) associationRows() (rows []*row) {
 			rows = append(rows, &row{cluster: c.cluster.ClusterName(), account: a, member: m, depth: depth + 1})
 		}
 		for _, below := range c.have.Accounts {
-			if below.Name != root && (below.Parent == a.Name || below.Parent == "" && a.Name == root) {
+			if parentOf(below) == a.Name {
 				walk(below, depth+1)
 			}
 		}
@@ -434,8 +386,7 @@ func (c *call) json(entity string, rows []*row) int {
 	for _, r := range records {
 		text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(r)
 		if err != nil {
-			c.s.Errorf("%v", err)
-			return 1
+			return c.s.Wrong(err)
 		}
 		all = append(all, text)
 	}

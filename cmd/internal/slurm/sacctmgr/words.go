@@ -17,11 +17,13 @@ type spec struct {
 	// where are conditions; for add and without "set" they are settings too.
 	where, set []assignment
 	// flags are words like "withassoc" and "tree".
-	flags  []string
-	hasSet bool
+	flags []string
 	// matchesNothing tells an empty selection from none, which means all.
 	matchesNothing bool
 }
+
+// selects reports whether the names, of which none means all, include one.
+func (w *spec) selects(name string) bool { return len(w.names) == 0 || slices.Contains(w.names, name) }
 
 func parse(words []string) *spec {
 	w := &spec{}
@@ -34,7 +36,7 @@ func parse(words []string) *spec {
 		case low == "where":
 			to = &w.where
 		case low == "set":
-			to, w.hasSet = &w.set, true
+			to = &w.set
 		case isFlag:
 			w.flags = append(w.flags, flag.means)
 		case !given:

@@ -54,7 +54,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	o, words, err := table.Parse(s.Args)
 	switch {
 	case err != nil:
-		return usage(s, err)
+		return request.Refuse(s, err)
 	case s.Texts(table, o, operands, "Shows the output of a running step and sends it input."):
 		return 0
 	case len(words) != 1:
@@ -96,16 +96,6 @@ func Run(ctx context.Context, s *session.Session) int {
 	return a.follow(ctx, cluster, answer)
 }
 
-func usage(s *session.Session, err error) int {
-	var text *option.UsageError
-	if errors.As(err, &text) {
-		s.Usage(text)
-		return submit.CodeUsage
-	}
-	s.Errorf("%v", err)
-	return submit.CodeRefused
-}
-
 // filters reads the ranks to which the streams are limited.
 func (a *attach) filters() error {
 	for name, to := range map[string]**uint32{"input-filter": &a.in, "output-filter": &a.out, "error-filter": &a.err} {
@@ -117,8 +107,7 @@ func (a *attach) filters() error {
 		if err != nil {
 			return fmt.Errorf("--%s=%s is not the number of a task", name, v.Text)
 		}
-		rank := uint32(n)
-		*to = &rank
+		*to = new(uint32(n))
 	}
 	return nil
 }
@@ -161,20 +150,7 @@ func (a *attach) follow(ctx context.Context, cluster session.Cluster, answer *ap
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if s.Signals != nil {
-		heard, silence := s.Signals(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
-		stop := make(chan struct{})
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			select {
-			case sig := <-heard:
-				cancel(detached{sig})
-			case <-stop:
-			}
-		}()
-		defer func() { close(stop); <-done; silence() }()
-	}
+	defer s.OnSignal(func(sig os.Signal) { cancel(detached{sig}) }, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)()
 	options := launch.Options{
 		Program: s.Program, Job: step.GetJobId(), Attempt: step.GetAttempt(), Step: step.GetId(), Label: a.options.Has("label"),
 		Stdout: s.Stdout, Stderr: s.Stderr, OnlyStdout: a.out, OnlyStderr: a.err, Quiet: a.options.Has("quiet"), StdinRank: -1,

@@ -1,6 +1,7 @@
 package sbcast
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -91,13 +93,13 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	switch {
 	case err != nil:
-		return fail(s, err)
+		return request.Refuse(s, err)
 	case s.Texts(table, line, operands, "Sends a file to all nodes of a job."):
 		return 0
 	}
 	c := &cast{s: s, options: line.Over(env), piece: maxPiece, fanout: usualFanout, timeout: usualTimeout}
 	if err := c.read(words[0], words[1]); err != nil {
-		return fail(s, err)
+		return request.Refuse(s, err)
 	}
 	defer c.file.Close() // only read
 	cluster, err := s.Cluster(ctx)
@@ -116,30 +118,8 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if s.Signals != nil {
-		heard, silence := s.Signals(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
-		stop, done := make(chan struct{}), make(chan struct{})
-		go func() {
-			defer close(done)
-			select {
-			case <-heard:
-				cancel()
-			case <-stop:
-			}
-		}()
-		defer func() { close(stop); <-done; silence() }()
-	}
+	defer s.OnSignal(func(os.Signal) { cancel() }, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)()
 	return c.send(ctx, cluster, shares, attempt)
-}
-
-func fail(s *session.Session, err error) int {
-	var usage *option.UsageError
-	if errors.As(err, &usage) {
-		s.Usage(usage)
-		return submit.CodeUsage
-	}
-	s.Errorf("%v", err)
-	return submit.CodeOf(err)
 }
 
 // read reads the options and the file.
@@ -147,10 +127,7 @@ func (c *cast) read(source, dest string) error {
 	refused := func(format string, args ...any) error {
 		return &submit.Error{Text: fmt.Sprintf(format, args...), Code: submit.CodeRefused}
 	}
-	word := c.s.Get("SLURM_JOB_ID")
-	if word == "" {
-		word = c.s.Get("SLURM_JOBID")
-	}
+	word := cmp.Or(c.s.Get("SLURM_JOB_ID"), c.s.Get("SLURM_JOBID"))
 	if v, ok := c.options.Get("jobid"); ok {
 		word = v.Text
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -99,12 +100,7 @@ func (t *transfer) run(ctx context.Context) error {
 			t.abort(ctx)
 			return errors.Join(ctx.Err(), err)
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-		timer.Stop()
+		wake.Sleep(ctx, pause)
 		pause = min(2*pause, retryMost)
 	}
 }
@@ -152,8 +148,7 @@ func (t *transfer) abort(ctx context.Context) {
 
 // permanent tells whether sending again is pointless.
 func permanent(err error) bool {
-	var own *submit.Error
-	if errors.As(err, &own) {
+	if _, isOwn := errors.AsType[*submit.Error](err); isOwn {
 		return true
 	}
 	switch connect.CodeOf(err) {

@@ -96,21 +96,18 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	env, err := table.Environment(s.Lookup)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	r, err := parse(s, o.Over(env), words)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
 		s.Errorf("%s", s.Sentence(err))
 		return 1
 	}
-	if name := r.options.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster.\nThis is cluster %s; there is no other here.", name, cluster.ClusterName())
+	if !s.CheckCluster(r.options.Text("clusters"), cluster) {
 		return 1
 	}
 	return r.send(ctx, s, cluster)
@@ -313,12 +310,7 @@ func (r *request) nobody() bool { return len(r.filter.GetJobIds())+len(r.filter.
 
 // chooses tells whether jobs must be listed before: to ask, to comment, or for filters that the API does not have, or takes more widely.
 func (r *request) chooses() bool {
-	for _, name := range []string{"interactive", "admin-comment", "qos", "wckey", "reservation", "state", "partition", "nodelist"} {
-		if r.options.Has(name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc([]string{"interactive", "admin-comment", "qos", "wckey", "reservation", "state", "partition", "nodelist"}, r.options.Has)
 }
 
 // choose returns the jobs that are meant. Filters alone mean the caller's own unless that is an operator, as in the API.

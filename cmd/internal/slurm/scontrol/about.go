@@ -30,8 +30,7 @@ func write(ctx context.Context, c *call) error {
 	}
 	job, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
 	if err != nil {
-		submit.Explain(c.s, "job script retrieval failed", err)
-		return errSilent
+		return c.explainAs("job script retrieval failed", err)
 	}
 	sha := job.GetJob().GetSpec().GetScriptBlob()
 	if sha == "" {
@@ -39,8 +38,7 @@ func write(ctx context.Context, c *call) error {
 	}
 	blob, err := cluster.Cluster().GetBlob(ctx, &apiv1.GetBlobRequest{Sha256: sha, JobId: id})
 	if err != nil {
-		submit.Explain(c.s, "job script retrieval failed", err)
-		return errSilent
+		return c.explainAs("job script retrieval failed", err)
 	}
 	path := fmt.Sprintf("slurm-%d.sh", id)
 	if len(c.words) > 2 {

@@ -1,6 +1,7 @@
 package scontrol
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,8 +167,7 @@ func update(ctx context.Context, c *call) error {
 		return err
 	}
 	if len(list) == 0 {
-		fmt.Fprintln(c.s.Stderr, "too few arguments for keyword:update")
-		return errSilent
+		return c.fail("too few arguments for keyword:update")
 	}
 	if slices.ContainsFunc(list, func(a assignment) bool { return isJobNameKey(spellJobKey(a.key)) }) {
 		return c.updateJob(ctx, list)
@@ -257,11 +257,7 @@ func jobChange(a assignment, now time.Time) (*apiv1.UpdateJobRequest, error) {
 	case "partition":
 		return &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Partition{Partition: a.text}}, nil
 	case "nice":
-		text := a.text
-		if text == "" {
-			text = "100"
-		}
-		n, err := strconv.ParseInt(text, 10, 32)
+		n, err := strconv.ParseInt(cmp.Or(a.text, "100"), 10, 32)
 		if err != nil {
 			return nil, fmt.Errorf("Invalid nice value: %s", a.text)
 		}

@@ -13,24 +13,18 @@ import (
 
 // showLicenses writes the licences that the cluster counts and how many units jobs hold: all, or the one named.
 func showLicenses(ctx context.Context, c *call, name string) error {
-	json, err := c.wantsJSON()
-	if err != nil {
-		return err
-	}
-	cluster, err := c.cluster(ctx)
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
 	answer, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_licenses", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_licenses", err))
 	}
 	jobs, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{
 		States: []apiv1.JobState{apiv1.JobState_JOB_STATE_CONFIGURING, apiv1.JobState_JOB_STATE_RUNNING}}})
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_licenses", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_licenses", err))
 	}
 	used := map[string]uint32{}
 	for _, j := range jobs.Jobs {
@@ -55,13 +49,13 @@ func showLicenses(ctx context.Context, c *call, name string) error {
 	case len(records) == 0 && name != "":
 		fmt.Fprintf(c.notFoundStream(), "License %s not found\n", name)
 		return errSilent
-	case json:
+	case c.options.Has("json"):
 		return c.printJSON(cluster.ClusterName(), document.Object{{Key: "licenses", Value: objects}, {Key: "last_update", Value: document.Moment(jobs.Now)}})
 	case len(records) == 0:
 		fmt.Fprintln(c.s.Stdout, "No licenses configured in Slurm.")
 		return nil
 	case c.options.Has("oneliner"):
-		return c.print(records, "")
+		return c.print(records)
 	}
 	_, err = fmt.Fprintln(c.s.Stdout, strings.Join(slices.Concat(records...), "\n")) // no blank line between licenses
 	return err

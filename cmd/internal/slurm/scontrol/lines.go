@@ -267,10 +267,16 @@ func stepLines(job *apiv1.Job, step *apiv1.Step, times value.TimeFormat) []strin
 
 func nodeAddress(n *apiv1.Node) (host, port string) {
 	host, port, _ = strings.Cut(n.GetSpec().GetAgentAddress(), ":")
-	if a := n.GetSpec().GetTaskAddress(); a != "" {
-		host = a
+	return cmp.Or(n.GetSpec().GetTaskAddress(), host), port
+}
+
+func partitionsOf(n *apiv1.Node, list *fetch.Nodes) (names []string) {
+	for _, p := range list.Partitions {
+		if len(record.Members(p, []*apiv1.Node{n})) > 0 {
+			names = append(names, p.GetName())
+		}
 	}
-	return host, port
+	return names
 }
 
 // nodeLines writes a node as "show node" does.
@@ -279,12 +285,6 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool, times value.TimeF
 	state, load := list.State(n), list.Loads[n.GetNumber()]
 	host, port := nodeAddress(n)
 	features := value.Null(strings.Join(spec.GetFeatures(), ","))
-	var partitions []string
-	for _, p := range list.Partitions {
-		if len(record.Members(p, []*apiv1.Node{n})) > 0 {
-			partitions = append(partitions, p.GetName())
-		}
-	}
 	lines := []string{
 		fmt.Sprintf("NodeName=%s Arch=%s CoresPerSocket=%d ", spec.GetName(), spec.GetArchitecture(), spec.GetCoresPerSocket()),
 		fmt.Sprintf("   CPUAlloc=%d CPUEfctv=%d CPUTot=%d CPULoad=%s", n.GetCpusAllocated(), spec.GetCpus(), spec.GetCpus(), record.CPULoad(load)),
@@ -307,7 +307,7 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool, times value.TimeF
 		lines = append(lines, "   NextState="+next)
 	}
 	lines = append(lines,
-		"   Partitions="+strings.Join(partitions, ",")+" ",
+		"   Partitions="+strings.Join(partitionsOf(n, list), ",")+" ",
 		fmt.Sprintf("   BootTime=%s SlurmdStartTime=%s", times.Stamp(record.At(spec.GetBootTime()), "None"), times.Stamp(record.At(n.GetJoinTime()), "None")),
 		fmt.Sprintf("   LastBusyTime=%s ResumeAfterTime=%s", times.Stamp(record.At(n.GetLastBusyTime()), "Unknown"), times.Stamp(record.At(n.GetResumeTime()), "None")),
 		fmt.Sprintf("   CfgTRES=cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), record.GPUTres(uint32(len(record.GPUsOf(spec))))),
@@ -413,16 +413,8 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 func nodeObject(n *apiv1.Node, list *fetch.Nodes) document.Object {
 	spec := n.GetSpec()
 	host, port := nodeAddress(n)
-	number, err := strconv.Atoi(port)
-	if err != nil {
-		number = 0
-	}
-	var partitions []string
-	for _, p := range list.Partitions {
-		if len(record.Members(p, []*apiv1.Node{n})) > 0 {
-			partitions = append(partitions, p.GetName())
-		}
-	}
+	number, _ := strconv.Atoi(port) // 0 for an address without a port
+	partitions := partitionsOf(n, list)
 	features := document.List(spec.GetFeatures()...)
 	pair := func(key string, v any) document.Pair { return document.Pair{Key: key, Value: v} }
 	return document.Object{

@@ -25,11 +25,7 @@ func listJobs(ctx context.Context, c *call) error {
 	if len(c.words) == 1 {
 		node = c.words[0]
 	}
-	json, err := c.wantsJSON()
-	if err != nil {
-		return err
-	}
-	cluster, err := c.cluster(ctx)
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
@@ -37,7 +33,7 @@ func listJobs(ctx context.Context, c *call) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the jobs of node %s: %s", node, c.s.Sentence(err))
 	}
-	if json {
+	if c.options.Has("json") {
 		jobs := []document.Object{}
 		for _, id := range ids {
 			jobs = append(jobs, document.Object{{Key: "job_id", Value: id}})
@@ -45,8 +41,7 @@ func listJobs(ctx context.Context, c *call) error {
 		return c.printJSON(cluster.ClusterName(), document.Object{{Key: "jobs", Value: jobs}})
 	}
 	if len(ids) == 0 {
-		fmt.Fprintln(c.s.Stderr, idleNodeMessage)
-		return errSilent
+		return c.fail(idleNodeMessage)
 	}
 	fmt.Fprintln(c.s.Stdout, "JOBID")
 	for _, id := range ids {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -27,8 +26,7 @@ func reboot(ctx context.Context, c *call) error {
 	request.RequestId = c.s.RequestID()
 	answer, err := cluster.NodeAdmin().RebootNodes(ctx, request)
 	if err != nil {
-		submit.Explain(c.s, "scontrol_reboot_nodes error", err)
-		return errSilent
+		return c.explainAs("scontrol_reboot_nodes error", err)
 	}
 	return c.refusals(answer.GetRefusals())
 }
@@ -91,8 +89,7 @@ func (c *call) cancelRebootOf(ctx context.Context, request *apiv1.CancelRebootRe
 	request.RequestId = c.s.RequestID()
 	answer, err := cluster.NodeAdmin().CancelReboot(ctx, request)
 	if err != nil {
-		submit.Explain(c.s, "slurm_update error", err)
-		return errSilent
+		return c.explain(err)
 	}
 	return c.refusals(answer.GetRefusals())
 }
@@ -126,8 +123,7 @@ func deleteObject(ctx context.Context, c *call) error {
 	}
 	answer, err := cluster.NodeAdmin().RemoveNodes(ctx, &apiv1.RemoveNodesRequest{RequestId: c.s.RequestID(), Names: names})
 	if err != nil {
-		submit.Explain(c.s, "slurm_delete_node error", err)
-		return errSilent
+		return c.explainAs("slurm_delete_node error", err)
 	}
 	for _, reference := range answer.GetReferences() {
 		c.warn([]string{record.ReferenceWarning(reference)})

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -30,15 +29,8 @@ func (p controllerPing) state() string {
 
 // listPings returns the controllers, the leader first as the primary.
 func listPings(members []*apiv1.Member) []controllerPing {
-	sorted := slices.Clone(members)
-	slices.SortStableFunc(sorted, func(a, b *apiv1.Member) int {
-		if a.GetLeader() != b.GetLeader() {
-			if a.GetLeader() {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Compare(a.GetName(), b.GetName())
+	sorted := slices.SortedStableFunc(slices.Values(members), func(a, b *apiv1.Member) int {
+		return cmp.Or(bit(b.GetLeader())-bit(a.GetLeader()), cmp.Compare(a.GetName(), b.GetName()))
 	})
 	pings := make([]controllerPing, len(sorted))
 	for i, m := range sorted {
@@ -76,11 +68,8 @@ func pingDocument(members []*apiv1.Member, latency time.Duration) document.Objec
 }
 
 func ping(ctx context.Context, c *call) error {
-	json, err := c.wantsJSON()
-	if err != nil {
-		return err
-	}
-	cluster, err := c.cluster(ctx)
+	json := c.options.Has("json")
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,8 +79,7 @@ func ping(ctx context.Context, c *call) error {
 		if !json {
 			fmt.Fprintln(c.s.Stdout, "Slurmctld(primary) is DOWN")
 		}
-		submit.Explain(c.s, "slurm_ping error", err)
-		return errSilent
+		return c.explainAs("slurm_ping error", err)
 	}
 	lines, up := pingLines(answer.GetMembers())
 	if json {

@@ -3,6 +3,8 @@ package scontrol
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
@@ -31,8 +33,7 @@ func waitJob(ctx context.Context, c *call) error {
 	for {
 		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
 		if err != nil {
-			fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
-			return errSilent
+			return c.fail(fetch.Error("slurm_load_jobs", err))
 		}
 		state := answer.GetJob().GetStatus().GetState()
 		if state == apiv1.JobState_JOB_STATE_RUNNING {
@@ -55,18 +56,14 @@ func completing(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	list, err := fetch.ListNodes(ctx, cluster, nil)
+	list, err := fetch.ListNodes(ctx, cluster, false)
 	listing := &fetch.Listing{}
 	if err == nil && len(list.Completing) > 0 {
-		filter := &apiv1.JobFilter{}
-		for id := range list.Completing {
-			filter.JobIds = append(filter.JobIds, id)
-		}
+		filter := &apiv1.JobFilter{JobIds: slices.Collect(maps.Keys(list.Completing))}
 		listing, err = fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: filter, Brief: true})
 	}
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_jobs", err))
 	}
 	up, down := map[uint32][]string{}, map[uint32][]string{}
 	for _, node := range list.Nodes {

@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -57,15 +56,13 @@ func createReservation(ctx context.Context, c *call) error {
 	}
 	if r.Name == "" {
 		if r.Name, err = freeName(ctx, cluster, r); err != nil {
-			submit.Explain(c.s, "Error creating the reservation", err)
-			return errSilent
+			return c.explainAs("Error creating the reservation", err)
 		}
 	}
 	answer, err := cluster.Reservations().ChangeReservation(ctx, &apiv1.ChangeReservationRequest{
 		RequestId: c.s.RequestID(), Change: &apiv1.ChangeReservationRequest_Create{Create: r}})
 	if err != nil {
-		submit.Explain(c.s, "Error creating the reservation", err)
-		return errSilent
+		return c.explainAs("Error creating the reservation", err)
 	}
 	fmt.Fprintf(c.s.Stdout, "Reservation created: %s\n", r.Name)
 	for _, name := range r.Users {
@@ -248,15 +245,11 @@ func (c *call) updateReservation(ctx context.Context, name string, list []assign
 	if err != nil {
 		return err
 	}
-	explain := func(err error) error {
-		submit.Explain(c.s, "Error updating the reservation", err)
-		return errSilent
-	}
 	request := &apiv1.ChangeReservationRequest{RequestId: c.s.RequestID(), Change: &apiv1.ChangeReservationRequest_Skip{Skip: name}}
 	if !skip {
 		answer, err := cluster.Reservations().ListReservations(ctx, &apiv1.ListReservationsRequest{Names: []string{name}})
 		if err != nil {
-			return explain(err)
+			return c.explainAs("Error updating the reservation", err)
 		}
 		r := answer.GetReservations()[0]
 		if err := assign(r, list, c.s.Now()); err != nil {
@@ -266,7 +259,7 @@ func (c *call) updateReservation(ctx context.Context, name string, list []assign
 	}
 	answer, err := cluster.Reservations().ChangeReservation(ctx, request)
 	if err != nil {
-		return explain(err)
+		return c.explainAs("Error updating the reservation", err)
 	}
 	fmt.Fprintln(c.s.Stdout, "Reservation updated.")
 	c.warn(answer.GetWarnings())
@@ -292,19 +285,14 @@ func deleteReservation(ctx context.Context, c *call) error {
 	}
 	if _, err := cluster.Reservations().ChangeReservation(ctx, &apiv1.ChangeReservationRequest{
 		RequestId: c.s.RequestID(), Change: &apiv1.ChangeReservationRequest_Remove{Remove: list[0].text}}); err != nil {
-		submit.Explain(c.s, "slurm_delete_reservation error", err)
-		return errSilent
+		return c.explainAs("slurm_delete_reservation error", err)
 	}
 	return nil
 }
 
 // showReservations is "show reservation [NAME]".
 func showReservations(ctx context.Context, c *call, word string) error {
-	json, err := c.wantsJSON()
-	if err != nil {
-		return err
-	}
-	cluster, err := c.cluster(ctx)
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
@@ -318,19 +306,15 @@ func showReservations(ctx context.Context, c *call, word string) error {
 		return errSilent
 	}
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_reservations", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_reservations", err))
 	}
 	now := fetch.StateTime(answer.GetInfo())
-	if json {
+	if c.options.Has("json") {
 		rows := []document.Object{}
 		for _, r := range answer.GetReservations() {
 			rows = append(rows, document.Reservation(r))
 		}
-		if document.Print(c.s, cluster.ClusterName(), document.Object{{Key: "reservations", Value: rows}, {Key: "last_update", Value: document.Moment(now)}}) != 0 {
-			return errSilent
-		}
-		return nil
+		return c.printJSON(cluster.ClusterName(), document.Object{{Key: "reservations", Value: rows}, {Key: "last_update", Value: document.Moment(now)}})
 	}
 	if len(answer.GetReservations()) == 0 {
 		fmt.Fprintln(c.s.Stdout, "No reservations in the system")
@@ -341,7 +325,7 @@ func showReservations(ctx context.Context, c *call, word string) error {
 	for _, r := range answer.GetReservations() {
 		records = append(records, reservationLines(r, now, times))
 	}
-	return c.print(records, "")
+	return c.print(records)
 }
 
 // reservationLines writes a reservation as "show reservation" does.

@@ -117,8 +117,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	env, err := table.Environment(s.Lookup)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	options := o.Over(env)
 	if options.Has("verbose") {
@@ -191,8 +190,8 @@ func (c *call) cluster(ctx context.Context) (session.Cluster, error) {
 	if err != nil {
 		return nil, errors.New(c.s.Sentence(err))
 	}
-	if name := c.options.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		return nil, fmt.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster: this is cluster %s", name, cluster.ClusterName())
+	if list := c.options.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+		return nil, session.UnknownCluster(list, cluster.ClusterName())
 	}
 	return cluster, nil
 }

@@ -89,7 +89,16 @@ func nameRecords(within *fetch.Named, jobs ...*apiv1.Job) *fetch.Named {
 }
 
 // explain prints why the cluster refused a change, and returns errSilent.
-func (c *call) explain(err error) error {
-	submit.Explain(c.s, "slurm_update error", err)
+func (c *call) explain(err error) error { return c.explainAs("slurm_update error", err) }
+
+// explainAs is explain with another heading.
+func (c *call) explainAs(heading string, err error) error {
+	submit.Explain(c.s, heading, err)
+	return errSilent
+}
+
+// fail prints a message as it is, without the program's name, and returns errSilent.
+func (c *call) fail(message string) error {
+	fmt.Fprintln(c.s.Stderr, message)
 	return errSilent
 }

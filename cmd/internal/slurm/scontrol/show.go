@@ -53,8 +53,7 @@ var entities = []struct {
 // show dispatches "show ENTITY [ID]", "show ENTITY=ID".
 func show(ctx context.Context, c *call) error {
 	if len(c.words) == 0 {
-		fmt.Fprintln(c.s.Stderr, "too few arguments for keyword:show")
-		return errSilent
+		return c.fail("too few arguments for keyword:show")
 	}
 	name, id, assigned := strings.Cut(c.words[0], "=")
 	if !assigned && len(c.words) > 1 {
@@ -75,7 +74,7 @@ func show(ctx context.Context, c *call) error {
 }
 
 // print writes records: one a line with --oneliner, otherwise their lines as they are, and an empty line after each.
-func (c *call) print(records [][]string, tail string) error {
+func (c *call) print(records [][]string) error {
 	out := bufio.NewWriter(c.s.Stdout)
 	for _, lines := range records {
 		for i, line := range lines {
@@ -88,7 +87,7 @@ func (c *call) print(records [][]string, tail string) error {
 			fmt.Fprintf(out, "%s \n", strings.TrimRight(strings.Join(lines, " "), " "))
 			continue
 		}
-		fmt.Fprintf(out, "%s\n%s\n", strings.Join(lines, "\n"), tail)
+		fmt.Fprintf(out, "%s\n\n", strings.Join(lines, "\n"))
 	}
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("write: %w", err)
@@ -96,11 +95,12 @@ func (c *call) print(records [][]string, tail string) error {
 	return nil
 }
 
-func (c *call) wantsJSON() (bool, error) {
+// clusterToShow is cluster for the commands that can print JSON.
+func (c *call) clusterToShow(ctx context.Context) (session.Cluster, error) {
 	if err := document.CheckParser(c.options); err != nil {
-		return false, err
+		return nil, err
 	}
-	return c.options.Has("json"), nil
+	return c.cluster(ctx)
 }
 
 // notFoundStream is where to say that a name is unknown: stdout as in Slurm, unless stdout has to stay valid JSON.
@@ -112,11 +112,8 @@ func (c *call) notFoundStream() io.Writer {
 }
 
 func showJobs(ctx context.Context, c *call, id string) error {
-	json, err := c.wantsJSON()
-	if err != nil {
-		return err
-	}
-	cluster, err := c.cluster(ctx)
+	json := c.options.Has("json")
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
@@ -144,8 +141,7 @@ func showJobs(ctx context.Context, c *call, id string) error {
 		err = fetch.SetScriptExits(ctx, cluster, listed)
 	}
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_jobs", err))
 	}
 	named, err := fetch.JobIDs(id)
 	if err != nil {
@@ -174,7 +170,7 @@ func showJobs(ctx context.Context, c *call, id string) error {
 		fmt.Fprintln(c.s.Stdout, "No jobs in the system")
 		return nil
 	}
-	return c.print(records, "")
+	return c.print(records)
 }
 
 func (c *call) printJSON(cluster string, body document.Object) error {
@@ -190,33 +186,19 @@ func (c *call) jobs(ctx context.Context, cluster session.Cluster, word string, v
 	if word == "" {
 		listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{EndedSince: fetch.Recent(c.s.Now())}})
 		if err != nil {
-			fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
-			return nil, nil, errSilent
+			return nil, nil, c.fail(fetch.Error("slurm_load_jobs", err))
 		}
-		view.Now = listing.Now
-		var rows []*record.Row
-		for _, job := range listing.Jobs {
-			rows = append(rows, &record.Row{Job: job, View: view})
-			if job.GetStatus().GetAttempt() == 0 || rows[len(rows)-1].HetID() == 0 && !c.options.Has("details") {
-				continue
-			}
-			if answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job.GetId()}); err == nil {
-				shares[job.GetId()] = answer.GetShares()
-			}
-		}
-		return rows, shares, nil
+		return c.listedRows(ctx, cluster, listing, nil, view, shares), shares, nil
 	}
 	named, err := fetch.JobIDs(word)
 	if err != nil || named.Count == 0 {
-		fmt.Fprintln(c.s.Stderr, "slurm_load_jobs error: Invalid job id specified")
-		return nil, nil, errSilent
+		return nil, nil, c.fail("slurm_load_jobs error: Invalid job id specified")
 	}
 	var rows []*record.Row
 	for _, id := range named.Listed() {
 		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
 		if err == nil && !named.Has(answer.GetJob()) { // it has no such component
-			fmt.Fprintln(c.s.Stderr, "slurm_load_jobs error: Invalid job id specified")
-			return nil, nil, errSilent
+			return nil, nil, c.fail("slurm_load_jobs error: Invalid job id specified")
 		}
 		if err == nil && answer.GetJob().GetStatus().GetArrayJobId() == 0 {
 			view.Now = fetch.StateTime(answer.GetInfo())
@@ -225,8 +207,7 @@ func (c *call) jobs(ctx context.Context, cluster session.Cluster, word string, v
 			continue
 		}
 		if err != nil && connect.CodeOf(err) != connect.CodeNotFound {
-			fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
-			return nil, nil, errSilent
+			return nil, nil, c.fail(fetch.Error("slurm_load_jobs", err))
 		}
 		more, err := c.array(ctx, cluster, &fetch.Named{IDs: []uint32{id}}, view, shares)
 		if err != nil {
@@ -248,33 +229,35 @@ func (c *call) jobs(ctx context.Context, cluster session.Cluster, word string, v
 func (c *call) array(ctx context.Context, cluster session.Cluster, named *fetch.Named, view *record.View, shares map[uint32][]*apiv1.NodeShare) ([]*record.Row, error) {
 	listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{JobIds: named.IDs, Elements: named.Elements}})
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_jobs", err))
-		return nil, errSilent
+		return nil, c.fail(fetch.Error("slurm_load_jobs", err))
 	}
 	if len(listing.Jobs) == 0 {
-		fmt.Fprintln(c.s.Stderr, "slurm_load_jobs error: Invalid job id specified")
-		return nil, errSilent
+		return nil, c.fail("slurm_load_jobs error: Invalid job id specified")
 	}
+	return c.listedRows(ctx, cluster, listing, named, view, shares), nil
+}
+
+// listedRows makes the rows of a listing, and adds the placements that are shown to shares. named is nil for a listing of all jobs,
+// whose JSON has placements only where the text would have them.
+func (c *call) listedRows(ctx context.Context, cluster session.Cluster, listing *fetch.Listing, named *fetch.Named, view *record.View,
+	shares map[uint32][]*apiv1.NodeShare) (rows []*record.Row) {
 	view.Now = listing.Now
-	var rows []*record.Row
+	showsShares := c.options.Has("details") || named != nil && c.options.Has("json")
 	for _, job := range listing.Jobs {
-		rows = append(rows, &record.Row{Job: job, View: view, Some: named.Some(job)})
-		if job.GetStatus().GetAttempt() == 0 || rows[len(rows)-1].HetID() == 0 && !c.options.Has("details") && !c.options.Has("json") {
+		row := &record.Row{Job: job, View: view, Some: named.Some(job)}
+		rows = append(rows, row)
+		if job.GetStatus().GetAttempt() == 0 || row.HetID() == 0 && !showsShares {
 			continue
 		}
 		if answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job.GetId()}); err == nil {
 			shares[job.GetId()] = answer.GetShares()
 		}
 	}
-	return rows, nil
+	return rows
 }
 
 func showSteps(ctx context.Context, c *call, word string) error {
-	json, err := c.wantsJSON()
-	if err != nil {
-		return err
-	}
-	cluster, err := c.cluster(ctx)
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
@@ -296,12 +279,10 @@ func showSteps(ctx context.Context, c *call, word string) error {
 	}
 	listing, err := fetch.Jobs(ctx, cluster, request)
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_get_job_steps", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_get_job_steps", err))
 	}
 	if word != "" && len(listing.Jobs) == 0 {
-		fmt.Fprintln(c.s.Stderr, "slurm_get_job_steps error: Invalid job id specified")
-		return errSilent
+		return c.fail("slurm_get_job_steps error: Invalid job id specified")
 	}
 	times := c.s.TimeFormat()
 	jobs := map[uint32]*apiv1.Job{}
@@ -318,7 +299,7 @@ func showSteps(ctx context.Context, c *call, word string) error {
 			rows = append(rows, &record.Row{Job: job, Step: step, View: view})
 		}
 	}
-	if json && (len(rows) > 0 || word == "") {
+	if c.options.Has("json") && (len(rows) > 0 || word == "") {
 		return c.printJSON(view.Cluster, document.Steps(rows, view))
 	}
 	if len(records) == 0 {
@@ -329,11 +310,11 @@ func showSteps(ctx context.Context, c *call, word string) error {
 		fmt.Fprintf(c.notFoundStream(), "Job step %s not found\n", word)
 		return errSilent
 	}
-	return c.print(records, "")
+	return c.print(records)
 }
 
 func showNodes(ctx context.Context, c *call, word string) error {
-	json, err := c.wantsJSON()
+	err := document.CheckParser(c.options)
 	if err != nil {
 		return err
 	}
@@ -347,10 +328,9 @@ func showNodes(ctx context.Context, c *call, word string) error {
 	if err != nil {
 		return err
 	}
-	list, err := fetch.ListNodesWithLoads(ctx, cluster)
+	list, err := fetch.ListNodes(ctx, cluster, true)
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_node", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_node", err))
 	}
 	by := map[string]*apiv1.Node{}
 	for _, n := range list.Nodes {
@@ -368,48 +348,38 @@ func showNodes(ctx context.Context, c *call, word string) error {
 			chosen = append(chosen, by[name])
 		}
 	}
-	if json {
+	if c.options.Has("json") {
 		rows := []document.Object{}
 		for _, n := range chosen {
 			rows = append(rows, nodeObject(n, list))
 		}
-		if document.Print(c.s, cluster.ClusterName(), document.Object{{Key: "nodes", Value: rows}, {Key: "last_update", Value: document.Moment(list.Now)}}) != 0 {
-			return errSilent
-		}
+		err = c.printJSON(cluster.ClusterName(), document.Object{{Key: "nodes", Value: rows}, {Key: "last_update", Value: document.Moment(list.Now)}})
 	} else {
 		var records [][]string
 		times := c.s.TimeFormat()
 		for _, n := range chosen {
 			records = append(records, nodeLines(n, list, c.options.Has("details"), times))
 		}
-		if err := c.print(records, ""); err != nil {
-			return err
-		}
+		err = c.print(records)
 	}
-	if missing {
+	if err == nil && missing {
 		return errSilent
 	}
-	return nil
+	return err
 }
 
 func showPartitions(ctx context.Context, c *call, word string) error {
-	json, err := c.wantsJSON()
+	cluster, err := c.clusterToShow(ctx)
 	if err != nil {
 		return err
 	}
-	cluster, err := c.cluster(ctx)
+	list, err := fetch.ListNodes(ctx, cluster, false)
 	if err != nil {
-		return err
-	}
-	list, err := fetch.ListNodes(ctx, cluster, nil)
-	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_partitions", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_partitions", err))
 	}
 	about, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_partitions", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_partitions", err))
 	}
 	var records [][]string
 	rows := []document.Object{}
@@ -425,13 +395,10 @@ func showPartitions(ctx context.Context, c *call, word string) error {
 		fmt.Fprintf(c.s.Stdout, "Partition %s not found\n", word)
 		return errSilent
 	}
-	if json {
-		if document.Print(c.s, cluster.ClusterName(), document.Object{{Key: "partitions", Value: rows}, {Key: "last_update", Value: document.Moment(list.Now)}}) != 0 {
-			return errSilent
-		}
-		return nil
+	if c.options.Has("json") {
+		return c.printJSON(cluster.ClusterName(), document.Object{{Key: "partitions", Value: rows}, {Key: "last_update", Value: document.Moment(list.Now)}})
 	}
-	return c.print(records, "")
+	return c.print(records)
 }
 
 // hostList is the list that a host list command is about: its argument, or the nodes of the enclosing job.

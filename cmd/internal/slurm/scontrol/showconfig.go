@@ -16,14 +16,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// milliseconds writes a setting, or its default, in seconds.
-func milliseconds(ms, usual uint32) string {
-	if ms == 0 {
-		ms = usual
-	}
-	return fmt.Sprintf("%d sec", ms/1000)
-}
-
 // showConfig writes what of Slurm's configuration Muster has. Scripts detect a capability by the name of Slurm's plugin, so each
 // capability has that name.
 func showConfig(ctx context.Context, c *call, _ string) error {
@@ -37,22 +29,9 @@ func showConfig(ctx context.Context, c *call, _ string) error {
 		nodes, err = cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{WithLoads: true})
 	}
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_ctl_conf", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_ctl_conf", err))
 	}
 	settings := answer.GetConfiguration().GetSettings()
-	grace := settings.GetKillGraceS()
-	if grace == 0 {
-		grace = 30
-	}
-	jobs := settings.GetMaxActiveJobs()
-	if jobs == 0 {
-		jobs = 1_000_000
-	}
-	hook := settings.GetSubmitHook()
-	if hook == "" {
-		hook = "(null)"
-	}
 	plugins := nodePlugins(nodes.GetNodes())
 	var out bytes.Buffer
 	line := func(key, text string) { fmt.Fprintf(&out, "%-23s = %s\n", key, text) }
@@ -69,13 +48,13 @@ func showConfig(ctx context.Context, c *call, _ string) error {
 	line("JobAcctGatherType", plugins.gathering)
 	line("JobCompType", "(null)")
 	line("JobRequeue", "1")
-	line("JobSubmitPlugins", hook)
-	line("KillWait", fmt.Sprintf("%d sec", grace))
+	line("JobSubmitPlugins", value.Null(settings.GetSubmitHook()))
+	line("KillWait", fmt.Sprintf("%d sec", cmp.Or(settings.GetKillGraceS(), 30)))
 	line("Licenses", licenseList(settings.GetLicenses()))
 	line("MailDomain", value.Null(settings.GetMailDomain()))
 	line("MailProg", value.Null(settings.GetMailProgram()))
 	line("MaxArraySize", fmt.Sprint(cmp.Or(settings.GetMaxArraySize(), 1_000_001)))
-	line("MaxJobCount", fmt.Sprint(jobs))
+	line("MaxJobCount", fmt.Sprint(cmp.Or(settings.GetMaxActiveJobs(), 1_000_000)))
 	line("MaxStepCount", "40000")
 	line("MinJobAge", fmt.Sprintf("%d sec", int(fetch.MinJobAge.Seconds())))
 	line("MpiDefault", cmp.Or(settings.GetMpiDefault(), "pmix"))
@@ -100,7 +79,7 @@ func showConfig(ctx context.Context, c *call, _ string) error {
 	}
 	line("SlurmctldPort", firstPort(answer.GetMembers(), (*apiv1.Member).GetApiAddress))
 	line("SlurmdPort", firstPort(nodes.GetNodes(), func(n *apiv1.Node) string { return n.GetSpec().GetAgentAddress() }))
-	line("SlurmdTimeout", milliseconds(settings.GetLostAfterMs(), 60_000))
+	line("SlurmdTimeout", fmt.Sprintf("%d sec", cmp.Or(settings.GetLostAfterMs(), 60_000)/1000))
 	line("SlurmdUser", c.describeUser(agentUID(nodes.GetLoads())))
 	line("SLURM_VERSION", version.Slurm)
 	line("SwitchType", "switch/none")
@@ -110,10 +89,8 @@ func showConfig(ctx context.Context, c *call, _ string) error {
 	line("TopologyPlugin", topologyPlugin(settings.GetSwitches(), nodes.GetNodes()))
 	lines, _ := pingLines(answer.GetMembers())
 	fmt.Fprintf(&out, "\n%s\n", strings.Join(lines, "\n"))
-	if _, err := c.s.Stdout.Write(out.Bytes()); err != nil {
-		return err
-	}
-	return nil
+	_, err = c.s.Stdout.Write(out.Bytes())
+	return err
 }
 
 // priorityLines writes how jobs that wait are ordered.

@@ -1,13 +1,14 @@
 package scontrol
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/proto/fabric"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -21,13 +22,11 @@ func showTopology(ctx context.Context, c *call, word string) error {
 	}
 	answer, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
-		submit.Explain(c.s, "slurm_load_topo error", err)
-		return errSilent
+		return c.explainAs("slurm_load_topo error", err)
 	}
-	list, err := fetch.ListNodes(ctx, cluster, nil)
+	list, err := fetch.ListNodes(ctx, cluster, false)
 	if err != nil {
-		fmt.Fprintln(c.s.Stderr, fetch.Error("slurm_load_node", err))
-		return errSilent
+		return c.fail(fetch.Error("slurm_load_node", err))
 	}
 	var switches []fabric.Switch
 	for _, w := range answer.GetConfiguration().GetSettings().GetSwitches() {
@@ -73,10 +72,7 @@ func topologyLines(places map[string]fabric.Place, word string) []string {
 		}
 		return in[name]
 	}
-	names := make([]string, 0, len(places))
-	for name := range places {
-		names = append(names, name)
-	}
+	names := slices.Collect(maps.Keys(places))
 	notation.Sort(names)
 	for _, node := range names {
 		at := places[node]
@@ -112,15 +108,5 @@ func topologyLines(places map[string]fabric.Place, word string) []string {
 }
 
 func sorted(parts map[string]*part) []*part {
-	var all []*part
-	for _, p := range parts {
-		all = append(all, p)
-	}
-	slices.SortFunc(all, func(a, b *part) int {
-		if a.level != b.level {
-			return a.level - b.level
-		}
-		return notation.Compare(a.name, b.name)
-	})
-	return all
+	return slices.SortedFunc(maps.Values(parts), func(a, b *part) int { return cmp.Or(a.level-b.level, notation.Compare(a.name, b.name)) })
 }

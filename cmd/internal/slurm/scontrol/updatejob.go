@@ -1,6 +1,7 @@
 package scontrol
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -183,10 +184,7 @@ func (c *call) sendDerived(ctx context.Context, cluster session.Cluster, chosen 
 
 // changeResources applies keys to what a job requests; for a heterogeneous job to the named components, or else to the first.
 func changeResources(job *apiv1.Job, offsets []uint32, keys []assignment) (*apiv1.UpdateJobRequest, error) {
-	whole := proto.CloneOf(job.GetSpec().GetResources())
-	if whole == nil {
-		whole = &apiv1.ResourceRequest{}
-	}
+	whole := cmp.Or(proto.CloneOf(job.GetSpec().GetResources()), &apiv1.ResourceRequest{})
 	if len(offsets) == 0 {
 		offsets = []uint32{0}
 	}
@@ -223,10 +221,7 @@ func moveEnd(r *record.Row, end time.Time) (*apiv1.UpdateJobRequest, error) {
 
 // resetAccrueTime sets the begin time again, which makes a job's age count from now, or from that time if it is later.
 func resetAccrueTime(r *record.Row) (*apiv1.UpdateJobRequest, error) {
-	begin := r.Job.GetSpec().GetBeginTime()
-	if begin == nil {
-		begin = timestamppb.New(r.View.Now)
-	}
+	begin := cmp.Or(r.Job.GetSpec().GetBeginTime(), timestamppb.New(r.View.Now))
 	return &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_BeginTime{BeginTime: begin}}, nil
 }
 

@@ -113,8 +113,7 @@ func (c *call) nodeStateChange(update *nodeUpdate) (*apiv1.UpdateNodesRequest, e
 			"power_up, power_down and power_down_asap are", update.state)
 	}
 	if !request.GetResume() && update.reason == "" {
-		fmt.Fprintln(c.s.Stderr, "You must specify a reason when DOWNING or DRAINING a node. Request denied")
-		return nil, errSilent
+		return nil, c.fail("You must specify a reason when DOWNING or DRAINING a node. Request denied")
 	}
 	return request, nil
 }

@@ -16,6 +16,7 @@ func (f *statistics) object() document.Object {
 		}
 		return members
 	}
+	zeroMembers := func(keys ...string) document.Object { return counts(0, keys...) } // counters that Muster does not keep
 	complete, incomplete := counts(s.GetPasses()-s.GetIncompletePasses(), "end_job_queue"), s.GetIncompletePasses()
 	return slices.Concat(
 		document.Object{
@@ -61,13 +62,4 @@ func (f *statistics) object() document.Object {
 			{Key: "pending_rpcs", Value: document.List()},
 			{Key: "pending_rpcs_by_hostlist", Value: document.List()},
 		})
-}
-
-// zeroMembers returns the members for counters that Muster does not keep.
-func zeroMembers(keys ...string) document.Object {
-	members := make(document.Object, len(keys))
-	for i, key := range keys {
-		members[i] = document.Pair{Key: key, Value: 0}
-	}
-	return members
 }

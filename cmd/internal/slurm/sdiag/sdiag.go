@@ -57,10 +57,7 @@ func (f *statistics) passesPerMinute() uint64 {
 // Run is the command.
 func Run(ctx context.Context, s *session.Session) int {
 	table := Table()
-	options, words, err := table.Parse(s.Args)
-	if err == nil && len(words) > 0 {
-		err = &option.UsageError{Text: "unknown argument " + words[0]}
-	}
+	options, err := table.ParseOptions(s.Args)
 	if err != nil {
 		return s.Wrong(err)
 	}
@@ -80,10 +77,9 @@ func Run(ctx context.Context, s *session.Session) int {
 		answer, err = cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{WithCalls: true})
 	}
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_get_statistics", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_get_statistics", err))
 	}
-	if name := options.Over(environment).Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
+	if name := options.Over(environment).Text("clusters"); !session.NamesCluster(name, cluster.ClusterName()) {
 		return s.Wrong(fmt.Errorf("--clusters=%s: this is cluster %s", name, cluster.ClusterName()))
 	}
 	figures := collectStatistics(answer)

@@ -53,8 +53,7 @@ func Run(ctx context.Context, s *session.Session) int {
 		listing, err = fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: filter, Brief: true, AllSteps: true})
 	}
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("seff", err))
-		return 1
+		return s.Fail(fetch.Error("seff", err))
 	}
 	jobs := listing.Jobs
 	if len(named.IDs) == 1 { // An array's id lists all elements; the element with that id is meant.
@@ -74,8 +73,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	steps := listing.Steps
 	if offsets := named.Components[row.Job.GetId()]; len(offsets) == 1 {
 		if row, steps, err = selectComponent(ctx, cluster, row, steps, offsets[0]); err != nil {
-			fmt.Fprintln(s.Stderr, fetch.Error("seff", err))
-			return 1
+			return s.Fail(fetch.Error("seff", err))
 		}
 	}
 	if _, err := fmt.Fprint(s.Stdout, describeJob(row, steps)); err != nil {

@@ -60,7 +60,7 @@ func Run(command Command, program string, args []string, dial func(ctx context.C
 		Environ:   os.Environ(),
 		Dir:       dir,
 		Host:      host,
-		Umask:     umask(),
+		Umask:     Umask(),
 		UID:       uint32(os.Getuid()),
 		GID:       uint32(os.Getgid()),
 		Now:       time.Now,
@@ -71,8 +71,8 @@ func Run(command Command, program string, args []string, dial func(ctx context.C
 	})
 }
 
-// umask reads the mask by changing it back and forth, which is safe before the command runs: nothing creates files yet.
-func umask() uint32 {
+// Umask reads the mask by changing it back and forth, which is safe only while nothing creates files.
+func Umask() uint32 {
 	mask := syscall.Umask(0o077)
 	syscall.Umask(mask)
 	return uint32(mask)

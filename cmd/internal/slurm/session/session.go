@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -195,14 +196,24 @@ func (s *Session) UserIDs(list string) ([]uint32, error) {
 	return ids, nil
 }
 
-// NamesCluster tells whether a --clusters list asks for this cluster (by name, or "all").
+// NamesCluster tells whether a --clusters list asks for this cluster: by name, by "all", or by being empty.
 func NamesCluster(list, name string) bool {
-	for word := range strings.SplitSeq(list, ",") {
-		if word != name && !strings.EqualFold(word, "all") {
-			return false
-		}
+	isOther := func(word string) bool { return word != name && !strings.EqualFold(word, "all") }
+	return list == "" || !slices.ContainsFunc(strings.Split(list, ","), isOther)
+}
+
+// UnknownCluster is the error for a --clusters list that does not ask for this cluster.
+func UnknownCluster(list, name string) error {
+	return fmt.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster: this is cluster %s", list, name)
+}
+
+// CheckCluster reports whether a --clusters list asks for the cluster. If not, it says so in two lines.
+func (s *Session) CheckCluster(list string, cluster Cluster) bool {
+	ok := NamesCluster(list, cluster.ClusterName())
+	if !ok {
+		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster.\nThis is cluster %s; there is no other here.", list, cluster.ClusterName())
 	}
-	return true
+	return ok
 }
 
 // signals is Session.Signals of a real process.
@@ -210,4 +221,22 @@ func signals(which ...os.Signal) (<-chan os.Signal, func()) {
 	c := make(chan os.Signal, 16) // what comes faster than it is handled is dropped, as signals are
 	signal.Notify(c, which...)
 	return c, func() { signal.Stop(c) }
+}
+
+// OnSignal calls handle with the first of these signals that arrives before stop is called.
+func (s *Session) OnSignal(handle func(os.Signal), which ...os.Signal) (stop func()) {
+	if s.Signals == nil {
+		return func() {}
+	}
+	heard, silence := s.Signals(which...)
+	stopped := make(chan struct{})
+	var listener sync.WaitGroup
+	listener.Go(func() {
+		select {
+		case sig := <-heard:
+			handle(sig)
+		case <-stopped:
+		}
+	})
+	return func() { close(stopped); listener.Wait(); silence() }
 }

@@ -24,11 +24,16 @@ func (s *Session) Texts(table *option.Table, line *option.Set, operands, purpose
 
 // Wrong prints why a command line can't be used and returns 1.
 func (s *Session) Wrong(err error) int {
-	var usage *option.UsageError
-	if errors.As(err, &usage) {
+	if usage, ok := errors.AsType[*option.UsageError](err); ok {
 		s.Usage(usage)
 	} else {
 		s.Errorf("%v", err)
 	}
+	return 1
+}
+
+// Fail prints a message as it is, without the program's name, and returns 1.
+func (s *Session) Fail(message string) int {
+	fmt.Fprintln(s.Stderr, message)
 	return 1
 }

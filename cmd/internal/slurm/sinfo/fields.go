@@ -1,6 +1,7 @@
 package sinfo
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -117,12 +118,7 @@ func stateText(of func(record.NodeState) string) func(*group) string {
 	}
 }
 
-func reason(n *apiv1.Node) string {
-	if n.GetReason() == "" {
-		return "none"
-	}
-	return n.GetReason()
-}
+func reason(n *apiv1.Node) string { return cmp.Or(n.GetReason(), "none") }
 
 func reasonUser(n *apiv1.Node) string {
 	if n.GetReason() == "" || n.GetReasonBy() == "" {
@@ -158,11 +154,8 @@ func coreShape(g *group) string {
 func hostName(n *apiv1.Node) string { return n.GetSpec().GetName() }
 
 func address(n *apiv1.Node) string {
-	if a := n.GetSpec().GetTaskAddress(); a != "" {
-		return a
-	}
 	host, _, _ := strings.Cut(n.GetSpec().GetAgentAddress(), ":")
-	return host
+	return cmp.Or(n.GetSpec().GetTaskAddress(), host)
 }
 
 var (

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -24,7 +25,6 @@ type group struct {
 	members     []*apiv1.Node    // of the whole partition
 	loads       map[uint32]*apiv1.NodeLoad
 	settings    *apiv1.Settings
-	names       func(uid uint32) string
 	times       value.TimeFormat
 }
 
@@ -62,7 +62,7 @@ type grouping struct {
 }
 
 // gather makes the rows from what passes keep.
-func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster string, names func(uint32) string, partitions []string,
+func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster string, partitions []string,
 	keep func(*apiv1.Node, record.NodeState) bool) []*group {
 	var groups []*group
 	found := map[string]*group{}
@@ -89,7 +89,7 @@ func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster 
 			if !keep(n, state) {
 				continue
 			}
-			g := &group{cluster: cluster, partition: p, index: i, nodes: []*apiv1.Node{n}, state: state, members: members, names: names,
+			g := &group{cluster: cluster, partition: p, index: i, nodes: []*apiv1.Node{n}, state: state, members: members,
 				settings: settings, loads: list.Loads, reservation: list.Reserved[n.GetNumber()].GetName()}
 			key := ""
 			for _, of := range how.keys {
@@ -101,7 +101,7 @@ func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster 
 			add(g, key)
 		}
 		if len(members) == 0 && keep(nil, record.NodeState{}) && how.parts {
-			groups = append(groups, &group{cluster: cluster, partition: p, index: i, names: names, settings: settings})
+			groups = append(groups, &group{cluster: cluster, partition: p, index: i, settings: settings})
 		}
 	}
 	return groups
@@ -110,69 +110,38 @@ func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster 
 // order sorts rows by letters; rows that are equal stay in order of partition and node.
 func order(groups []*group, text string) {
 	byName := !strings.Contains(text, "#")
-	var compare []func(a, b *group) int
-	down := false
-	for _, letter := range text {
-		var by func(a, b *group) int
+	keys, _ := format.SortKeys(text, isLetter) // parse has checked the text
+	format.Sort(groups, keys, func(letter byte) func(a, b *group) int {
 		switch letter {
-		case '-':
-			down = true
-			continue
-		case ',', '+', '#', ' ':
-			continue
 		case 'P', 'R':
-			by = func(a, b *group) int {
-				if byName {
-					return strings.Compare(a.partition.GetName(), b.partition.GetName())
-				}
-				return a.index - b.index
+			if byName {
+				return func(a, b *group) int { return strings.Compare(a.partition.GetName(), b.partition.GetName()) }
 			}
+			return func(a, b *group) int { return a.index - b.index }
 		case 't', 'T':
-			by = func(a, b *group) int { return a.state.Weight() - b.state.Weight() }
+			return func(a, b *group) int { return a.state.Weight() - b.state.Weight() }
 		case 'l':
-			by = func(a, b *group) int { return longer(a.partition.GetMaxTimeS(), b.partition.GetMaxTimeS()) }
+			return func(a, b *group) int { return longer(a.partition.GetMaxTimeS(), b.partition.GetMaxTimeS()) }
 		case 'L':
-			by = func(a, b *group) int { return longer(a.partition.GetDefaultTimeS(), b.partition.GetDefaultTimeS()) }
+			return func(a, b *group) int { return longer(a.partition.GetDefaultTimeS(), b.partition.GetDefaultTimeS()) }
 		case 'O':
-			by = func(a, b *group) int { return cmp.Compare(lowestLoad(a), lowestLoad(b)) }
+			return func(a, b *group) int { return cmp.Compare(lowestLoad(a), lowestLoad(b)) }
 		case 'e':
-			by = func(a, b *group) int { return cmp.Compare(lowestFreeMemory(a), lowestFreeMemory(b)) }
+			return func(a, b *group) int { return cmp.Compare(lowestFreeMemory(a), lowestFreeMemory(b)) }
 		case 'N', 'n':
-			by = func(a, b *group) int { return notation.Compare(firstName(a), firstName(b)) }
-		default:
-			column, ok := letters[byte(letter)]
-			if !ok {
-				continue
-			}
-			by = func(a, b *group) int { return natural(column.Value(a), column.Value(b)) }
+			name := first(hostName)
+			return func(a, b *group) int { return notation.Compare(name(a), name(b)) }
 		}
-		if down {
-			up := by
-			by = func(a, b *group) int { return up(b, a) }
-		}
-		down = false
-		compare = append(compare, by)
-	}
-	slices.SortStableFunc(groups, func(a, b *group) int {
-		for _, by := range compare {
-			if n := by(a, b); n != 0 {
-				return n
-			}
-		}
-		return 0
+		column := letters[letter]
+		return func(a, b *group) int { return natural(column.Value(a), column.Value(b)) }
 	})
 }
+
+func isLetter(letter byte) bool { return letters[letter].Value != nil }
 
 // longer compares limits of which 0 is none.
 func longer(a, b uint32) int {
 	return cmp.Compare(cmp.Or(a, value.Unlimited), cmp.Or(b, value.Unlimited))
-}
-
-func firstName(g *group) string {
-	if len(g.nodes) == 0 {
-		return ""
-	}
-	return g.nodes[0].GetSpec().GetName()
 }
 
 // natural compares numbers as numbers and everything else as text.

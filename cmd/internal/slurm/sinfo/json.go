@@ -53,11 +53,9 @@ func row(g *group) object {
 		{Key: "allocated", Value: allocated},
 	}...)
 	states := document.List()
-	if len(g.nodes) > 0 {
-		states = g.state.Words()
-	}
 	feature, gres, used, why := "", "", "", object{{Key: "description", Value: ""}, {Key: "time", Value: 0}, {Key: "user", Value: ""}}
 	if len(g.nodes) > 0 {
+		states = g.state.Words()
 		n := g.nodes[0]
 		feature, gres, used = strings.Join(n.GetSpec().GetFeatures(), ","), record.Gres(n), record.GresUsed(n)
 		if n.GetReason() != "" {

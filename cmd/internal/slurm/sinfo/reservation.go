@@ -22,8 +22,7 @@ func reservations(ctx context.Context, s *session.Session, o *option.Set) int {
 		answer, err = cluster.Reservations().ListReservations(ctx, &apiv1.ListReservationsRequest{})
 	}
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_reservations", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_reservations", err))
 	}
 	now := fetch.StateTime(answer.GetInfo())
 	if o.Has("json") {

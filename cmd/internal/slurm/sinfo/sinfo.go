@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,13 +97,11 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	env, err := table.Environment(s.Lookup)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	q := &query{options: o.Over(env)}
 	if err := q.parse(); err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	if q.options.Has("verbose") && !q.options.Has("json") {
 		fmt.Fprint(s.Stdout, table.Describe(q.options))
@@ -115,21 +112,10 @@ func Run(ctx context.Context, s *session.Session) int {
 	for _, name := range q.unknown {
 		s.Errorf("Invalid node format specification: %s", name)
 	}
-	for {
-		if code := q.list(ctx, s); code != 0 || q.every == 0 {
-			return code
-		}
-		timer := time.NewTimer(q.every)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return 0
-		case <-timer.C:
-		}
-	}
+	return session.Iterate(ctx, q.every, func() int { return q.list(ctx, s) })
 }
 
-func (q *query) parse() error {
+func (q *query) parse() (err error) {
 	o := q.options
 	if v, ok := o.Get("nodes"); ok {
 		hosts, err := notation.Expand(v.Text)
@@ -152,12 +138,8 @@ func (q *query) parse() error {
 			q.states = append(q.states, words)
 		}
 	}
-	if v, ok := o.Get("iterate"); ok {
-		n, err := strconv.ParseInt(v.Text, 10, 32)
-		if err != nil || n <= 0 {
-			return fmt.Errorf("Invalid --iterate value %q: a number of seconds above 0 is needed, at most %d", v.Text, math.MaxInt32)
-		}
-		q.every = time.Duration(n) * time.Second
+	if q.every, err = session.ParseIterate(o); err != nil {
+		return err
 	}
 	if err := document.CheckParser(o); err != nil {
 		return err
@@ -167,12 +149,8 @@ func (q *query) parse() error {
 			return err
 		}
 	}
-	if v, ok := o.Get("sort"); ok {
-		if _, err := format.SortKeys(v.Text, func(letter byte) bool { return letters[letter].Value != nil }); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err = format.SortKeys(o.Text("sort"), isLetter)
+	return err
 }
 
 // knownStates are the words of -t; those that no node of Muster is ever in select nothing.
@@ -385,17 +363,14 @@ func (q *query) useNames(text string) error {
 func (q *query) list(ctx context.Context, s *session.Session) int {
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_partitions", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_partitions", err))
 	}
-	if name := q.options.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster.\nThis is cluster %s; there is no other here.", name, cluster.ClusterName())
+	if !s.CheckCluster(q.options.Text("clusters"), cluster) {
 		return 1
 	}
 	list, err := fetch.ListNodesOrStale(ctx, cluster, q.needsLoads(), s.Stderr)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_partitions", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_partitions", err))
 	}
 	for _, n := range list.Nodes {
 		record.ExplainHardware(n)
@@ -404,8 +379,7 @@ func (q *query) list(ctx context.Context, s *session.Session) int {
 		}
 	}
 	if err := q.choose(list); err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	if q.options.Has("json") {
 		q.how = grouping{parts: true, keys: []func(*group) string{stateText(record.NodeState.Long), letters['G'].Value, letters['E'].Value,
@@ -414,11 +388,10 @@ func (q *query) list(ctx context.Context, s *session.Session) int {
 	var settings *apiv1.Settings
 	if q.options.Has("json") || strings.Contains(q.sort, "M") || slices.ContainsFunc(q.layout.Columns, func(c format.Column[*group]) bool { return c.Field.Header == letters['M'].Header }) {
 		if settings, err = fetch.Settings(ctx, cluster, list.Read); err != nil {
-			fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_partitions", err))
-			return 1
+			return s.Fail(fetch.Error("slurm_load_partitions", err))
 		}
 	}
-	groups := q.how.gather(list, settings, cluster.ClusterName(), s.UserName, q.partitions, q.keep)
+	groups := q.how.gather(list, settings, cluster.ClusterName(), q.partitions, q.keep)
 	order(groups, q.sort)
 	times := s.TimeFormat() // set after sorting, which needs the standard form
 	for _, g := range groups {

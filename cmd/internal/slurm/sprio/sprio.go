@@ -152,10 +152,7 @@ var number = map[byte]func(*row) int64{
 // Run is the command.
 func Run(ctx context.Context, s *session.Session) int {
 	table := Table()
-	o, words, err := table.Parse(s.Args)
-	if err == nil && len(words) > 0 {
-		err = &option.UsageError{Text: "unknown argument " + words[0]}
-	}
+	o, err := table.ParseOptions(s.Args)
 	if err != nil {
 		return s.Wrong(err)
 	}
@@ -176,25 +173,21 @@ func Run(ctx context.Context, s *session.Session) int {
 		err = document.CheckParser(o)
 	}
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_job_prio", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_job_prio", err))
 	}
-	if name := o.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster: this is cluster %s", name, cluster.ClusterName())
-		return 1
+	if list := o.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+		return s.Wrong(session.UnknownCluster(list, cluster.ClusterName()))
 	}
 	if o.Has("verbose") && !o.Has("json") {
 		fmt.Fprint(s.Stdout, table.Describe(o))
 	}
 	settings, err := fetch.Settings(ctx, cluster, nil)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_ctl_conf", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_ctl_conf", err))
 	}
 	w := settings.GetPriority()
 	if o.Has("weights") {
@@ -203,14 +196,13 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	jobs, err := listPriorities(ctx, cluster, named)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_job_prio", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_job_prio", err))
 	}
 	rows := choose(s, o, jobs, cluster.ClusterName())
 	if len(keys) == 0 {
 		keys = []format.SortKey{{Letter: 'i'}}
 	}
-	order(rows, keys)
+	format.Sort(rows, keys, comparison)
 	if o.Has("json") {
 		return document.Print(s, cluster.ClusterName(), document.Object{{Key: "jobs", Value: objects(rows)}})
 	}
@@ -263,24 +255,13 @@ func choose(s *session.Session, o *option.Set, jobs []*apiv1.PriorityFactors, cl
 	return rows
 }
 
-func order(rows []*row, keys []format.SortKey) {
-	slices.SortStableFunc(rows, func(a, b *row) int {
-		for _, key := range keys {
-			var c int
-			if amount := number[key.Letter|0x20]; amount != nil {
-				c = cmp.Compare(amount(a), amount(b))
-			} else {
-				c = strings.Compare(fields[key.Letter].Value(a), fields[key.Letter].Value(b))
-			}
-			if key.Down {
-				c = -c
-			}
-			if c != 0 {
-				return c
-			}
-		}
-		return 0
-	})
+// comparison orders rows by the field of a letter.
+func comparison(letter byte) func(a, b *row) int {
+	if amount := number[letter|0x20]; amount != nil {
+		return func(a, b *row) int { return cmp.Compare(amount(a), amount(b)) }
+	}
+	text := fields[letter].Value
+	return func(a, b *row) int { return strings.Compare(text(a), text(b)) }
 }
 
 func write(s *session.Session, o *option.Set, weights *apiv1.PrioritySettings, rows []*row) int {
@@ -290,8 +271,7 @@ func write(s *session.Session, o *option.Set, weights *apiv1.PrioritySettings, r
 	}
 	columns, err := format.Letters(layout, fields)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	out := bufio.NewWriter(s.Stdout)
 	if !o.Has("noheader") {
@@ -301,8 +281,7 @@ func write(s *session.Session, o *option.Set, weights *apiv1.PrioritySettings, r
 		out.Write(columns.AppendRow(nil, r))
 	}
 	if err := out.Flush(); err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	return 0
 }

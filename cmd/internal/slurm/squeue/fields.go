@@ -1,6 +1,7 @@
 package squeue
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 type (
@@ -26,12 +28,7 @@ func spec(f func(*apiv1.JobSpec) string) func(*row) string {
 	return func(r *row) string { return value.Null(f(r.Job.GetSpec())) }
 }
 
-func orNA(text string) string {
-	if text == "" {
-		return "N/A"
-	}
-	return text
-}
+func orNA(text string) string { return cmp.Or(text, "N/A") }
 
 func gid(r *row) uint32 { return r.Job.GetOwner().GetGid() }
 func uid(r *row) uint32 { return r.Job.GetOwner().GetUid() }
@@ -45,8 +42,6 @@ func endTime(r *row) string {
 	}
 	return r.View.Times.Stamp(r.End(), "NONE")
 }
-
-func hosts(names []string) string { return fold(names) }
 
 // letters are the fields of -o for jobs.
 var letters = map[byte]field{
@@ -76,15 +71,10 @@ var letters = map[byte]field{
 	'L': {Header: "TIME_LEFT", Value: (*row).TimeLeft},
 	'm': {Header: "MIN_MEMORY", Value: (*row).MinMemory},
 	'M': {Header: "TIME", Value: func(r *row) string { return value.Elapsed(r.Used()) }},
-	'n': {Header: "REQ_NODES", Value: func(r *row) string { return hosts(r.Job.GetSpec().GetResources().GetNodeList()) }, Full: true},
+	'n': {Header: "REQ_NODES", Value: func(r *row) string { return notation.Fold(r.Job.GetSpec().GetResources().GetNodeList()) }, Full: true},
 	'N': {Header: "NODELIST", Value: (*row).NodeList},
 	'o': {Header: "COMMAND", Value: func(r *row) string { return value.Null(r.Command()) }, Full: true},
-	'O': {Header: "CONTIGUOUS", Value: func(r *row) string {
-		if r.Job.GetSpec().GetResources().GetContiguous() {
-			return "1"
-		}
-		return "0"
-	}},
+	'O': {Header: "CONTIGUOUS", Value: func(r *row) string { return bit(r.Job.GetSpec().GetResources().GetContiguous()) }},
 	'p': {Header: "PRIORITY", Value: func(r *row) string {
 		return strconv.FormatFloat(float64(r.Priority())/math.MaxUint32, 'f', 14, 64)
 	}},
@@ -103,7 +93,7 @@ var letters = map[byte]field{
 	'V': {Header: "SUBMIT_TIME", Value: func(r *row) string { return r.View.Times.Stamp(record.At(r.Job.GetStatus().GetSubmitTime()), "N/A") }},
 	'w': {Header: "WCKEY", Value: spec((*apiv1.JobSpec).GetWckey)},
 	'W': {Header: "LICENSES", Value: func(r *row) string { return value.Null(r.Licenses()) }},
-	'x': {Header: "EXC_NODES", Value: func(r *row) string { return hosts(r.Job.GetSpec().GetResources().GetExclude()) }, Full: true},
+	'x': {Header: "EXC_NODES", Value: func(r *row) string { return notation.Fold(r.Job.GetSpec().GetResources().GetExclude()) }, Full: true},
 	'X': {Header: "CORE_SPEC", Value: constant("N/A")},
 	'y': {Header: "NICE", Value: func(r *row) string { return strconv.Itoa(int(r.Job.GetSpec().GetNice())) }},
 	'Y': {Header: "SCHEDNODES", Value: func(r *row) string { return value.Null(r.PlannedNodes()) }},

@@ -8,10 +8,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 )
-
-func fold(names []string) string { return notation.Fold(names) }
 
 // same are fields of -O that show what a letter shows, under a header of their own.
 var same = []struct {
@@ -69,35 +66,30 @@ func names() map[string]field {
 	for _, a := range absent {
 		all[a.name] = field{Header: a.header, Value: constant(a.text)}
 	}
-	for name, f := range own {
-		all[name] = f
-	}
+	maps.Copy(all, own)
 	return all
 }
 
-func stamp(f func(*row) string, header string) field { return field{Header: header, Value: f} }
+func eligibleTime(r *row) string {
+	return r.View.Times.Stamp(record.At(r.Job.GetStatus().GetEligibleTime()), "N/A")
+}
 
 // own are fields of -O that have no letter.
 var own = map[string]field{
-	"accruetime": stamp(func(r *row) string { return r.View.Times.Stamp(record.At(r.Job.GetStatus().GetEligibleTime()), "N/A") }, "ACCRUE_TIME"),
-	"allocnodes": {Header: "ALLOC_NODES", Value: func(r *row) string { return orNA(r.Job.GetSpec().GetSubmitHost()) }, Full: true},
-	"allocsid":   {Header: "ALLOC_SID", Value: constant("0")},
-	"batchflag": {Header: "BATCH_FLAG", Value: func(r *row) string {
-		if r.Job.GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_BATCH {
-			return "1"
-		}
-		return "0"
-	}},
+	"accruetime":   {Header: "ACCRUE_TIME", Value: eligibleTime},
+	"allocnodes":   {Header: "ALLOC_NODES", Value: func(r *row) string { return orNA(r.Job.GetSpec().GetSubmitHost()) }, Full: true},
+	"allocsid":     {Header: "ALLOC_SID", Value: constant("0")},
+	"batchflag":    {Header: "BATCH_FLAG", Value: func(r *row) string { return bit(r.Job.GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_BATCH) }},
 	"cluster":      {Header: "CLUSTER", Value: func(r *row) string { return r.View.Cluster }},
 	"container":    {Header: "CONTAINER", Value: func(r *row) string { return value.Null(r.ContainerImages()) }, Full: true},
-	"cpuspertask":  {Header: "CPUS_PER_TASK", Value: cpusPerTask},
+	"cpuspertask":  {Header: "CPUS_PER_TASK", Value: requested((*apiv1.ResourceRequest).GetCpusPerTask)},
 	"derivedec":    {Header: "DERIVED_EC", Value: derivedExitCode},
-	"eligibletime": stamp(func(r *row) string { return r.View.Times.Stamp(record.At(r.Job.GetStatus().GetEligibleTime()), "N/A") }, "ELIGIBLE_TIME"),
+	"eligibletime": {Header: "ELIGIBLE_TIME", Value: eligibleTime},
 	"exitcode":     {Header: "EXIT_CODE", Value: exitCode},
 	"maxnodes":     {Header: "MAX_NODES", Value: num(func(r *row) uint32 { return r.Job.GetSpec().GetResources().GetNodesMax() })},
 	"mintime":      {Header: "MIN_TIME", Value: func(r *row) string { return r.TimeMin(value.Padded) }},
 	"prefer":       {Header: "PREFER", Value: func(r *row) string { return value.Null(r.Prefer()) }},
-	"ntpernode":    {Header: "NTASKS_PER_NODE", Value: tasksPerNode},
+	"ntpernode":    {Header: "NTASKS_PER_NODE", Value: requested((*apiv1.ResourceRequest).GetNtasksPerNode)},
 	"numtasks":     {Header: "TASKS", Value: num((*row).Tasks)},
 	"pendingtime": {Header: "PENDING_TIME", Value: func(r *row) string {
 		from := record.At(r.Job.GetStatus().GetSubmitTime())
@@ -153,18 +145,14 @@ func bit(b bool) string {
 	return "0"
 }
 
-func cpusPerTask(r *row) string {
-	if n := r.Job.GetSpec().GetResources().GetCpusPerTask(); n > 0 {
-		return strconv.FormatUint(uint64(n), 10)
+// requested shows a count of the job's request, or N/A if it has none.
+func requested(count func(*apiv1.ResourceRequest) uint32) func(*row) string {
+	return func(r *row) string {
+		if n := count(r.Job.GetSpec().GetResources()); n > 0 {
+			return strconv.FormatUint(uint64(n), 10)
+		}
+		return "N/A"
 	}
-	return "N/A"
-}
-
-func tasksPerNode(r *row) string {
-	if n := r.Job.GetSpec().GetResources().GetNtasksPerNode(); n > 0 {
-		return strconv.FormatUint(uint64(n), 10)
-	}
-	return "N/A"
 }
 
 // tresAlloc is what a job has; of a waiting one, what it asks for.
@@ -182,8 +170,7 @@ func stepNames() map[string]field {
 		"stepid": 'i', "stepname": 'j', "timeused": 'M', "timelimit": 'l', "nodes": 'N', "nodelist": 'N', "numtasks": 'A',
 		"starttime": 'S', "jobarrayid": 'i', "name": 'j',
 	} {
-		f := stepLetters[letter]
-		all[name] = f
+		all[name] = stepLetters[letter]
 	}
 	maps.Copy(all, stepRequests)
 	all["stepstate"] = field{Header: "STEPSTATE", Value: func(r *row) string {

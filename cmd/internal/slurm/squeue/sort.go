@@ -3,7 +3,6 @@ package squeue
 import (
 	"cmp"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -93,39 +92,20 @@ func limitNumber(r *row) int64 {
 
 // order sorts rows, which are in order of ids, by the keys; equal rows stay in that order.
 func order(rows []*row, keys []format.SortKey, steps bool) {
-	var compare []func(a, b *row) int
-	for _, key := range keys {
-		var by func(a, b *row) int
-		if key.Letter == 'i' {
-			by = byID
-		} else if number, ok := numeric[key.Letter]; ok {
-			by = func(a, b *row) int { return cmp.Compare(number(a), number(b)) }
-		} else {
-			letter := key.Letter
-			if letter == 'T' {
-				letter = 't'
-			}
-			text := letters[letter].Value
-			if f, ok := stepLetters[letter]; ok && steps {
-				text = f.Value
-			}
-			if text == nil {
-				continue
-			}
-			by = func(a, b *row) int { return strings.Compare(text(a), text(b)) }
+	format.Sort(rows, keys, func(letter byte) func(a, b *row) int {
+		if letter == 'i' {
+			return byID
 		}
-		if key.Down {
-			up := by
-			by = func(a, b *row) int { return up(b, a) }
+		if number, ok := numeric[letter]; ok {
+			return func(a, b *row) int { return cmp.Compare(number(a), number(b)) }
 		}
-		compare = append(compare, by)
-	}
-	slices.SortStableFunc(rows, func(a, b *row) int {
-		for _, by := range compare {
-			if n := by(a, b); n != 0 {
-				return n
-			}
+		if letter == 'T' {
+			letter = 't'
 		}
-		return 0
+		text := letters[letter].Value
+		if f, ok := stepLetters[letter]; ok && steps {
+			text = f.Value
+		}
+		return func(a, b *row) int { return strings.Compare(text(a), text(b)) }
 	})
 }

@@ -1,13 +1,12 @@
 package squeue
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -41,8 +40,7 @@ type query struct {
 	options *option.Set
 	filter  *apiv1.JobFilter
 	states  value.StateFilter
-	all     bool // states were asked for with "all"
-	named   int  // how many ids were named
+	named   int // how many ids were named
 	ids     *fetch.Named
 	stepIDs map[[2]uint32]bool
 	steps   bool
@@ -81,8 +79,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	env, err := table.Environment(s.Lookup)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	if o.Has("format") || o.Has("Format") { // either on the command line wins over both variables
 		env.Drop("format")
@@ -90,8 +87,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	q, err := parse(ctx, s, o.Over(env), operands)
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	if q.options.Has("verbose") && !q.options.Has("json") {
 		fmt.Fprint(s.Stdout, table.Describe(q.options))
@@ -99,18 +95,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	for _, name := range q.unknown { // said, and otherwise without consequence, as in Slurm
 		s.Errorf("Invalid job format specification: %s", name)
 	}
-	for {
-		if code := list(ctx, s, q); code != 0 || q.every == 0 {
-			return code
-		}
-		timer := time.NewTimer(q.every)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return 0
-		case <-timer.C:
-		}
-	}
+	return session.Iterate(ctx, q.every, func() int { return list(ctx, s, q) })
 }
 
 // parse turns options into a query.
@@ -138,12 +123,9 @@ func parse(ctx context.Context, s *session.Session, o *option.Set, operands []st
 			return nil, err
 		}
 	}
-	if v, ok := o.Get("iterate"); ok {
-		n, err := strconv.ParseInt(v.Text, 10, 32)
-		if err != nil || n <= 0 {
-			return nil, fmt.Errorf("Invalid --iterate value %q: a number of seconds above 0 is needed, at most %d", v.Text, math.MaxInt32)
-		}
-		q.every = time.Duration(n) * time.Second
+	var err error
+	if q.every, err = session.ParseIterate(o); err != nil {
+		return nil, err
 	}
 	if err := document.CheckParser(o); err != nil {
 		return nil, err
@@ -175,9 +157,7 @@ func (q *query) readJobs(ctx context.Context, s *session.Session, jobs, stepList
 		}
 		q.filter.JobIds = append(q.filter.JobIds, job)
 		if !dotted {
-			step = 0
-			q.stepIDs[[2]uint32{job, record.BatchStep + 1}] = true // any step of it
-			continue
+			step = record.BatchStep + 1 // any step of it
 		}
 		q.stepIDs[[2]uint32{job, step}] = true
 	}
@@ -224,21 +204,15 @@ func (q *query) readWho(s *session.Session) error {
 }
 
 func (q *query) readStates() error {
-	v, ok := q.options.Get("states")
-	if !ok || v.Text == "" {
-		if q.startOnly {
-			q.states, _ = value.ParseStates("PENDING")
-		} else {
-			q.states, _ = value.ParseStates("PENDING,CONFIGURING,RUNNING,SUSPENDED,COMPLETING")
-		}
-	} else {
-		var err error
-		if q.states, err = value.ParseStates(v.Text); err != nil {
-			return fmt.Errorf("%w\nValid job states include: %s", err, value.StateWords())
-		}
+	usual := "PENDING,CONFIGURING,RUNNING,SUSPENDED,COMPLETING"
+	if q.startOnly {
+		usual = "PENDING"
 	}
-	q.all = q.states.All
-	ended := q.all
+	var err error
+	if q.states, err = value.ParseStates(cmp.Or(q.options.Text("states"), usual)); err != nil {
+		return fmt.Errorf("%w\nValid job states include: %s", err, value.StateWords())
+	}
+	ended := q.states.All
 	for state := range q.states.States {
 		ended = ended || value.Ended(state)
 	}
@@ -248,7 +222,6 @@ func (q *query) readStates() error {
 
 func (q *query) readLayout() error {
 	o := q.options
-	o.Has("all")
 	fields, defaultKeys := letters, "P,t,-p"
 	text := layoutJobs
 	switch {
@@ -300,13 +273,11 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 		s.Line("%s", fetch.Error("slurm_load_jobs", err))
 		return 1
 	}
-	if name := q.options.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster.\nThis is cluster %s; there is no other here.", name, cluster.ClusterName())
+	if !s.CheckCluster(q.options.Text("clusters"), cluster) {
 		return 1
 	}
 	if name, err := q.strange(ctx, cluster); err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_node", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_node", err))
 	} else if name != "" {
 		s.Errorf("Invalid node name %s", name)
 		return 1
@@ -314,12 +285,10 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 	json := q.options.Has("json")
 	rows, view, err := q.rows(ctx, s, cluster, json)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_load_jobs", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_load_jobs", err))
 	}
 	if rows == nil && q.named == 1 {
-		fmt.Fprintln(s.Stderr, "slurm_load_jobs error: Invalid job id specified")
-		return 1
+		return s.Fail("slurm_load_jobs error: Invalid job id specified")
 	}
 	if json && q.steps {
 		return document.Print(s, view.Cluster, document.Steps(rows, view))
@@ -457,8 +426,6 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 		for _, job := range listing.Jobs {
 			rows = q.jobRows(rows, job, view)
 		}
-	}
-	if !q.steps {
 		rows = q.components(ctx, cluster, rows)
 	}
 	order(rows, q.keys, q.steps)

@@ -63,8 +63,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("sreport", err))
-		return 1
+		return s.Fail(fetch.Error("sreport", err))
 	}
 	if q.clusters != "" && !session.NamesCluster(q.clusters, cluster.ClusterName()) {
 		return s.Wrong(fmt.Errorf("cluster %s is not known: this is cluster %s", q.clusters, cluster.ClusterName()))
@@ -75,8 +74,7 @@ func Run(ctx context.Context, s *session.Session) int {
 		settings, err = fetch.Settings(ctx, cluster, nil)
 	}
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("sreport", err))
-		return 1
+		return s.Fail(fetch.Error("sreport", err))
 	}
 	if settings.GetPrivateJobs() && s.UID != 0 && !options.Has("quiet") {
 		s.Line("warning: jobs are private, and the report covers only those that you may see")

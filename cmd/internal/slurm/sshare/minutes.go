@@ -1,6 +1,7 @@
 package sshare
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -83,10 +84,7 @@ func sumTimeLeft(listing *fetch.Listing, shares []*apiv1.Share) (cpuS, gpuS map[
 			cpuS[key] += left * uint64(job.GetStatus().GetNumCpus())
 			gpuS[key] += left * uint64(job.GetStatus().GetNumGpus())
 		}
-		account := job.GetSpec().GetAccount()
-		if account == "" {
-			account = "root"
-		}
+		account := cmp.Or(job.GetSpec().GetAccount(), "root")
 		add(association{account, job.GetOwner().GetUser()})
 		for ; account != ""; account = parents[account] {
 			add(association{account: account})

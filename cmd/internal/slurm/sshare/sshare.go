@@ -111,10 +111,7 @@ func columns() []format.Named[*row] {
 // Run is the command.
 func Run(ctx context.Context, s *session.Session) int {
 	table := Table()
-	o, words, err := table.Parse(s.Args)
-	if err == nil && len(words) > 0 {
-		err = &option.UsageError{Text: "unknown argument " + words[0]}
-	}
+	o, err := table.ParseOptions(s.Args)
 	if err != nil {
 		return s.Wrong(err)
 	}
@@ -140,22 +137,18 @@ func Run(ctx context.Context, s *session.Session) int {
 		err = document.CheckParser(o)
 	}
 	if err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_associations_get_shares", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_associations_get_shares", err))
 	}
-	if name := o.Text("clusters"); name != "" && !session.NamesCluster(name, cluster.ClusterName()) {
-		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster: this is cluster %s", name, cluster.ClusterName())
-		return 1
+	if list := o.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+		return s.Wrong(session.UnknownCluster(list, cluster.ClusterName()))
 	}
 	answer, err := cluster.Accounts().ListShares(ctx, &apiv1.ListSharesRequest{})
 	if err != nil {
-		fmt.Fprintln(s.Stderr, fetch.Error("slurm_associations_get_shares", err))
-		return 1
+		return s.Fail(fetch.Error("slurm_associations_get_shares", err))
 	}
 	rows := choose(s, o, answer.GetShares())
 	for _, r := range rows {
@@ -163,8 +156,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	if o.Has("json") || needsMinutes(cmp.Or(o.Text("format"), fields)) {
 		if err := addMinutes(ctx, cluster, rows, answer.GetShares()); err != nil {
-			fmt.Fprintln(s.Stderr, fetch.Error("slurm_associations_get_shares", err))
-			return 1
+			return s.Fail(fetch.Error("slurm_associations_get_shares", err))
 		}
 	}
 	if o.Has("json") {
@@ -173,8 +165,7 @@ func Run(ctx context.Context, s *session.Session) int {
 		}}})
 	}
 	if err := layout.Write(s.Stdout, rows); err != nil {
-		s.Errorf("%v", err)
-		return 1
+		return s.Wrong(err)
 	}
 	return 0
 }

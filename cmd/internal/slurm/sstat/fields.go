@@ -1,6 +1,7 @@
 package sstat
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -65,13 +66,7 @@ func (m measure) extreme(r *row, lowest bool) used {
 		if lowest {
 			x, y = y, x
 		}
-		switch {
-		case x < y:
-			return -1
-		case x > y:
-			return 1
-		}
-		return 0
+		return cmp.Compare(x, y)
 	})
 }
 

@@ -1,6 +1,7 @@
 package value
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -218,12 +219,7 @@ func AccountedExitCode(code, signal uint32) string {
 }
 
 // Null writes "(null)" for an empty string, as Slurm does.
-func Null(s string) string {
-	if s == "" {
-		return "(null)"
-	}
-	return s
-}
+func Null(s string) string { return cmp.Or(s, "(null)") }
 
 // Size writes MiB with the largest unit that divides it into halves ("64G", "1.50G", "1000M"); 0 is "0".
 func Size(mb uint64) string {
