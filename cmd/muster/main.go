@@ -44,7 +44,7 @@ With --json, results are printed as the API's JSON messages; streams (events) pr
 func newRoot(a *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use: "muster", Short: "Submit and manage jobs on a Muster cluster", Long: rootHelp,
-		SilenceErrors: true, SilenceUsage: true, Args: cli.NoArguments, RunE: cli.ShowHelp,
+		SilenceErrors: true, SilenceUsage: true, Args: cli.NoArguments, RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	root.CompletionOptions.HiddenDefaultCmd = true
 	a.AddFlags(root.PersistentFlags())

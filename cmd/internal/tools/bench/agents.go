@@ -2,13 +2,12 @@ package bench
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 const (
@@ -41,11 +40,6 @@ func agentsCluster(o Options) dev.Options {
 // agents measures what simulated nodes cost the controllers, and whether their leases and jobs survive the loss of the leader and of all
 // controllers.
 func agents(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
 	f := &fleet{agents: r.Agents, say: r.say, saidAt: time.Now()}
 	defer f.stop()
 	begin := time.Now()
@@ -61,7 +55,7 @@ func agents(ctx context.Context, r *run) error {
 		return err
 	}
 	if !r.Idle {
-		if err := r.fillNodes(ctx, f, api); err != nil {
+		if err := r.fillNodes(ctx, f); err != nil {
 			return err
 		}
 	}
@@ -74,14 +68,14 @@ func agents(ctx context.Context, r *run) error {
 	if err := r.measureSteadyLoad(ctx, f); err != nil {
 		return err
 	}
-	if err := r.measureLeaderLosses(ctx, f, api); err != nil {
+	if err := r.measureLeaderLosses(ctx, f); err != nil {
 		return err
 	}
 	return r.measureOutage(ctx, f)
 }
 
 // fillNodes starts jobs with --requeue, one after the other, until each simulated node runs one.
-func (r *run) fillNodes(ctx context.Context, f *fleet, api *client.Client) error {
+func (r *run) fillNodes(ctx context.Context, f *fleet) error {
 	begin := time.Now()
 	for free := r.Agents; free > 0; {
 		nodes := min(nodesPerJob, free)
@@ -89,12 +83,8 @@ func (r *run) fillNodes(ctx context.Context, f *fleet, api *client.Client) error
 		job := submission("requeue", false)
 		job.Spec.Requeue, job.Spec.AutomaticRecovery = true, true
 		job.Spec.Resources = &apiv1.ResourceRequest{NodesMin: uint32(nodes), Ntasks: uint32(nodes), CpusPerTask: simulatedCPUs, Constraint: simulatedFeature}
-		answer, err := api.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
-		if err != nil {
-			return fmt.Errorf("submit: %w", err)
-		}
-		if refusal := answer.Results[0].Refusal; refusal != nil {
-			return fmt.Errorf("submit: %s", refusal.Sentence)
+		if _, err := submitForID(ctx, r.api, job); err != nil {
+			return err
 		}
 		if err := f.awaitAll(ctx, censusRequest{}, "run a job and reach their witnesses, or have no job yet", func(c census) int { return c.Connected + free }); err != nil {
 			return err
@@ -179,10 +169,8 @@ func (r *run) index(ctx context.Context) (uint64, error) {
 
 // rest waits.
 func rest(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
+	if !wake.Sleep(ctx, d) {
 		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
 	}
+	return nil
 }

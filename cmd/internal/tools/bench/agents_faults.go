@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // measureLeaderLosses kills the leader several times. Each comes back before the next is killed.
-func (r *run) measureLeaderLosses(ctx context.Context, f *fleet, api *client.Client) error {
+func (r *run) measureLeaderLosses(ctx context.Context, f *fleet) error {
 	var toSubmission, toLeases []float64
 	for range failovers {
 		if err := f.collectGarbage(); err != nil {
@@ -25,7 +24,7 @@ func (r *run) measureLeaderLosses(ctx context.Context, f *fleet, api *client.Cli
 			return err
 		}
 		sinceKill := censusRequest{RenewedSince: time.Now()}
-		if err := submitMany(ctx, api, 1, "failover", true); err != nil {
+		if err := submitMany(ctx, r.api, 1, "failover", true); err != nil {
 			return err
 		}
 		toSubmission = append(toSubmission, time.Since(begin).Seconds())

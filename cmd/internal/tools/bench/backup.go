@@ -14,8 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
@@ -49,7 +47,7 @@ func backupAndRestore(ctx context.Context, r *run) (err error) {
 	if b.key, err = backup.NewRecoveryKey(); err != nil {
 		return err
 	}
-	if b.apis, err = r.clients(ctx, connections); err != nil {
+	if b.apis, err = r.clients(ctx); err != nil {
 		return err
 	}
 	defer closeAll(b.apis)
@@ -68,17 +66,10 @@ func backupAndRestore(ctx context.Context, r *run) (err error) {
 }
 
 func (b *backupRun) fillQueue(ctx context.Context) error {
-	cluster, err := b.apis[0].Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-	if err != nil {
+	if err := changeSettings(ctx, b.apis[0], &apiv1.Settings{MaxActiveJobs: uint32(b.Jobs + backupSpareJobs)}); err != nil {
 		return err
 	}
-	configuration := cluster.Configuration
-	proto.Merge(configuration, &apiv1.Configuration{Settings: &apiv1.Settings{MaxActiveJobs: uint32(b.Jobs + backupSpareJobs)}})
-	request := &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: configuration}
-	if _, err := b.apis[0].Cluster().Configure(ctx, request); err != nil {
-		return err
-	}
-	_, err = parallel(ctx, queueCallers, func(ctx context.Context, caller int) (int, error) {
+	_, err := parallel(ctx, queueCallers, func(ctx context.Context, caller int) (int, error) {
 		for first := caller * queueBatch; first < b.Jobs; first += queueCallers * queueBatch {
 			count := min(queueBatch, b.Jobs-first)
 			if err := submitMany(ctx, b.apis[caller%connections], count, fmt.Sprint("sweep-", first), true); err != nil {
@@ -111,14 +102,7 @@ func (b *backupRun) underLoad(ctx context.Context, measure func(context.Context)
 
 // measureBackups compares the rate during each backup with the mean of the rates before and after it.
 func (b *backupRun) measureBackups(ctx context.Context) error {
-	idle := func() error {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(time.Duration(b.Seconds) * time.Second):
-			return nil
-		}
-	}
+	idle := func() error { return rest(ctx, time.Duration(b.Seconds)*time.Second) }
 	var archive store.Archive
 	var durations, baselines, rates, percentages []float64
 	before, err := b.rateDuring(idle)

@@ -59,6 +59,7 @@ type Options struct {
 
 // benchmark is one of them: it gets a fresh cluster.
 type benchmark struct {
+	name    string
 	measure func(ctx context.Context, r *run) error
 	// size is the cluster that it needs; nil: 3 controllers and 4 nodes.
 	size func(Options) dev.Options
@@ -69,29 +70,26 @@ type benchmark struct {
 }
 
 // benchmarks are all of them, in their order.
-var benchmarks = []struct {
-	name string
-	benchmark
-}{
-	{"submit", benchmark{measure: submit}},
-	{"throughput", benchmark{measure: throughput}},
-	{"launch", benchmark{measure: launches}},
-	{"list", benchmark{measure: list}},
-	{"failover", benchmark{measure: failover}},
-	{"checkpoints", benchmark{measure: checkpoints, alone: true}},
-	{"plan", benchmark{measure: plan, alone: true, named: true}},
-	{"queue", benchmark{measure: queue, named: true}},
-	{"queue-distinct", benchmark{measure: queueOfDistinctJobs, named: true}},
-	{"backup", benchmark{measure: backupAndRestore, named: true}},
-	{"history", benchmark{measure: history, size: historyCluster, named: true}},
-	{"steady", benchmark{measure: steady, named: true}},
-	{"wide", benchmark{measure: wide, size: wideCluster, named: true}},
-	{"agents", benchmark{measure: agents, size: agentsCluster, named: true}},
-	{"container", benchmark{measure: container, named: true}},
-	{"output", benchmark{measure: output, named: true}},
-	{"telemetry", benchmark{measure: telemetry, alone: true, named: true}},
-	{"pollers", benchmark{measure: pollers, named: true}},
-	{"console", benchmark{measure: console, size: consoleCluster, named: true}},
+var benchmarks = []benchmark{
+	{name: "submit", measure: submit},
+	{name: "throughput", measure: throughput},
+	{name: "launch", measure: launches},
+	{name: "list", measure: list},
+	{name: "failover", measure: failover},
+	{name: "checkpoints", measure: checkpoints, alone: true},
+	{name: "plan", measure: plan, alone: true, named: true},
+	{name: "queue", measure: queue, named: true},
+	{name: "queue-distinct", measure: queueOfDistinctJobs, named: true},
+	{name: "backup", measure: backupAndRestore, named: true},
+	{name: "history", measure: history, size: historyCluster, named: true},
+	{name: "steady", measure: steady, named: true},
+	{name: "wide", measure: wide, size: wideCluster, named: true},
+	{name: "agents", measure: agents, size: agentsCluster, named: true},
+	{name: "container", measure: container, named: true},
+	{name: "output", measure: output, named: true},
+	{name: "telemetry", measure: telemetry, alone: true, named: true},
+	{name: "pollers", measure: pollers, named: true},
+	{name: "console", measure: console, size: consoleCluster, named: true},
 }
 
 // Names returns the names of all benchmarks, or only of those that "all" stands for.
@@ -113,7 +111,8 @@ type run struct {
 	report  *Report
 	dir     string
 	env     []string
-	bin     string
+	// api is a client of the user who measures; nil without a cluster.
+	api *client.Client
 }
 
 func (r *run) add(name, unit string, target float64, higher bool, values []float64) {
@@ -168,9 +167,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			return nil, fmt.Errorf("%s is %d; it must be at most %d", n.flag, *n.value, n.limit)
 		}
 	}
-	if o.Bytes == "" {
-		o.Bytes = "100M"
-	}
+	o.Bytes = cmp.Or(o.Bytes, "100M")
 	if len(o.Names) == 0 || slices.Contains(o.Names, "all") {
 		o.Names = Names(false)
 	}
@@ -184,16 +181,11 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		return nil, err
 	}
 	for _, name := range o.Names {
-		i := slices.IndexFunc(benchmarks, func(b struct {
-			name string
-			benchmark
-		}) bool {
-			return b.name == name
-		})
+		i := slices.IndexFunc(benchmarks, func(b benchmark) bool { return b.name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("unknown benchmark %q; use one of %s", name, strings.Join(Names(true), ", "))
 		}
-		if err := one(ctx, o, name, filepath.Join(dir, name), report, benchmarks[i].benchmark); err != nil {
+		if err := one(ctx, o, name, filepath.Join(dir, name), report, benchmarks[i]); err != nil {
 			return report, fmt.Errorf("benchmark %s: %w", name, err)
 		}
 	}
@@ -202,7 +194,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 
 // one runs one benchmark, on a fresh cluster if it needs one, and takes the cluster down.
 func one(ctx context.Context, o Options, name, dir string, report *Report, b benchmark) (err error) {
-	r := &run{Options: o, name: name, report: report, dir: dir, bin: o.Bin}
+	r := &run{Options: o, name: name, report: report, dir: dir}
 	if b.alone {
 		return b.measure(ctx, r)
 	}
@@ -231,5 +223,9 @@ func one(ctx context.Context, o Options, name, dir string, report *Report, b ben
 		}
 		r.env = append(r.env, v.Name+"="+value)
 	}
+	if r.api, err = r.client(ctx); err != nil {
+		return err
+	}
+	defer r.api.Close()
 	return b.measure(ctx, r)
 }

@@ -30,7 +30,6 @@ type consolePage struct{ name, path string }
 // consoleRun is the benchmark "console".
 type consoleRun struct {
 	*run
-	operator *client.Client
 	// users own the jobs. User i has tab i.
 	users []*client.Client
 	tabs  []*consoleTab
@@ -52,11 +51,6 @@ func console(ctx context.Context, r *run) error {
 	if _, err := exec.LookPath(chromium.Program); err != nil {
 		return fmt.Errorf("install Chromium: %w", err)
 	}
-	operator, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer operator.Close()
 	began := time.Now()
 	nodes := &fleet{agents: r.Agents, gpus: planGPUs, isLight: true, say: r.say, saidAt: began}
 	defer nodes.stop()
@@ -67,8 +61,9 @@ func console(ctx context.Context, r *run) error {
 		return err
 	}
 	r.say("%d simulated nodes after %.0f s", r.Agents, time.Since(began).Seconds())
-	c := &consoleRun{run: r, operator: operator}
-	if c.users, err = r.connectUsers(operator, simulatedName(1), openConsoles); err != nil {
+	c := &consoleRun{run: r}
+	var err error
+	if c.users, err = r.connectUsers(simulatedName(1), openConsoles); err != nil {
 		return err
 	}
 	defer closeAll(c.users)
@@ -86,7 +81,7 @@ func console(ctx context.Context, r *run) error {
 }
 
 func (c *consoleRun) measurePages(ctx context.Context) error {
-	tab, err := c.openTab(ctx, c.operator, c.tabs[0].origin)
+	tab, err := c.openTab(ctx, c.api, c.tabs[0].origin)
 	if err != nil {
 		return err
 	}

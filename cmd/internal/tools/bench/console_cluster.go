@@ -72,16 +72,16 @@ func (c *consoleRun) populate(ctx context.Context, nodes *fleet) error {
 func (c *consoleRun) addHistory(ctx context.Context) error {
 	const name = "finished"
 	for left := max(1, c.Pending/queuedPerFinished); left > 0; left -= queueBatch {
-		if err := submitMany(ctx, c.operator, min(left, queueBatch), name, true); err != nil {
+		if err := submitMany(ctx, c.api, min(left, queueBatch), name, true); err != nil {
 			return err
 		}
 	}
 	cancel := &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{Names: []string{name}}}
-	if _, err := c.operator.Jobs().CancelJobs(ctx, cancel); err != nil {
+	if _, err := c.api.Jobs().CancelJobs(ctx, cancel); err != nil {
 		return fmt.Errorf("cancel the jobs for the history: %w", err)
 	}
 	return pollUntil(ctx, "the cancelled jobs to be archived", func() (bool, error) {
-		cluster, err := c.operator.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+		cluster, err := c.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 		return cluster.GetJobsByState()["CANCELLED"] == 0, err
 	})
 }
@@ -98,17 +98,6 @@ func (c *consoleRun) trainingJob(user, n int) *apiv1.JobSubmission {
 	return job
 }
 
-func submitForID(ctx context.Context, api *client.Client, job *apiv1.JobSubmission) (uint32, error) {
-	answer, err := api.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
-	if err != nil {
-		return 0, fmt.Errorf("submit: %w", err)
-	}
-	if refusal := answer.Results[0].Refusal; refusal != nil {
-		return 0, fmt.Errorf("submit: %s", refusal.Sentence)
-	}
-	return answer.Results[0].JobId, nil
-}
-
 func (c *consoleRun) addAccounts(ctx context.Context) error {
 	request := &apiv1.ChangeAccountsRequest{RequestId: client.NewRequestID()}
 	for i, name := range consoleAccounts {
@@ -118,7 +107,7 @@ func (c *consoleRun) addAccounts(ctx context.Context) error {
 		}
 		request.Accounts = append(request.Accounts, account)
 	}
-	if _, err := c.operator.Accounts().ChangeAccounts(ctx, request); err != nil {
+	if _, err := c.api.Accounts().ChangeAccounts(ctx, request); err != nil {
 		return fmt.Errorf("add accounts: %w", err)
 	}
 	return nil
@@ -135,7 +124,7 @@ func (c *consoleRun) addReservations(ctx context.Context) error {
 		{Name: "firmware", StartTime: inHours(120), EndTime: inHours(126), NodeCount: uint32(max(1, c.Agents/2)), Maintenance: true},
 	} {
 		request := &apiv1.ChangeReservationRequest{RequestId: client.NewRequestID(), Change: &apiv1.ChangeReservationRequest_Create{Create: reservation}}
-		if _, err := c.operator.Reservations().ChangeReservation(ctx, request); err != nil {
+		if _, err := c.api.Reservations().ChangeReservation(ctx, request); err != nil {
 			return fmt.Errorf("create reservation %s: %w", reservation.Name, err)
 		}
 	}

@@ -83,7 +83,7 @@ func (c *consoleRun) submitDuring(ctx context.Context, measured interval) (round
 	began := time.Now()
 	calls, err := parallel(ctx, c.Clients, func(ctx context.Context, _ int) (calls int, err error) {
 		for ; err == nil && (calls == 0 || time.Now().Before(measured.end)); calls++ {
-			err = submitMany(ctx, c.operator, 1, "bench", true)
+			err = submitMany(ctx, c.api, 1, "bench", true)
 		}
 		return calls, err
 	})

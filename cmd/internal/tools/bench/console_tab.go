@@ -45,7 +45,7 @@ type consoleTab struct {
 
 // logIn opens a tab for each user. The tabs are spread over the controllers and over the pages that update live.
 func (c *consoleRun) logIn(ctx context.Context) error {
-	cluster, err := c.operator.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	cluster, err := c.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
 		return err
 	}

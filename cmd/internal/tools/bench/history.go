@@ -44,7 +44,6 @@ func historyCluster(Options) dev.Options { return dev.Options{Controllers: 1, No
 // historyRun is the benchmark "history". It fills the store as a restore does, because 5,000,000 jobs through Raft would take long.
 type historyRun struct {
 	*run
-	api *client.Client
 	// template is the record of a job that really ran.
 	template *logv1.ArchivedJob
 	stored   int
@@ -59,10 +58,6 @@ func history(ctx context.Context, r *run) (err error) {
 		return fmt.Errorf("--archived is %d; it must be at least %d", r.Archived, 10*historyBaseline)
 	}
 	h := &historyRun{run: r, lastEnd: time.Now()}
-	if h.api, err = r.client(ctx); err != nil {
-		return err
-	}
-	defer h.api.Close()
 	if err := h.prepare(ctx); err != nil {
 		return err
 	}
@@ -139,13 +134,7 @@ func (h *historyRun) prepare(ctx context.Context) error {
 }
 
 func (h *historyRun) setArchiveDelay(ctx context.Context, seconds uint32) error {
-	cluster, err := h.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-	if err != nil {
-		return err
-	}
-	proto.Merge(cluster.Configuration, &apiv1.Configuration{Settings: &apiv1.Settings{ArchiveAfterS: seconds}})
-	_, err = h.api.Cluster().Configure(ctx, &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: cluster.Configuration})
-	return err
+	return changeSettings(ctx, h.api, &apiv1.Settings{ArchiveAfterS: seconds})
 }
 
 // archiveAll returns how many jobs left the state per second, from the first batch on.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // command runs one of the cluster's commands and returns how long it took from exec to exit.
@@ -102,11 +101,6 @@ func launches(ctx context.Context, r *run) error {
 
 // steps measures steps over four nodes in an allocation that is there, and how far apart their tasks were executed.
 func steps(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
 	var medians, skews []float64
 	for i := range r.Repeat {
 		r.say("steps, run %d of %d", i+1, r.Repeat)
@@ -114,7 +108,7 @@ func steps(ctx context.Context, r *run) error {
 		if _, _, err := r.command(ctx, "salloc", "-N4", "--no-shell", "-J", name); err != nil {
 			return err
 		}
-		list, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Names: []string{name}}})
+		list, err := r.api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Names: []string{name}}})
 		if err != nil || len(list.Jobs) != 1 {
 			return errors.Join(err, errors.New("the allocation was not found"))
 		}
@@ -123,7 +117,7 @@ func steps(ctx context.Context, r *run) error {
 		if err != nil {
 			return err
 		}
-		job, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+		job, err := r.api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
 		if err != nil {
 			return err
 		}
@@ -145,11 +139,6 @@ func steps(ctx context.Context, r *run) error {
 
 // throughput measures 1,000 jobs of one `true` each from the first submission to the last end.
 func throughput(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
 	const jobs = 1000
 	var rates []float64
 	for i := range r.Repeat {
@@ -157,11 +146,11 @@ func throughput(ctx context.Context, r *run) error {
 		name := fmt.Sprintf("throughput-%d", i)
 		begin := time.Now()
 		for range jobs / 100 {
-			if err := submitMany(ctx, api, 100, name, false); err != nil {
+			if err := submitMany(ctx, r.api, 100, name, false); err != nil {
 				return err
 			}
 		}
-		if err := r.ended(ctx, api, name, jobs); err != nil {
+		if err := r.ended(ctx, name, jobs); err != nil {
 			return err
 		}
 		rates = append(rates, jobs/time.Since(begin).Seconds())
@@ -171,23 +160,21 @@ func throughput(ctx context.Context, r *run) error {
 }
 
 // ended waits until all jobs of a name have ended, and checks that they did so well.
-func (r *run) ended(ctx context.Context, api *client.Client, name string, jobs int) error {
+func (r *run) ended(ctx context.Context, name string, jobs int) error {
 	filter := &apiv1.JobFilter{Names: []string{name}, Active: true}
 	for {
-		answer, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: filter, Brief: true, Page: &apiv1.Page{Size: 1}})
+		answer, err := r.api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: filter, Brief: true, Page: &apiv1.Page{Size: 1}})
 		if err != nil {
 			return err
 		}
 		if len(answer.Jobs) == 0 {
 			break
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(50 * time.Millisecond):
+		if err := rest(ctx, 50*time.Millisecond); err != nil {
+			return err
 		}
 	}
-	answer, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Brief: true, Filter: &apiv1.JobFilter{
+	answer, err := r.api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Brief: true, Filter: &apiv1.JobFilter{
 		Names: []string{name}, States: []apiv1.JobState{apiv1.JobState_JOB_STATE_COMPLETED},
 	}})
 	if err != nil {

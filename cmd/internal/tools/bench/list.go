@@ -9,17 +9,12 @@ import (
 
 // list measures looking at a long queue, and what it costs the controllers in memory.
 func list(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
 	r.say("submitting %d pending jobs", r.Pending)
 	const batch = 500
 	calls := (r.Pending + batch - 1) / batch
 	if _, err := parallel(ctx, 4, func(ctx context.Context, caller int) (int, error) {
 		for i := caller; i < calls; i += 4 {
-			if err := submitMany(ctx, api, min(batch, r.Pending-i*batch), "queued", true); err != nil {
+			if err := submitMany(ctx, r.api, min(batch, r.Pending-i*batch), "queued", true); err != nil {
 				return 0, err
 			}
 		}
@@ -80,11 +75,6 @@ func (r *run) controllersMemory(ctx context.Context, target float64) error {
 
 // failover measures from SIGKILL of the leader to the next acknowledged submission, of a submitter that asks all the time.
 func failover(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
 	var gaps []float64
 	for i := range 3 * r.Repeat {
 		leader, err := r.cluster.Leader(ctx)
@@ -92,14 +82,14 @@ func failover(ctx context.Context, r *run) error {
 			return err
 		}
 		r.say("kill %s, round %d of %d", leader, i+1, 3*r.Repeat)
-		if err := submitMany(ctx, api, 1, "failover", true); err != nil {
+		if err := submitMany(ctx, r.api, 1, "failover", true); err != nil {
 			return err
 		}
 		begin := time.Now()
 		if _, err := r.cluster.Kill(ctx, leader, false); err != nil {
 			return err
 		}
-		if err := submitMany(ctx, api, 1, "failover", true); err != nil {
+		if err := submitMany(ctx, r.api, 1, "failover", true); err != nil {
 			return err
 		}
 		gaps = append(gaps, milliseconds(time.Since(begin)))
@@ -128,10 +118,8 @@ func (r *run) allVote(ctx context.Context) error {
 		if all {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(50 * time.Millisecond):
+		if err := rest(ctx, 50*time.Millisecond); err != nil {
+			return err
 		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 const (
@@ -51,32 +50,28 @@ type submissionSpeed struct {
 
 // pollers measures how much clients that keep listing a long queue slow another user's submissions.
 func pollers(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
-	if err := liftCallLimit(ctx, api); err != nil {
+	// Pollers that are refused would be a smaller load than the one to be measured.
+	if err := changeSettings(ctx, r.api, &apiv1.Settings{UserCallsPerS: proto.Uint32(0)}); err != nil {
 		return err
 	}
 	const jobsPerCall = 500
 	for range polledJobs / jobsPerCall {
-		if err := submitMany(ctx, api, jobsPerCall, "polled", true); err != nil {
+		if err := submitMany(ctx, r.api, jobsPerCall, "polled", true); err != nil {
 			return err
 		}
 	}
 	// The queue grows and the machine drifts, so each crowd is compared with the mean of the runs before and after it.
-	before, err := r.measureSubmissions(ctx, api)
+	before, err := r.measureSubmissions(ctx)
 	if err != nil {
 		return err
 	}
 	for _, kind := range pollerKinds {
 		r.say("%d pollers: %s", pollerCount, kind.name)
-		polled, listings, err := r.measureUnderPollers(ctx, api, kind)
+		polled, listings, err := r.measureUnderPollers(ctx, kind)
 		if err != nil {
 			return fmt.Errorf("%s: %w", kind.name, err)
 		}
-		after, err := r.measureSubmissions(ctx, api)
+		after, err := r.measureSubmissions(ctx)
 		if err != nil {
 			return err
 		}
@@ -94,13 +89,13 @@ func pollers(ctx context.Context, r *run) error {
 }
 
 // measureSubmissions measures the latency for r.Seconds, and then the rate for as long.
-func (r *run) measureSubmissions(ctx context.Context, api *client.Client) (speed submissionSpeed, err error) {
+func (r *run) measureSubmissions(ctx context.Context) (speed submissionSpeed, err error) {
 	duration := time.Duration(r.Seconds) * time.Second
 	var waited time.Duration
 	calls := 0
 	for end := time.Now().Add(duration); time.Now().Before(end); calls++ {
 		begin := time.Now()
-		if err := submitMany(ctx, api, 1, "bench", true); err != nil {
+		if err := submitMany(ctx, r.api, 1, "bench", true); err != nil {
 			return speed, err
 		}
 		waited += time.Since(begin)
@@ -113,7 +108,7 @@ func (r *run) measureSubmissions(ctx context.Context, api *client.Client) (speed
 	begin := time.Now()
 	calls, err = parallel(ctx, concurrentSubmitters, func(ctx context.Context, _ int) (calls int, err error) {
 		for ; time.Since(begin) < duration && err == nil; calls++ {
-			err = submitMany(ctx, api, 1, "bench", true)
+			err = submitMany(ctx, r.api, 1, "bench", true)
 		}
 		return calls, err
 	})
@@ -131,7 +126,7 @@ type listingTimes struct {
 
 type interval struct{ begin, end time.Time }
 
-func (r *run) measureUnderPollers(ctx context.Context, api *client.Client, kind pollerKind) (speed submissionSpeed, times listingTimes, err error) {
+func (r *run) measureUnderPollers(ctx context.Context, kind pollerKind) (speed submissionSpeed, times listingTimes, err error) {
 	crowd, err := r.connectPollers(ctx, kind)
 	if err != nil {
 		return speed, times, err
@@ -163,7 +158,7 @@ func (r *run) measureUnderPollers(ctx context.Context, api *client.Client, kind 
 		defer stopPolling()
 		// The user submits during the warm-up too, so that the controllers are in the state that lasts.
 		for end := time.Now().Add(pollWarmUp); time.Now().Before(end); {
-			if err := submitMany(ctx, api, 1, "bench", true); err != nil {
+			if err := submitMany(ctx, r.api, 1, "bench", true); err != nil {
 				return err
 			}
 			if err := rest(ctx, loneSubmissionPause); err != nil {
@@ -171,7 +166,7 @@ func (r *run) measureUnderPollers(ctx context.Context, api *client.Client, kind 
 			}
 		}
 		measured.begin = time.Now()
-		speed, err = r.measureSubmissions(ctx, api)
+		speed, err = r.measureSubmissions(ctx)
 		measured.end = time.Now()
 		return err
 	})
@@ -194,15 +189,4 @@ func summarizeListings(listings []interval, measured interval) (times listingTim
 	}
 	times.perSecond = float64(endedDuring) / measured.end.Sub(measured.begin).Seconds()
 	return times
-}
-
-// liftCallLimit switches user_calls_per_s off. Pollers that are refused would be a smaller load than the one to be measured.
-func liftCallLimit(ctx context.Context, api *client.Client) error {
-	cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-	if err != nil {
-		return err
-	}
-	proto.Merge(cluster.Configuration, &apiv1.Configuration{Settings: &apiv1.Settings{UserCallsPerS: proto.Uint32(0)}})
-	_, err = api.Cluster().Configure(ctx, &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: cluster.Configuration})
-	return err
 }

@@ -41,10 +41,9 @@ const (
 type queueRun struct {
 	*run
 	workload workload
-	// operator is the user who measures; users submit the workload.
-	operator *client.Client
-	users    []*client.Client
-	drained  *apiv1.NodeSpec
+	// users submit the workload.
+	users   []*client.Client
+	drained *apiv1.NodeSpec
 	// submitted counts the workload's jobs.
 	submitted int
 }
@@ -56,12 +55,7 @@ func queueOfDistinctJobs(ctx context.Context, r *run) error { return measureQueu
 // measureQueue measures what a million pending jobs cost: the submission rate compared with a short queue, a pass of
 // the planner, a new leader's first placement, and memory.
 func measureQueue(ctx context.Context, r *run, jobs workload) error {
-	operator, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer operator.Close()
-	q := &queueRun{run: r, workload: jobs, operator: operator}
+	q := &queueRun{run: r, workload: jobs}
 	defer func() { closeAll(q.users) }()
 	for _, step := range []func(context.Context) error{
 		q.raiseJobLimit, q.occupyNodes, q.connectWorkloadUsers, q.fillQueue, q.measurePasses, q.measureTakeover,
@@ -74,19 +68,23 @@ func measureQueue(ctx context.Context, r *run, jobs workload) error {
 }
 
 func (q *queueRun) raiseJobLimit(ctx context.Context) error {
-	cluster, err := q.operator.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	return changeSettings(ctx, q.api, &apiv1.Settings{MaxActiveJobs: uint32(q.Jobs + queueSpareJobs)})
+}
+
+// changeSettings replaces the settings that are set in changed.
+func changeSettings(ctx context.Context, api *client.Client, changed *apiv1.Settings) error {
+	cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
 		return err
 	}
-	limit := &apiv1.Configuration{Settings: &apiv1.Settings{MaxActiveJobs: uint32(q.Jobs + queueSpareJobs)}}
-	proto.Merge(cluster.Configuration, limit)
-	_, err = q.operator.Cluster().Configure(ctx, &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: cluster.Configuration})
+	proto.Merge(cluster.Configuration, &apiv1.Configuration{Settings: changed})
+	_, err = api.Cluster().Configure(ctx, &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: cluster.Configuration})
 	return err
 }
 
 // occupyNodes drains one node and fills the others, so that every later job waits for nodes and is planned for.
 func (q *queueRun) occupyNodes(ctx context.Context) error {
-	listed, err := q.operator.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	listed, err := q.api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
 	if err != nil {
 		return err
 	}
@@ -102,12 +100,12 @@ func (q *queueRun) occupyNodes(ctx context.Context) error {
 		filler.Spec.Resources.Exclusive, filler.Spec.TimeLimitS = true, 36_000
 		fillers = append(fillers, filler)
 	}
-	return submitAll(ctx, q.operator, fillers)
+	return submitAll(ctx, q.api, fillers)
 }
 
 func (q *queueRun) updateDrainedNode(ctx context.Context, request *apiv1.UpdateNodesRequest) error {
 	request.RequestId, request.Names = client.NewRequestID(), []string{q.drained.Name}
-	answer, err := q.operator.Cluster().UpdateNodes(ctx, request)
+	answer, err := q.api.Cluster().UpdateNodes(ctx, request)
 	if err == nil && len(answer.Refusals) > 0 {
 		err = errors.New(answer.Refusals[0].Sentence)
 	}
@@ -118,25 +116,32 @@ func (q *queueRun) updateDrainedNode(ctx context.Context, request *apiv1.UpdateN
 }
 
 func submitAll(ctx context.Context, api *client.Client, jobs []*apiv1.JobSubmission) error {
+	_, err := submitForID(ctx, api, jobs...)
+	return err
+}
+
+// submitForID submits jobs in one call, checks that each was accepted, and returns the id of the last.
+func submitForID(ctx context.Context, api *client.Client, jobs ...*apiv1.JobSubmission) (id uint32, _ error) {
 	answer, err := api.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: jobs})
 	if err != nil {
-		return fmt.Errorf("submit: %w", err)
+		return 0, fmt.Errorf("submit: %w", err)
 	}
 	for _, result := range answer.Results {
 		if result.Refusal != nil {
-			return fmt.Errorf("submit: %s", result.Refusal.Sentence)
+			return 0, fmt.Errorf("submit: %s", result.Refusal.Sentence)
 		}
+		id = result.JobId
 	}
-	return nil
+	return id, nil
 }
 
 func (q *queueRun) connectWorkloadUsers(context.Context) (err error) {
-	q.users, err = q.connectUsers(q.operator, q.drained.Name, workloadUsers)
+	q.users, err = q.connectUsers(q.drained.Name, workloadUsers)
 	return err
 }
 
 // connectUsers opens a client for each user, with a token as an agent of the benchmark's own cluster would sign it.
-func (r *run) connectUsers(operator *client.Client, nodeName string, count int) (users []*client.Client, err error) {
+func (r *run) connectUsers(nodeName string, count int) (users []*client.Client, err error) {
 	ca, err := pki.LoadCA(filepath.Join(r.cluster.Dir(), "ca"))
 	if err != nil {
 		return nil, err
@@ -158,7 +163,7 @@ func (r *run) connectUsers(operator *client.Client, nodeName string, count int) 
 			return nil, err
 		}
 		users = append(users, client.OpenDirect(client.Direct{
-			Controllers: operator.Controllers(), TLS: asUser, Token: token, Timeout: time.Minute,
+			Controllers: r.api.Controllers(), TLS: asUser, Token: token, Timeout: time.Minute,
 		}))
 	}
 	return users, nil
@@ -222,15 +227,13 @@ func (q *queueRun) measurePasses(ctx context.Context) error {
 	var took []float64
 	seen := uint64(0)
 	for len(took) < queuePasses {
-		if err := submitMany(ctx, q.operator, 1, "another", false); err != nil {
+		if err := submitMany(ctx, q.api, 1, "another", false); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(time.Second):
+		if err := rest(ctx, time.Second); err != nil {
+			return err
 		}
-		answer, err := q.operator.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+		answer, err := q.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 		if err != nil {
 			return fmt.Errorf("get scheduler statistics: %w", err)
 		}
@@ -304,7 +307,7 @@ func (q *queueRun) awaitTakeover(ctx context.Context, oldTerm uint64) (elected, 
 		return elected, placed, err
 	}
 	err = pollUntil(ctx, "the new leader's first placement", func() (bool, error) {
-		answer, err := q.operator.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+		answer, err := q.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 		return answer.GetScheduler().GetPlaced() > 0, err
 	})
 	return elected, time.Now(), err
@@ -317,7 +320,7 @@ func (q *queueRun) restartController(ctx context.Context, name string) error {
 	if err := q.updateDrainedNode(ctx, drain); err != nil {
 		return err
 	}
-	cluster, err := q.operator.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	cluster, err := q.api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
 		return err
 	}
@@ -349,10 +352,8 @@ func pollUntil(ctx context.Context, what string, holds func() (bool, error)) err
 		if done {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w", what, context.Cause(ctx))
-		case <-time.After(takeoverPoll):
+		if err := rest(ctx, takeoverPoll); err != nil {
+			return fmt.Errorf("wait for %s: %w", what, err)
 		}
 	}
 }

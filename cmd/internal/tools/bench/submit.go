@@ -35,7 +35,7 @@ const connections = 16
 
 // submit measures durable submissions: one job a call from 256 callers, and 100 jobs a call from 16.
 func submit(ctx context.Context, r *run) error {
-	apis, err := r.clients(ctx, connections)
+	apis, err := r.clients(ctx)
 	if err != nil {
 		return err
 	}
@@ -73,9 +73,9 @@ func submit(ctx context.Context, r *run) error {
 	return nil
 }
 
-func (r *run) clients(ctx context.Context, n int) ([]*client.Client, error) {
+func (r *run) clients(ctx context.Context) ([]*client.Client, error) {
 	var apis []*client.Client
-	for range n {
+	for range connections {
 		api, err := r.client(ctx)
 		if err != nil {
 			closeAll(apis)
@@ -98,7 +98,7 @@ func steady(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	apis, err := r.clients(ctx, connections)
+	apis, err := r.clients(ctx)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func steady(ctx context.Context, r *run) error {
 		n := 0
 		for time.Now().Before(end) {
 			// Held jobs pile up; what piles up is cancelled, so that memory stays bounded over ten minutes.
-			id, err := submitOne(ctx, apis[caller%len(apis)])
+			id, err := submitForID(ctx, apis[caller%len(apis)], submission("bench", true))
 			if err != nil {
 				return n, err
 			}
@@ -143,17 +143,4 @@ func steady(ctx context.Context, r *run) error {
 	r.add("calls", "1/s", 1, true, []float64{float64(calls) / time.Since(begin).Seconds()})
 	r.add("elections", "", 0, false, []float64{float64(after.Term - before.Term)})
 	return nil
-}
-
-func submitOne(ctx context.Context, api *client.Client) (uint32, error) {
-	answer, err := api.Jobs().SubmitJobs(ctx, &apiv1.SubmitJobsRequest{
-		RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{submission("bench", true)},
-	})
-	switch {
-	case err != nil:
-		return 0, fmt.Errorf("submit: %w", err)
-	case answer.Results[0].Refusal != nil:
-		return 0, fmt.Errorf("submit: %s", answer.Results[0].Refusal.Sentence)
-	}
-	return answer.Results[0].JobId, nil
 }

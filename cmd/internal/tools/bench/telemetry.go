@@ -107,7 +107,7 @@ func submitWhileScraped(ctx context.Context, r *run, interval time.Duration) (su
 	if err != nil {
 		return submitLoad{}, err
 	}
-	apis, err := r.clients(ctx, connections)
+	apis, err := r.clients(ctx)
 	if err != nil {
 		return submitLoad{}, err
 	}

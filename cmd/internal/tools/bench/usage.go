@@ -14,9 +14,9 @@ import (
 
 // usage is what a process has used so far.
 type usage struct {
-	name, role string
-	pid        int
-	leader     bool
+	role   string
+	pid    int
+	leader bool
 	// cpu and children are seconds of CPU: of the process, and of those that it started and that have ended.
 	cpu, children float64
 	// peakMB is the most memory that was resident; presentMB is what is.
@@ -38,7 +38,7 @@ func (r *run) usages(ctx context.Context) ([]usage, error) {
 		if err != nil {
 			return nil, err
 		}
-		u.name, u.role, u.leader = p.Name, p.Role, p.Name == status.Leader
+		u.role, u.leader = p.Role, p.Name == status.Leader
 		all = append(all, u)
 	}
 	return all, nil

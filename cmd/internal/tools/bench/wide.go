@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // nodesPerProcess is how many declared nodes share an agent process where there are many. A thousand processes exceed a small machine's memory.
@@ -32,17 +31,12 @@ func wideCluster(o Options) dev.Options {
 
 // wide measures one task on each of many declared nodes: srun alone, and srun within a batch script.
 func wide(ctx context.Context, r *run) error {
-	api, err := r.client(ctx)
-	if err != nil {
-		return err
-	}
-	defer api.Close()
 	if r.Simulated {
-		return r.wideSimulated(ctx, api)
+		return r.wideSimulated(ctx)
 	}
 	var runs []wideRun
 	for i := range r.Repeat {
-		w, err := r.wideSrun(ctx, api, fmt.Sprintf("wide-%d", i))
+		w, err := r.wideSrun(ctx, fmt.Sprintf("wide-%d", i))
 		if err != nil {
 			return err
 		}
@@ -65,7 +59,7 @@ func wide(ctx context.Context, r *run) error {
 	r.tell("cpu_supervisors_and_tasks", "CPU s", of(func(w wideRun) float64 { return w.supervisors })...)
 	r.tell("cpu_srun", "CPU s", of(func(w wideRun) float64 { return w.srun })...)
 	r.tell("memory_of_srun", "MB", of(func(w wideRun) float64 { return w.srunMB })...)
-	return r.wideBatch(ctx, api)
+	return r.wideBatch(ctx)
 }
 
 // wideRun is one srun over all nodes. Times are seconds from before its exec, the skew is milliseconds.
@@ -77,7 +71,7 @@ type wideRun struct {
 }
 
 // wideSrun runs one task on each node and checks that all exit codes were collected.
-func (r *run) wideSrun(ctx context.Context, api *client.Client, name string, options ...string) (w wideRun, err error) {
+func (r *run) wideSrun(ctx context.Context, name string, options ...string) (w wideRun, err error) {
 	path, err := r.find("srun")
 	if err != nil {
 		return w, err
@@ -101,7 +95,7 @@ func (r *run) wideSrun(ctx context.Context, api *client.Client, name string, opt
 	w.stages = stagesOf(text.String())
 	w.srun = (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
 	w.srunMB = peakOf(cmd.ProcessState)
-	step, err := r.stepOf(ctx, api, name, 0)
+	step, err := r.firstStepOf(ctx, name)
 	if err != nil {
 		return w, err
 	}
@@ -115,9 +109,9 @@ func (r *run) wideSrun(ctx context.Context, api *client.Client, name string, opt
 	return w, err
 }
 
-// stepOf returns a step of the job with this name, once the controllers know its end.
-func (r *run) stepOf(ctx context.Context, api *client.Client, name string, step uint32) (*apiv1.Step, error) {
-	answer, err := api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Names: []string{name}}, Brief: true})
+// firstStepOf returns step 0 of the job with this name, once the controllers know its end.
+func (r *run) firstStepOf(ctx context.Context, name string) (*apiv1.Step, error) {
+	answer, err := r.api.Jobs().ListJobs(ctx, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Names: []string{name}}, Brief: true})
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +119,7 @@ func (r *run) stepOf(ctx context.Context, api *client.Client, name string, step 
 		return nil, fmt.Errorf("there are %d jobs called %s", len(answer.Jobs), name)
 	}
 	for {
-		found, err := api.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: answer.Jobs[0].Id, StepId: step, WaitEndMs: 1000})
+		found, err := r.api.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: answer.Jobs[0].Id, WaitEndMs: 1000})
 		if err != nil {
 			return nil, err
 		}
@@ -150,7 +144,7 @@ func collected(step *apiv1.Step) int {
 }
 
 // wideBatch submits a script for many nodes that calls srun once.
-func (r *run) wideBatch(ctx context.Context, api *client.Client) error {
+func (r *run) wideBatch(ctx context.Context) error {
 	nodes := min(r.BatchNodes, r.Nodes)
 	script, out := filepath.Join(r.dir, "wide.sh"), filepath.Join(r.dir, "wide.out")
 	text := "#!/bin/sh\ndate +%s.%N\nsrun true && echo done\ndate +%s.%N\n"
@@ -166,7 +160,7 @@ func (r *run) wideBatch(ctx context.Context, api *client.Client) error {
 			text, readErr := os.ReadFile(out)
 			return errors.Join(fmt.Errorf("%w: the script wrote %q", err, lastOf(string(text))), readErr)
 		}
-		step, err := r.stepOf(ctx, api, name, 0)
+		step, err := r.firstStepOf(ctx, name)
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
-	"github.com/muster-hpc/muster/rpc/client"
 )
 
 // spareNodes is how many simulated nodes the jobs leave free. One takes the place of the node that fails.
@@ -20,14 +19,13 @@ const spareNodes = 1
 // simulatedWide is the benchmark "wide" on simulated agents.
 type simulatedWide struct {
 	*run
-	api   *client.Client
 	fleet *fleet
 	// figures are in the order of their first value.
 	figures []*Figure
 }
 
 // wideSimulated measures a real srun on simulated nodes, and the restart of a job on them.
-func (r *run) wideSimulated(ctx context.Context, api *client.Client) error {
+func (r *run) wideSimulated(ctx context.Context) error {
 	f := &fleet{agents: r.Nodes + spareNodes, say: r.say, saidAt: time.Now()}
 	defer f.stop()
 	if err := f.start(ctx, r); err != nil {
@@ -41,7 +39,7 @@ func (r *run) wideSimulated(ctx context.Context, api *client.Client) error {
 		return err
 	}
 	r.say("%d simulated agents are connected", f.agents)
-	w := &simulatedWide{run: r, api: api, fleet: f}
+	w := &simulatedWide{run: r, fleet: f}
 	for i := range r.Repeat {
 		if err := w.measureSrun(ctx, fmt.Sprintf("wide-%d", i)); err != nil {
 			return err
@@ -94,7 +92,7 @@ func (w *simulatedWide) recordCPU(ctx context.Context, name string, action func(
 // measureSrun runs `true` on all nodes. The CPU time counts until every node has confirmed cleanup.
 func (w *simulatedWide) measureSrun(ctx context.Context, name string) error {
 	return w.recordCPU(ctx, "srun", func() error {
-		launch, err := w.wideSrun(ctx, w.api, name, "--constraint", simulatedFeature)
+		launch, err := w.wideSrun(ctx, name, "--constraint", simulatedFeature)
 		if err != nil {
 			return err
 		}

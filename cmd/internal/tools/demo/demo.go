@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/cmd/internal/tools/plot"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -30,9 +31,8 @@ type Options struct {
 	Script string
 	// Dir is the cluster's directory; empty means a temporary one that is removed in the end.
 	Dir string
-	// Out takes the story. Colour allows escapes.
-	Out    io.Writer
-	Colour bool
+	// Out takes the story.
+	Out io.Writer
 }
 
 const (
@@ -242,10 +242,8 @@ func (s *show) await(ctx context.Context, goal string, met func(output) bool) (o
 		if err == nil && answer.Job.Status.State >= apiv1.JobState_JOB_STATE_COMPLETED {
 			return o, fmt.Errorf("job %d ended as %v (%s) at step %d; see %s", s.job, answer.Job.Status.State, answer.Job.Status.Sentence, o.step(), s.output)
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 50*time.Millisecond) {
 			return o, fmt.Errorf("the training is at step %d, and was expected to %s: %w", o.step(), goal, context.Cause(ctx))
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
@@ -327,10 +325,8 @@ func (s *show) finish(ctx context.Context) error {
 		if st.State >= apiv1.JobState_JOB_STATE_COMPLETED && !st.Completing {
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("job %d is %v: %w", s.job, st.State, context.Cause(ctx))
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 	o, err := readOutput(s.output)

@@ -53,11 +53,7 @@ func (l *listener) gaps(t time.Time) []time.Duration {
 
 // longest is the longest pause that ended after t; 0 if none did.
 func (l *listener) longest(t time.Time) time.Duration {
-	gaps := l.gaps(t)
-	if len(gaps) == 0 {
-		return 0
-	}
-	return slices.Max(gaps)
+	return slices.Max(append(l.gaps(t), 0))
 }
 
 // usual is the median of all pauses.

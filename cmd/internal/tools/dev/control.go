@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"syscall"
@@ -9,39 +10,42 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 )
 
+// load returns the cluster's state and a process of it.
+func (c *Cluster) load(name string) (*localcluster.State, *localcluster.Process, error) {
+	s, err := localcluster.Load(c.dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	p, err := s.Find(name)
+	return s, p, err
+}
+
 // change resolves a name ("leader" too) and calls f with the lock held.
-func (c *Cluster) change(ctx context.Context, name string, f func(*localcluster.State, *localcluster.Process) error) error {
+func (c *Cluster) change(ctx context.Context, name string,
+	f func(*localcluster.State, *localcluster.Process) (localcluster.Action, error)) (none localcluster.Action, err error) {
 	if name == "leader" { // before the lock: a search for the leader may take seconds
-		leader, err := c.Leader(ctx)
-		if err != nil {
-			return err
+		if name, err = c.Leader(ctx); err != nil {
+			return none, err
 		}
-		name = leader
 	}
 	unlock, err := localcluster.Lock(c.dir)
 	if err != nil {
-		return err
+		return none, err
 	}
 	defer unlock()
-	s, err := localcluster.Load(c.dir)
+	s, p, err := c.load(name)
 	if err != nil {
-		return err
-	}
-	p, err := s.Find(name)
-	if err != nil {
-		return err
+		return none, err
 	}
 	return f(s, p)
 }
 
 // Kill sends SIGKILL to a process and waits until it is gone. For a node everything of it dies, as in a power loss,
 // and its next start is a new boot; with agentOnly just the agent. A process that does not run is an error.
-func (c *Cluster) Kill(ctx context.Context, name string, agentOnly bool) (a localcluster.Action, err error) {
-	err = c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) error {
-		a, err = s.Kill(p, agentOnly)
-		return err
+func (c *Cluster) Kill(ctx context.Context, name string, agentOnly bool) (localcluster.Action, error) {
+	return c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) (localcluster.Action, error) {
+		return s.Kill(p, agentOnly)
 	})
-	return a, err
 }
 
 // Pause sends SIGSTOP to a process and waits until it stands still; for a node to its agent, and with whole to its supervisors and tasks too.
@@ -54,43 +58,34 @@ func (c *Cluster) Resume(ctx context.Context, name string, whole bool) (localclu
 	return c.signal(ctx, name, whole, syscall.SIGCONT)
 }
 
-func (c *Cluster) signal(ctx context.Context, name string, whole bool, signal syscall.Signal) (a localcluster.Action, err error) {
-	err = c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) error {
-		a, err = s.Signal(p, whole, signal)
-		return err
+func (c *Cluster) signal(ctx context.Context, name string, whole bool, signal syscall.Signal) (localcluster.Action, error) {
+	return c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) (localcluster.Action, error) {
+		return s.Signal(p, whole, signal)
 	})
-	return a, err
 }
 
 // Stop asks a process to end (SIGTERM) and waits until it has: a controller hands leadership over, an agent leaves its work
 // running.
-func (c *Cluster) Stop(ctx context.Context, name string) (a localcluster.Action, err error) {
-	err = c.change(ctx, name, func(_ *localcluster.State, p *localcluster.Process) error {
-		a, err = p.Stop()
-		return err
-	})
-	return a, err
+func (c *Cluster) Stop(ctx context.Context, name string) (localcluster.Action, error) {
+	return c.change(ctx, name, func(_ *localcluster.State, p *localcluster.Process) (localcluster.Action, error) { return p.Stop() })
 }
 
 // Start starts a process that does not run, and returns when it is ready: a controller serves, an agent has joined. With bin, the
 // process has the programs in that directory from now on: that is how one process after the other is upgraded.
-func (c *Cluster) Start(ctx context.Context, name, bin string) (a localcluster.Action, err error) {
-	err = c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) error {
+func (c *Cluster) Start(ctx context.Context, name, bin string) (localcluster.Action, error) {
+	return c.change(ctx, name, func(s *localcluster.State, p *localcluster.Process) (a localcluster.Action, _ error) {
 		if p.IsRunning() {
-			return fmt.Errorf("%s is already running (process %d)", p.Name, p.Pid)
+			return a, fmt.Errorf("%s is already running (process %d)", p.Name, p.Pid)
 		}
-		if bin != "" {
-			p.Bin = bin
-		}
+		p.Bin = cmp.Or(bin, p.Bin)
 		a.At = time.Now()
 		offset, err := s.Start(p, c.environment...)
 		if err != nil {
-			return err
+			return a, err
 		}
 		a.Name, a.Role, a.Pid = p.Name, p.Role, p.Pid
-		return s.Admit(ctx, p, offset)
+		return a, s.Admit(ctx, p, offset)
 	})
-	return a, err
 }
 
 // Down ends everything: agents and all that belongs to jobs at once, as in a power loss, controllers in order. It may be

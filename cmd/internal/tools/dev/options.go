@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -109,9 +110,7 @@ func (o *Options) complete() error {
 		if n.value == &o.Nodes && o.Nodes == 0 && o.hasPools() {
 			continue
 		}
-		if *n.value == 0 {
-			*n.value = n.otherwise
-		}
+		*n.value = cmp.Or(*n.value, n.otherwise)
 		if *n.value < 1 || *n.value > n.limit {
 			return fmt.Errorf("%s is %d; it must be between 1 and %d", n.name, *n.value, n.limit)
 		}
@@ -128,9 +127,7 @@ func (o *Options) complete() error {
 	if o.GPUs < 0 || o.GPUs > mostGPUs {
 		return fmt.Errorf("--gpus is %d; it must be between 0 and %d", o.GPUs, mostGPUs)
 	}
-	if o.Memory == "" {
-		o.Memory = defaultMemory
-	}
+	o.Memory = cmp.Or(o.Memory, defaultMemory)
 	if _, err := config.ParseMemory(o.Memory); err != nil {
 		return fmt.Errorf("--memory: %w", err)
 	}
@@ -144,9 +141,7 @@ func (o *Options) complete() error {
 	default:
 		return fmt.Errorf("invalid --timing %q: use development or production", o.Timing)
 	}
-	if o.GPUType == "" {
-		o.GPUType = defaultGPUType
-	}
+	o.GPUType = cmp.Or(o.GPUType, defaultGPUType)
 	if o.Progress == nil {
 		o.Progress = func(string) {}
 	}
@@ -165,12 +160,8 @@ func (o *Options) configuration() *apiv1.Configuration {
 	if o.Pool > 0 {
 		c.NodePools = append(c.NodePools, o.localPool())
 	}
-	if c.Settings == nil {
-		c.Settings = &apiv1.Settings{}
-	}
-	if o.Settings != nil {
-		proto.Merge(c.Settings, o.Settings)
-	}
+	c.Settings = cmp.Or(c.Settings, &apiv1.Settings{})
+	proto.Merge(c.Settings, o.Settings)
 	if uid := os.Getuid(); uid != 0 {
 		c.Settings.OperatorUids = append(c.Settings.OperatorUids, uint32(uid))
 	}

@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -25,61 +27,50 @@ func (c *Cluster) startAll(ctx context.Context, s *localcluster.State) error {
 	if err := s.NoteMachineBoot(); err != nil {
 		return err
 	}
-	if err := c.startControllers(ctx, s); err != nil {
+	if err := c.startStopped(ctx, s, s.Controllers()); err != nil {
+		return err
+	}
+	c.progress("waiting until all controllers are voters")
+	if err := c.awaitVoters(ctx, s); err != nil {
 		return err
 	}
 	c.progress("agents")
-	offsets := map[*localcluster.Process]int64{}
-	for _, p := range s.FixedAgents() {
-		if p.IsRunning() {
-			continue
-		}
-		offset, err := s.Start(p, c.environment...)
-		if err != nil {
-			return err
-		}
-		offsets[p] = offset
-	}
-	for _, p := range s.Agents() {
-		if offset, started := offsets[p]; started {
-			if err := s.Admit(ctx, p, offset); err != nil {
-				return err
-			}
-		}
+	if err := c.startStopped(ctx, s, s.FixedAgents()); err != nil {
+		return err
 	}
 	return c.awaitNodes(ctx, s)
 }
 
-// startControllers starts the controllers: at first one by one, because the first makes the cluster and the others ask
-// it to let them in; later all at once, because they need each other for a majority.
-func (c *Cluster) startControllers(ctx context.Context, s *localcluster.State) error {
+// startStopped starts the processes that do not run, and waits until they are ready. New controllers start one by one, because the
+// first makes the cluster and the others ask it to let them in; later all at once, because they need each other for a majority.
+func (c *Cluster) startStopped(ctx context.Context, s *localcluster.State, processes []*localcluster.Process) error {
 	offsets := map[*localcluster.Process]int64{}
-	for _, p := range s.Controllers() {
+	for _, p := range processes {
 		if p.IsRunning() {
 			continue
 		}
-		c.progress("controller " + p.Name)
+		isController := p.Role == localcluster.RoleController
+		if isController {
+			c.progress("controller " + p.Name)
+		}
 		offset, err := s.Start(p, c.environment...)
 		if err != nil {
 			return err
 		}
-		if p.Admitted {
+		if p.Admitted || !isController {
 			offsets[p] = offset
-			continue
-		}
-		if err := s.Admit(ctx, p, offset); err != nil {
+		} else if err := s.Admit(ctx, p, offset); err != nil {
 			return err
 		}
 	}
-	for _, p := range s.Controllers() {
+	for _, p := range processes {
 		if offset, started := offsets[p]; started {
 			if err := s.Admit(ctx, p, offset); err != nil {
 				return err
 			}
 		}
 	}
-	c.progress("waiting until all controllers are voters")
-	return c.awaitVoters(ctx, s)
+	return nil
 }
 
 // toolIdentity returns the certificate of `muster dev` itself. After a rotation of the CA the stored one is refused, but the
@@ -122,11 +113,9 @@ func (c *Cluster) awaitVoters(ctx context.Context, s *localcluster.State) error 
 		if done {
 			return nil
 		}
-		if err != nil {
-			last = err
-		}
-		if err := pause(ctx); err != nil {
-			return fmt.Errorf("not all controllers became voters within %v: %w", localcluster.ReadyTimeout, errors.Join(err, last))
+		last = cmp.Or(err, last)
+		if !wake.Sleep(ctx, askInterval) {
+			return fmt.Errorf("not all controllers became voters within %v: %w", localcluster.ReadyTimeout, errors.Join(context.Cause(ctx), last))
 		}
 	}
 }
@@ -188,17 +177,8 @@ func (c *Cluster) awaitNodes(ctx context.Context, s *localcluster.State) error {
 				return nil
 			}
 		}
-		if waitErr := pause(ctx); waitErr != nil {
-			return fmt.Errorf("%d of %d nodes are up: %w (see %s)", up, len(want), errors.Join(waitErr, err), filepath.Join(c.dir, "logs"))
+		if !wake.Sleep(ctx, askInterval) {
+			return fmt.Errorf("%d of %d nodes are up: %w (see %s)", up, len(want), errors.Join(context.Cause(ctx), err), filepath.Join(c.dir, "logs"))
 		}
-	}
-}
-
-func pause(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(askInterval):
-		return nil
 	}
 }

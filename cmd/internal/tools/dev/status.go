@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmlinks"
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -169,7 +170,7 @@ func (c *Cluster) Leader(ctx context.Context) (string, error) {
 		if status.Leader != "" {
 			return status.Leader, nil
 		}
-		if err := pause(ctx); err != nil {
+		if !wake.Sleep(ctx, askInterval) {
 			var dead []string
 			for _, p := range status.Processes {
 				if p.Role == localcluster.RoleController && !p.Answers {
@@ -215,11 +216,7 @@ func (c *Cluster) Dir() string { return c.dir }
 
 // Log returns the path of a process's log.
 func (c *Cluster) Log(name string) (string, error) {
-	s, err := localcluster.Load(c.dir)
-	if err != nil {
-		return "", err
-	}
-	p, err := s.Find(name)
+	s, p, err := c.load(name)
 	if err != nil {
 		return "", err
 	}

@@ -27,13 +27,9 @@ const reinstateBatch = 1000
 
 // TokenCommand is `muster token`.
 func TokenCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "token", Short: "Create, list and revoke tokens for services and laptops", Args: cli.NoArguments,
-		Long: "A service token lets a program outside the cluster act as a user, with a role, until it expires or is revoked.",
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(createTokenCommand(a), listTokensCommand(a), revokeTokenCommand(a), reinstateTokensCommand(a))
-	return c
+	return cli.Group("token", "Create, list and revoke tokens for services and laptops",
+		"A service token lets a program outside the cluster act as a user, with a role, until it expires or is revoked.",
+		createTokenCommand(a), listTokensCommand(a), revokeTokenCommand(a), reinstateTokensCommand(a))
 }
 
 // createdToken is the JSON of `muster token create`, which `muster login` reads.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -88,8 +89,12 @@ func printMembers(a *cli.App, members []*apiv1.Member) {
 		Right:  map[int]bool{4: true, 5: true},
 	}
 	for _, m := range members {
+		troubles := m.Troubles
+		if m.Quarantine != "" {
+			troubles = append(troubles, m.Quarantine)
+		}
 		t.Add(m.Name, controllerRole(m.Leader, m.Voter), m.ApiAddress, m.RaftAddress, strconv.FormatUint(m.AppliedIndex, 10), strconv.Itoa(int(m.SupportedLevel)),
-			m.Version, m.Id, strings.Join(append(m.Troubles, quarantine(m)...), "; "))
+			m.Version, m.Id, strings.Join(troubles, "; "))
 	}
 	t.Write(a.Out, a.Colour)
 }
@@ -102,13 +107,6 @@ func controllerRole(leader, voter bool) string {
 		return "voter"
 	}
 	return "learner"
-}
-
-func quarantine(m *apiv1.Member) []string {
-	if m.Quarantine == "" {
-		return nil
-	}
-	return []string{m.Quarantine}
 }
 
 func membersCommand(a *cli.App) *cobra.Command {
@@ -294,11 +292,7 @@ func commonLevel(members []*apiv1.Member) uint32 {
 	if len(members) == 0 {
 		return 0
 	}
-	level := members[0].SupportedLevel
-	for _, m := range members {
-		level = min(level, m.SupportedLevel)
-	}
-	return level
+	return slices.MinFunc(members, func(a, b *apiv1.Member) int { return cmp.Compare(a.SupportedLevel, b.SupportedLevel) }).SupportedLevel
 }
 
 // describeUserLimits lists the per-user limits that are in force; "" if there is none.

@@ -106,17 +106,12 @@ func releaseHeldByRestore(ctx context.Context, a *cli.App, c *client.Client, all
 		}
 		proto.Merge(outcome, answer)
 	}
-	if a.JSON {
-		if err := a.PrintJSON(outcome); err != nil {
-			return err
+	return a.ReportChange(outcome, outcome.Refusals, func() {
+		fmt.Fprintf(a.Out, "Released: %d\n", len(chosen)-len(outcome.Refusals))
+		if kept := len(held) - len(chosen); kept > 0 {
+			fmt.Fprintf(a.Out, "Still held, because they have run: %d\n", kept)
 		}
-		return a.ReportRefusals(outcome.Refusals)
-	}
-	fmt.Fprintf(a.Out, "Released: %d\n", len(chosen)-len(outcome.Refusals))
-	if kept := len(held) - len(chosen); kept > 0 {
-		fmt.Fprintf(a.Out, "Still held, because they have run: %d\n", kept)
-	}
-	return a.ReportRefusals(outcome.Refusals)
+	})
 }
 
 // requestToRelease names array elements one record at a time: the id of an array would release all of its elements.

@@ -20,13 +20,9 @@ import (
 
 // WebhookCommand is `muster webhook`.
 func WebhookCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "webhook", Short: "Deliver job and node events to HTTP endpoints", Args: cli.NoArguments,
-		Long: "The leader posts signed events to each webhook, in order and at least once. Managing webhooks needs an admin.",
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(addWebhookCommand(a), listWebhooksCommand(a), removeWebhookCommand(a), testWebhookCommand(a))
-	return c
+	return cli.Group("webhook", "Deliver job and node events to HTTP endpoints",
+		"The leader posts signed events to each webhook, in order and at least once. Managing webhooks needs an admin.",
+		addWebhookCommand(a), listWebhooksCommand(a), removeWebhookCommand(a), testWebhookCommand(a))
 }
 
 // addedWebhook is the JSON of `muster webhook add`.
@@ -84,16 +80,13 @@ Event types:
 	return c
 }
 
-func loadWebhookFiles(settings *apiv1.Webhook, secretFile, caFile string) error {
-	secret, err := readOptionalText(secretFile)
-	if err != nil {
+func loadWebhookFiles(settings *apiv1.Webhook, secretFile, caFile string) (err error) {
+	if settings.Secret, err = readOptionalText(secretFile); err != nil {
 		return fmt.Errorf("--secret-file: %w", err)
 	}
-	ca, err := readOptionalText(caFile)
-	if err != nil {
+	if settings.CaPem, err = readOptionalText(caFile); err != nil {
 		return fmt.Errorf("--ca-file: %w", err)
 	}
-	settings.Secret, settings.CaPem = secret, ca
 	return nil
 }
 
@@ -183,11 +176,7 @@ func removeWebhookCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.JSON {
-				return a.PrintJSON(answer)
-			}
-			fmt.Fprintf(a.Out, "Removed webhook %s.\n", args[0])
-			return nil
+			return a.Report(answer, "Removed webhook %s.\n", args[0])
 		}),
 	}
 }
@@ -200,18 +189,13 @@ func testWebhookCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.JSON {
-				if err := a.PrintJSON(answer); err != nil {
-					return err
-				}
+			if answer.FailureMessage == "" {
+				return a.Report(answer, "Webhook %s accepted event %s.\n", args[0], answer.EventId)
 			}
-			if answer.FailureMessage != "" {
-				return fmt.Errorf("the delivery to webhook %s failed: %s", args[0], value.Safe(answer.FailureMessage))
+			if err := a.Report(answer, ""); err != nil {
+				return err
 			}
-			if !a.JSON {
-				fmt.Fprintf(a.Out, "Webhook %s accepted event %s.\n", args[0], answer.EventId)
-			}
-			return nil
+			return fmt.Errorf("the delivery to webhook %s failed: %s", args[0], value.Safe(answer.FailureMessage))
 		}),
 	}
 }

@@ -25,26 +25,20 @@ import (
 
 // Command is `muster checkpoint`.
 func Command(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "checkpoint", Short: "List, record, verify and remove job checkpoints", Args: cli.NoArguments,
-		Long: `The cluster records each job's checkpoints in a ledger, and the next attempt resumes from one of them. Checkpoints in the
+	return cli.Group("checkpoint", "List, record, verify and remove job checkpoints",
+		`The cluster records each job's checkpoints in a ledger, and the next attempt resumes from one of them. Checkpoints in the
 job's --checkpoint-dir directories are recorded automatically.
 
 Inside a job, JOB defaults to the current job. Name a checkpoint by its path or its training step.`,
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(checkpointList(a), checkpointCommit(a), checkpointVerify(a), checkpointPin(a, true), checkpointPin(a, false), checkpointPrune(a))
-	return c
+		checkpointList(a), checkpointCommit(a), checkpointVerify(a), checkpointPin(a, true), checkpointPin(a, false), checkpointPrune(a))
 }
 
 func checkpointList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [JOB]", Short: "List a job's checkpoints and mark the one that the next attempt resumes from",
-		RunE: func(c *cobra.Command, args []string) error {
-			return jobselect.WithJob(a, c, args, func(ctx context.Context, api *client.Client, job uint32) error {
-				return listCheckpoints(ctx, a, api, job)
-			})
-		},
+		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
+			return listCheckpoints(ctx, a, api, job)
+		}),
 	}
 }
 
@@ -175,11 +169,7 @@ Without PATH, --final applies to the newest checkpoint of this attempt.`,
 				if err != nil {
 					return err
 				}
-				if a.JSON {
-					return a.PrintJSON(answer)
-				}
-				fmt.Fprintf(a.Out, "Recorded step %d of job %d: %s\n", entry.Step, in.Job, value.Safe(entry.Path))
-				return nil
+				return a.Report(answer, "Recorded step %d of job %d: %s\n", entry.Step, in.Job, value.Safe(entry.Path))
 			})
 		},
 	}
@@ -315,11 +305,7 @@ func setPin(ctx context.Context, a *cli.App, api *client.Client, of *chosen, nam
 	if err != nil {
 		return err
 	}
-	if a.JSON {
-		return a.PrintJSON(answer)
-	}
-	fmt.Fprintf(a.Out, "%s step %d of job %d: %s\n", map[bool]string{true: "Pinned", false: "Unpinned"}[pin], entry.Step, of.job.Id, value.Safe(entry.Path))
-	return nil
+	return a.Report(answer, "%s step %d of job %d: %s\n", map[bool]string{true: "Pinned", false: "Unpinned"}[pin], entry.Step, of.job.Id, value.Safe(entry.Path))
 }
 
 func checkpointVerify(a *cli.App) *cobra.Command {

@@ -85,6 +85,15 @@ func (a *App) PrintJSON(m proto.Message) error {
 	return a.printMessage(m, func(b *bytes.Buffer, text []byte) error { return json.Indent(b, text, "", "  ") })
 }
 
+// Report prints answer with --json, and otherwise the formatted text.
+func (a *App) Report(answer proto.Message, format string, args ...any) error {
+	if a.JSON {
+		return a.PrintJSON(answer)
+	}
+	fmt.Fprintf(a.Out, format, args...)
+	return nil
+}
+
 // PrintJSONLine prints a message as one line.
 func (a *App) PrintJSONLine(m proto.Message) error { return a.printMessage(m, json.Compact) }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -14,8 +15,13 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// ShowHelp is the RunE of a command that only groups others.
-func ShowHelp(c *cobra.Command, _ []string) error { return c.Help() }
+// Group makes a command that only groups others. Called alone, it prints its help.
+func Group(use, short, long string, commands ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{Use: use, Short: short, Long: long, Args: NoArguments}
+	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+	c.AddCommand(commands...)
+	return c
+}
 
 // NoArguments is cobra's check with an error that says what to do.
 func NoArguments(c *cobra.Command, args []string) error {
@@ -63,6 +69,17 @@ func ParseHostLists(args []string) ([]string, error) {
 		names = append(names, more...)
 	}
 	return names, nil
+}
+
+// OnHosts makes the RunE of a command whose arguments are host lists.
+func OnHosts(run func(ctx context.Context, names []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		names, err := ParseHostLists(args)
+		if err != nil {
+			return err
+		}
+		return run(c.Context(), names)
+	}
 }
 
 // ParseDurationOrDays is time.ParseDuration, and also reads whole days, such as 90d.

@@ -7,6 +7,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -33,19 +34,17 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 	if err == nil {
 		return 0
 	}
-	var code *ExitError
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[*ExitError](err); ok {
 		if code.Err != nil {
 			a.printError(code.Err)
 		}
 		return code.Code
 	}
 	a.printError(err)
-	var usage *usageError
-	switch {
-	case errors.As(err, &usage):
+	if _, isUsage := errors.AsType[*usageError](err); isUsage {
 		return ExitUsage
-	case IsNoAnswer(err):
+	}
+	if IsNoAnswer(err) {
 		return ExitNoAnswer
 	}
 	return ExitFailed
@@ -53,8 +52,7 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 
 // printError writes an error for people: the sentence of the cluster if it gave one, else what failed.
 func (a *App) printError(err error) {
-	var remote *connect.Error
-	if errors.As(err, &remote) {
+	if _, isRemote := errors.AsType[*connect.Error](err); isRemote {
 		text := rpc.Sentence(err)
 		if reason := rpc.Reason(err); reason != "" {
 			text += " [" + reason + "]"
@@ -67,8 +65,7 @@ func (a *App) printError(err error) {
 
 // IsNoAnswer tells whether the cluster did not say yes or no.
 func IsNoAnswer(err error) bool {
-	var remote *connect.Error
-	if errors.As(err, &remote) {
+	if remote, ok := errors.AsType[*connect.Error](err); ok {
 		switch remote.Code() {
 		case connect.CodeUnavailable, connect.CodeDeadlineExceeded, connect.CodeUnauthenticated:
 			return true
@@ -103,4 +100,14 @@ func (a *App) ReportRefusals(refusals []*apiv1.ErrorDetail) error {
 		fmt.Fprintf(a.ErrOut, "muster: %s [%s]\n", r.Sentence, r.Reason)
 	}
 	return &ExitError{Code: ExitFailed}
+}
+
+// ReportChange prints the answer to a change with --json, and otherwise calls describe. Then it reports the refusals.
+func (a *App) ReportChange(answer proto.Message, refusals []*apiv1.ErrorDetail, describe func()) error {
+	if !a.JSON {
+		describe()
+	} else if err := a.PrintJSON(answer); err != nil {
+		return err
+	}
+	return a.ReportRefusals(refusals)
 }

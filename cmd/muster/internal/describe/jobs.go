@@ -67,15 +67,7 @@ func StepState(s *apiv1.Step) string {
 }
 
 // StepName writes "17.0" or "17.batch".
-func StepName(s *apiv1.Step) string {
-	if s.Id == record.BatchStep {
-		return fmt.Sprintf("%d.batch", s.JobId)
-	}
-	return fmt.Sprintf("%d.%d", s.JobId, s.Id)
-}
-
-// ExitCode writes an exit code and a signal as Slurm does: "3:0".
-func ExitCode(code, signal uint32) string { return fmt.Sprintf("%d:%d", code, signal) }
+func StepName(s *apiv1.Step) string { return fmt.Sprintf("%d.%s", s.JobId, record.StepName(s.Id)) }
 
 // RunTime writes for how long a job's last attempt has run, without the time for which it was suspended.
 func RunTime(st *apiv1.JobStatus, now time.Time) string {

@@ -59,12 +59,8 @@ func certsRenewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "renew [HOST...]", Short: "Renew the certificates of some or all hosts at once",
 		Long: "Renew the certificates of the named hosts, or of all hosts. A host that is down renews when it is back.",
-		RunE: func(c *cobra.Command, args []string) error {
-			names, err := cli.ParseHostLists(args)
-			if err != nil {
-				return err
-			}
-			return withCertificates(c.Context(), a, func(ctx context.Context, c *client.Client) error {
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
+			return withCertificates(ctx, a, func(ctx context.Context, c *client.Client) error {
 				request := &apiv1.RenewCertificatesRequest{RequestId: client.NewRequestID(), Names: names}
 				if _, err := c.Certificates().RenewCertificates(ctx, request); err != nil {
 					return err
@@ -72,7 +68,7 @@ func certsRenewCommand(a *cli.App) *cobra.Command {
 				pending := func(answer *apiv1.GetCertificatesResponse) string { return describePendingRenewals(answer, names) }
 				return awaitCertificates(ctx, a, c, wait, pending, "they renew when their daemons are back")
 			})
-		},
+		}),
 	}
 	c.Flags().DurationVar(&wait, "wait", certsWait, "how long to wait for the hosts; 0 returns at once")
 	return c
@@ -107,11 +103,7 @@ func certsImportKeyCommand(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if a.JSON {
-					return a.PrintJSON(answer)
-				}
-				fmt.Fprintf(a.Out, "Stored the key of CA %s. The other controllers fetch it within seconds.\n", shortPin(answer.Pin))
-				return nil
+				return a.Report(answer, "Stored the key of CA %s. The other controllers fetch it within seconds.\n", shortPin(answer.Pin))
 			})
 		},
 	}

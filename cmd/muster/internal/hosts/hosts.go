@@ -127,14 +127,10 @@ func describeHost(host *apiv1.Host) []string {
 func trustHostsCommand(a *cli.App, connect cli.Connector, verb string, trusted bool, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " HOSTS...", Short: short, Args: cli.AtLeastOne("a host list"),
-		RunE: func(c *cobra.Command, args []string) error {
-			names, err := cli.ParseHostLists(args)
-			if err != nil {
-				return err
-			}
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
 			request := &apiv1.ChangeHostsRequest{Names: names, Change: &apiv1.ChangeHostsRequest_Trusted{Trusted: trusted}}
-			return changeHosts(c.Context(), a, connect, request, verb+"ed "+notation.Fold(names))
-		},
+			return changeHosts(ctx, a, connect, request, verb+"ed "+notation.Fold(names))
+		}),
 	}
 }
 
@@ -145,14 +141,10 @@ func removeHostsCommand(a *cli.App, connect cli.Connector) *cobra.Command {
 		Long: "Revoke the certificates of hosts at once, and free their names for `muster join`.\n" +
 			"A compute node falls silent like a failed one, and stays in `muster nodes` for its successor;\n" +
 			"`muster nodes remove` retires it altogether. For a controller, run `muster cluster members remove` first.",
-		RunE: func(c *cobra.Command, args []string) error {
-			names, err := cli.ParseHostLists(args)
-			if err != nil {
-				return err
-			}
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
 			request := &apiv1.ChangeHostsRequest{Names: names, Change: &apiv1.ChangeHostsRequest_Remove{Remove: true}, UnknownOk: unlisted}
-			return changeHosts(c.Context(), a, connect, request, "removed "+notation.Fold(names))
-		},
+			return changeHosts(ctx, a, connect, request, "removed "+notation.Fold(names))
+		}),
 	}
 	c.Flags().BoolVar(&unlisted, "unlisted", false, "accept names that are not listed, such as a former controller that did not join with a token")
 	return c

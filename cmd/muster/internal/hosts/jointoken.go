@@ -17,11 +17,8 @@ import (
 
 // JoinTokenCommand is `muster join-token`.
 func JoinTokenCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "join-token", Short: "Create, list and revoke the tokens with which hosts join", Args: cli.NoArguments,
-		Long: "A join token lets any number of hosts join in one role until it expires or is revoked. Managing tokens needs an admin.",
-		RunE: cli.ShowHelp,
-	}
+	c := cli.Group("join-token", "Create, list and revoke the tokens with which hosts join",
+		"A join token lets any number of hosts join in one role until it expires or is revoked. Managing tokens needs an admin.")
 	connect := addAsControllerFlags(a, c)
 	c.AddCommand(createJoinTokenCommand(a, connect), listJoinTokensCommand(a, connect), revokeJoinTokenCommand(a, connect))
 	return c

@@ -33,18 +33,13 @@ type daemonAction func(*hostctl.Host, context.Context, hostctl.Daemon) error
 
 // HostCommand is `muster host`.
 func HostCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "host", Short: "Start, stop and check this host's daemons", Long: hostHelp, Args: cli.NoArguments,
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(
+	return cli.Group("host", "Start, stop and check this host's daemons", hostHelp,
 		daemonCommand(a, "start", "Start the daemons that do not run, and wait until their ports are open", (*hostctl.Host).Start),
 		daemonCommand(a, "stop", "Stop the daemons; running jobs continue", (*hostctl.Host).Stop),
 		daemonCommand(a, "restart", "Check the configuration, then restart the daemons with the installed programs", (*hostctl.Host).Restart),
 		daemonCommand(a, "status", "Show whether the daemons run; exit with 1 if one does not", nil),
 		hostRunCommand(),
 	)
-	return c
 }
 
 // daemonCommand makes a command that applies action, if there is one, and then prints the daemons' state.

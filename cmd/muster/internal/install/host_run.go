@@ -37,12 +37,8 @@ const controllersUsage = "DNS `names` of all controllers, separated by commas; t
 const defaultGracePeriod = 30 * time.Second
 
 func hostRunCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use: "run", Short: "Run a controller, node or login host in the foreground, for a container", Long: hostRunHelp, Args: cli.NoArguments,
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(hostRunControllerCommand(), hostRunNodeCommand(), hostRunLoginCommand())
-	return c
+	return cli.Group("run", "Run a controller, node or login host in the foreground, for a container", hostRunHelp,
+		hostRunControllerCommand(), hostRunNodeCommand(), hostRunLoginCommand())
 }
 
 func hostRunControllerCommand() *cobra.Command {

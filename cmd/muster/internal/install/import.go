@@ -11,12 +11,7 @@ import (
 
 // ImportCommand is `muster import`.
 func ImportCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "import", Short: "Convert another workload manager's configuration", Args: cli.NoArguments,
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(importSlurmCommand(a))
-	return c
+	return cli.Group("import", "Convert another workload manager's configuration", "", importSlurmCommand(a))
 }
 
 func importSlurmCommand(a *cli.App) *cobra.Command {

@@ -179,7 +179,7 @@ func printChange(a *cli.App, change *apiv1.WatchJobsResponse) {
 			detail = strings.TrimSpace(detail + " (" + sentence + ")")
 		}
 		if describe.HasEnded(j) {
-			detail = strings.TrimSpace(detail + " exit " + describe.ExitCode(j.Status.ExitCode, j.Status.ExitSignal))
+			detail = strings.TrimSpace(detail + " exit " + value.ExitCode(j.Status.ExitCode, j.Status.ExitSignal))
 		}
 		line("job %d %s  %s  attempt %d  %s", j.Id, value.Safe(j.Spec.GetName()), colour(describe.JobState(j)), j.Status.Attempt, value.Safe(detail))
 	}

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
@@ -75,20 +77,17 @@ func jobRow(j *apiv1.Job, now time.Time) []string {
 	where, exit := st.NodeList, ""
 	switch {
 	case describe.HasEnded(j):
-		exit = describe.ExitCode(st.ExitCode, st.ExitSignal)
+		exit = value.ExitCode(st.ExitCode, st.ExitSignal)
 		if sentence := describe.JobReason(j); sentence != "" && st.State != apiv1.JobState_JOB_STATE_COMPLETED {
 			where = strings.TrimSpace(where + " (" + sentence + ")")
 		}
 	case st.State == apiv1.JobState_JOB_STATE_PENDING:
-		where = "(" + describe.JobReason(j) + ")"
-		if describe.JobReason(j) == "" {
-			where = ""
+		if where = describe.JobReason(j); where != "" {
+			where = "(" + where + ")"
 		}
 	}
 	nodes, gpus := "", ""
-	if st.NumNodes > 0 {
-		nodes = strconv.Itoa(int(st.NumNodes))
-	} else if n := j.Spec.GetResources().GetNodesMin(); n > 0 {
+	if n := cmp.Or(st.NumNodes, j.Spec.GetResources().GetNodesMin()); n > 0 {
 		nodes = strconv.Itoa(int(n))
 	}
 	if st.NumGpus > 0 {
@@ -140,11 +139,7 @@ func cancelJobs(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.Can
 	if err != nil {
 		return err
 	}
-	if a.JSON {
-		if err := a.PrintJSON(answer); err != nil {
-			return err
-		}
-	} else {
+	return a.ReportChange(answer, answer.Refusals, func() {
 		verb := "Cancelled"
 		if in.Signal != 0 {
 			verb = "Signalled"
@@ -155,8 +150,7 @@ func cancelJobs(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.Can
 		if len(answer.JobIds)+len(answer.Refusals) == 0 {
 			fmt.Fprintln(a.ErrOut, "muster: no job matches")
 		}
-	}
-	return a.ReportRefusals(answer.Refusals)
+	})
 }
 
 // signals are those that make sense for a job.
@@ -245,11 +239,10 @@ func updateJobs(ctx context.Context, a *cli.App, ids []string, verb string, chan
 		if err != nil {
 			return err
 		}
-		if a.JSON {
-			if err := a.PrintJSON(answer); err != nil {
-				return err
+		return a.ReportChange(answer, answer.Refusals, func() {
+			if len(answer.Refusals) >= len(jobs)+len(elements) {
+				return
 			}
-		} else if done := len(jobs) + len(elements) - len(answer.Refusals); done > 0 {
 			refused := map[string]bool{}
 			for _, r := range answer.Refusals {
 				refused[r.Subject] = true
@@ -264,7 +257,6 @@ func updateJobs(ctx context.Context, a *cli.App, ids []string, verb string, chan
 					fmt.Fprintf(a.Out, "%s job %d_[%s]\n", verb, e.JobId, e.Indexes)
 				}
 			}
-		}
-		return a.ReportRefusals(answer.Refusals)
+		})
 	})
 }

@@ -91,8 +91,7 @@ func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) 
 		Logs: c.Logs(), Job: r.job, Step: r.step, Label: r.label && r.follow, Truncates: job.Spec.OpenTruncate, Stdout: a.Out, Stderr: a.ErrOut,
 	}
 	if r.rank >= 0 {
-		rank := uint32(r.rank)
-		printer.Rank = &rank
+		printer.Rank = new(uint32(r.rank))
 	}
 	if !r.follow {
 		return printOnce(ctx, a, c, r, printer)

@@ -20,16 +20,12 @@ import (
 
 // OutputCommand is `muster output`.
 func OutputCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "output", Short: "Pass a job's results to the jobs that depend on it", Args: cli.NoArguments,
-		Long: `A job can publish up to 1 MiB of results. Dependent jobs of the same user read them from the file named by $MUSTER_OUTPUTS,
+	return cli.Group("output", "Pass a job's results to the jobs that depend on it",
+		`A job can publish up to 1 MiB of results. Dependent jobs of the same user read them from the file named by $MUSTER_OUTPUTS,
 keyed by job id. Scalar values are also exported as variables: "loss" becomes $MUSTER_OUTPUT_LOSS.
 
 Results are passed on when the job completes successfully. Results of a failed or requeued attempt are discarded.`,
-		RunE: cli.ShowHelp,
-	}
-	c.AddCommand(outputSet(a), outputGet(a))
-	return c
+		outputSet(a), outputGet(a))
 }
 
 func outputSet(a *cli.App) *cobra.Command {

@@ -5,13 +5,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/submission"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -50,7 +50,7 @@ func (r *request) spec(errOut io.Writer) (*apiv1.JobSpec, error) {
 		return nil, fmt.Errorf("find this host's name: %w", err)
 	}
 	spec, err := submit.Job(&r.Set, submit.Caller{
-		Command: r.command, Dir: dir, Host: host, Umask: uint32(umask()), Now: time.Now(),
+		Command: r.command, Dir: dir, Host: host, Umask: session.Umask(), Now: time.Now(),
 		Warn: func(message string) { fmt.Fprintln(errOut, "muster: note:", message) },
 	})
 	if err != nil {
@@ -85,10 +85,4 @@ func (r *request) submission(spec *apiv1.JobSpec, script []byte) (*apiv1.JobSubm
 		return nil, err
 	}
 	return &apiv1.JobSubmission{Spec: spec, Script: script, Environment: environment, ZeroUmask: spec.GetUmask() == 0}, nil
-}
-
-func umask() int {
-	mask := syscall.Umask(0o077)
-	syscall.Umask(mask)
-	return mask
 }

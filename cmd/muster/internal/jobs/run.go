@@ -129,11 +129,7 @@ func submitAndFollow(ctx context.Context, a *cli.App, c *client.Client, r *reque
 	}
 	o.Job = answer.Results[0].JobId
 	if r.Has("detach") {
-		if a.JSON {
-			return a.PrintJSON(answer)
-		}
-		fmt.Fprintf(a.Out, "Submitted job %d\n", o.Job)
-		return nil
+		return a.Report(answer, "Submitted job %d\n", o.Job)
 	}
 	defer endAfterFirstTask(ctx, a, c, &o, wait)()
 	var replay *launch.Replay
@@ -191,10 +187,7 @@ func exitWithJob(job *apiv1.Job) error {
 	if job.Status.ExitSignal != 0 {
 		code = 128 + int(job.Status.ExitSignal)
 	}
-	if code == 0 {
-		code = cli.ExitFailed
-	}
-	return &cli.ExitError{Code: code, Err: fmt.Errorf("job %d ended as %s: %s", job.Id, describe.JobState(job), describe.JobReason(job))}
+	return &cli.ExitError{Code: cmp.Or(code, cli.ExitFailed), Err: fmt.Errorf("job %d ended as %s: %s", job.Id, describe.JobState(job), describe.JobReason(job))}
 }
 
 // cancelIfInterrupted ends the job if the user interrupted the command; a job is never left behind by accident.

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -76,17 +77,14 @@ func endAfterFirstTask(ctx context.Context, a *cli.App, c *client.Client, o *lau
 			case <-ctx.Done():
 				return
 			}
-			timer := time.NewTimer(limit)
-			select {
-			case <-timer.C:
-				fmt.Fprintf(a.ErrOut, "muster run: the first task ended %v ago: ending the others\n", limit)
-				_, err := c.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{o.Job}}})
-				if err != nil && ctx.Err() == nil {
-					fmt.Fprintf(a.ErrOut, "muster run: end job %d: %v\n", o.Job, err)
-				}
-			case <-ctx.Done():
+			if !wake.Sleep(ctx, limit) {
+				return
 			}
-			timer.Stop()
+			fmt.Fprintf(a.ErrOut, "muster run: the first task ended %v ago: ending the others\n", limit)
+			_, err := c.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{o.Job}}})
+			if err != nil && ctx.Err() == nil {
+				fmt.Fprintf(a.ErrOut, "muster run: end job %d: %v\n", o.Job, err)
+			}
 		}
 	}()
 	return func() { cancel(); <-done }

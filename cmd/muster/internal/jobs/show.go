@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
@@ -163,11 +165,8 @@ func resumedFrom(at *apiv1.Attempt) string {
 
 func attemptEnd(at *apiv1.Attempt) string {
 	class := recovery.Class(at.Failure)
-	switch {
-	case class == "":
-		return at.EndSentence
-	case at.EndSentence == "":
-		return class
+	if class == "" || at.EndSentence == "" {
+		return cmp.Or(class, at.EndSentence)
 	}
 	return class + ": " + at.EndSentence
 }
@@ -204,7 +203,7 @@ func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 		f.Add("Time limit", "%s", config.FormatTime(st.TimeLimitS))
 	}
 	if describe.HasEnded(j) {
-		f.Add("Exit code", "%s", describe.ExitCode(st.ExitCode, st.ExitSignal))
+		f.Add("Exit code", "%s", value.ExitCode(st.ExitCode, st.ExitSignal))
 	}
 	if st.Attempt > 0 {
 		f.Add("Attempt", "%d (%s)", st.Attempt, jobreport.Restarts(st))

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -24,28 +25,23 @@ func WhyCommand(a *cli.App) *cobra.Command {
 		Use: "why JOB", Short: "Explain why a job is pending, when it should start, and what would start it sooner",
 		Long: `Explain why a job is pending: what each group of eligible nodes lacks, which jobs must finish there, and the expected
 start time. Then list changes that would start the job sooner. Each change is tested separately against the current schedule.`,
-		RunE: func(c *cobra.Command, args []string) error {
-			return jobselect.WithJob(a, c, args, func(ctx context.Context, api *client.Client, job uint32) error {
-				answer, err := api.Plan().ExplainJob(ctx, &apiv1.ExplainJobRequest{JobId: job})
-				if err != nil {
-					return err
-				}
-				if a.JSON {
-					return a.PrintJSON(answer)
-				}
-				writeWhy(a.Out, job, answer, time.Now())
-				return nil
-			})
-		},
+		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
+			answer, err := api.Plan().ExplainJob(ctx, &apiv1.ExplainJobRequest{JobId: job})
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(answer)
+			}
+			writeWhy(a.Out, job, answer, time.Now())
+			return nil
+		}),
 	}
 }
 
 func writeWhy(w io.Writer, job uint32, answer *apiv1.ExplainJobResponse, now time.Time) {
 	reason := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(answer.Reason.String(), "WAIT_REASON_"), "_", " "))
-	sentence := value.Safe(answer.Sentence)
-	if sentence == "" {
-		sentence = reason
-	}
+	sentence := cmp.Or(value.Safe(answer.Sentence), reason)
 	fmt.Fprintf(w, "Job %d: %s.\n", job, strings.TrimSuffix(sentence, "."))
 	if answer.Ahead > 0 {
 		fmt.Fprintf(w, "%s ahead of it in the queue.\n", jobsWait(answer.Ahead))

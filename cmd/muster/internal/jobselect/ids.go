@@ -108,8 +108,7 @@ func ParseElement(word string) (id uint32, element *uint32, err error) {
 		if err != nil {
 			return 0, nil, cli.Usagef("invalid job id %q: use 17, or 17_4 for an array element", word)
 		}
-		i := uint32(n)
-		element = &i
+		element = new(uint32(n))
 	}
 	ids, err := parseJobs([]string{job})
 	if err == nil && len(ids) != 1 {
@@ -147,6 +146,11 @@ func FindJobOrCurrent(a *cli.App, c *cobra.Command, args []string) (uint32, erro
 		return 0, cli.Usagef("%s takes one job id, but got %d", c.CommandPath(), len(args))
 	}
 	return FindJob(c.Context(), a, args[0])
+}
+
+// OnJob makes the RunE of a command that calls f with a connection and the job of FindJobOrCurrent.
+func OnJob(a *cli.App, f func(ctx context.Context, api *client.Client, job uint32) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error { return WithJob(a, c, args, f) }
 }
 
 // WithJob calls f with a connection and the job of FindJobOrCurrent.

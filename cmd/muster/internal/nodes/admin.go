@@ -23,14 +23,10 @@ func removeNodesCommand(a *cli.App) *cobra.Command {
 		Long: "Retire nodes and revoke their certificates. A node must have no jobs: drain it first, or mark it fenced if it is dead.\n" +
 			"Finished jobs keep its name. To use the name again, run `muster join` on the machine with a new token.",
 		Example: "  muster nodes drain n4 --reason retiring\n  muster nodes remove n4",
-		RunE: func(c *cobra.Command, args []string) error {
-			names, err := cli.ParseHostLists(args)
-			if err != nil {
-				return err
-			}
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
 			var references []*apiv1.NodeReference
-			err = administerNodes(c.Context(), a, "Removed", names, func(s apiv1connect.NodeAdminServiceClient) (nodesAnswer, error) {
-				answer, err := s.RemoveNodes(c.Context(), &apiv1.RemoveNodesRequest{RequestId: client.NewRequestID(), Names: names})
+			err := administerNodes(ctx, a, "Removed", names, func(s apiv1connect.NodeAdminServiceClient) (nodesAnswer, error) {
+				answer, err := s.RemoveNodes(ctx, &apiv1.RemoveNodesRequest{RequestId: client.NewRequestID(), Names: names})
 				references = answer.GetReferences()
 				return answer, err
 			})
@@ -38,22 +34,18 @@ func removeNodesCommand(a *cli.App) *cobra.Command {
 				fmt.Fprintln(a.ErrOut, "muster:", record.ReferenceWarning(reference))
 			}
 			return err
-		},
+		}),
 	}
 }
 
 func acceptHardwareCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "accept NODE…", Short: "Accept that nodes have less hardware than before, and end the drain for that", Args: cli.AtLeastOne("node names"),
-		RunE: func(c *cobra.Command, args []string) error {
-			names, err := cli.ParseHostLists(args)
-			if err != nil {
-				return err
-			}
-			return administerNodes(c.Context(), a, "Accepted the hardware of", names, func(s apiv1connect.NodeAdminServiceClient) (nodesAnswer, error) {
-				return s.AcceptHardware(c.Context(), &apiv1.AcceptHardwareRequest{RequestId: client.NewRequestID(), Names: names})
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
+			return administerNodes(ctx, a, "Accepted the hardware of", names, func(s apiv1connect.NodeAdminServiceClient) (nodesAnswer, error) {
+				return s.AcceptHardware(ctx, &apiv1.AcceptHardwareRequest{RequestId: client.NewRequestID(), Names: names})
 			})
-		},
+		}),
 	}
 }
 
@@ -131,14 +123,11 @@ func administerNodes(ctx context.Context, a *cli.App, done string, names []strin
 		if err != nil {
 			return err
 		}
-		if a.JSON {
-			if err := a.PrintJSON(answer); err != nil {
-				return err
+		return a.ReportChange(answer, answer.GetRefusals(), func() {
+			if changed := describeChangedNodes(names, answer.GetRefusals()); changed != "" {
+				fmt.Fprintln(a.Out, done, changed)
 			}
-		} else if changed := describeChangedNodes(names, answer.GetRefusals()); changed != "" {
-			fmt.Fprintln(a.Out, done, changed)
-		}
-		return a.ReportRefusals(answer.GetRefusals())
+		})
 	})
 }
 

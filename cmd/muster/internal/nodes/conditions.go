@@ -3,6 +3,7 @@ package nodes
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -136,19 +137,13 @@ func gpuRow(n *apiv1.Node, g *apiv1.Gpu) []string {
 // links writes the links to each other accelerator, run-length folded: "18 to 1-7".
 func links(nvlinks []uint32) string {
 	by := map[uint32][]int{}
-	var counts []uint32
 	for other, count := range nvlinks {
-		if count == 0 {
-			continue
+		if count > 0 {
+			by[count] = append(by[count], other)
 		}
-		if by[count] == nil {
-			counts = append(counts, count)
-		}
-		by[count] = append(by[count], other)
 	}
-	slices.Sort(counts)
 	var parts []string
-	for _, count := range slices.Backward(counts) {
+	for _, count := range slices.Backward(slices.Sorted(maps.Keys(by))) {
 		parts = append(parts, fmt.Sprintf("%d to %s", count, notation.FoldIndexes(by[count])))
 	}
 	return strings.Join(parts, ", ")

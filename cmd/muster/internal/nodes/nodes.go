@@ -25,23 +25,15 @@ import (
 func Command(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "nodes [NODE…]", Short: "List, drain, reboot and remove nodes",
-		RunE: func(c *cobra.Command, args []string) error {
-			names, err := cli.ParseHostLists(args)
-			if err != nil {
-				return err
-			}
-			return a.WithClient(c.Context(), func(api *client.Client) error { return listNodes(c.Context(), a, api, names) })
-		},
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
+			return a.WithClient(ctx, func(api *client.Client) error { return listNodes(ctx, a, api, names) })
+		}),
 	}
 	var reason, within string
 	change := func(use, short, verb string, needsReason bool, set func(*apiv1.UpdateNodesRequest)) *cobra.Command {
 		sub := &cobra.Command{
 			Use: use + " NODE…", Short: short, Args: cli.AtLeastOne("node names"),
-			RunE: func(c *cobra.Command, args []string) error {
-				names, err := cli.ParseHostLists(args)
-				if err != nil {
-					return err
-				}
+			RunE: cli.OnHosts(func(ctx context.Context, names []string) (err error) {
 				if needsReason && reason == "" {
 					return cli.Usagef("nodes %s needs --reason, which is shown in node listings", use)
 				}
@@ -52,8 +44,8 @@ func Command(a *cli.App) *cobra.Command {
 						return cli.Usagef("--within=%s: %v", within, err)
 					}
 				}
-				return a.WithClient(c.Context(), func(api *client.Client) error { return updateNodes(c.Context(), a, api, in, verb) })
-			},
+				return a.WithClient(ctx, func(api *client.Client) error { return updateNodes(ctx, a, api, in, verb) })
+			}),
 		}
 		if needsReason {
 			sub.Flags().StringVarP(&reason, "reason", "r", "", "`reason` to show in node listings")
@@ -137,11 +129,7 @@ func partitionsOf(name string, partitions []*apiv1.Partition) string {
 	var in []string
 	for _, p := range partitions {
 		members, err := notation.Expand(p.Nodes)
-		contains := strings.EqualFold(p.Nodes, "ALL")
-		for _, m := range members {
-			contains = contains || err == nil && m == name
-		}
-		if contains {
+		if strings.EqualFold(p.Nodes, "ALL") || err == nil && slices.Contains(members, name) {
 			in = append(in, p.Name)
 		}
 	}

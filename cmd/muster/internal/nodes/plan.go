@@ -17,10 +17,6 @@ import (
 
 // PlanCommand is `muster plan`.
 func PlanCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use: "plan", Short: "Preview the effect of an operation without performing it", Args: cli.NoArguments,
-		RunE: cli.ShowHelp,
-	}
 	var at string
 	drain := &cobra.Command{
 		Use: "drain NODES|SWITCH|BLOCK", Short: "Estimate the cost of taking nodes out of service",
@@ -52,8 +48,7 @@ func PlanCommand(a *cli.App) *cobra.Command {
 		},
 	}
 	drain.Flags().StringVar(&at, "at", "", "`time` at which the nodes must be empty, for example 2026-11-30T18:00 or +2h (default: now)")
-	c.AddCommand(drain)
-	return c
+	return cli.Group("plan", "Preview the effect of an operation without performing it", "", drain)
 }
 
 func writeDrain(a *cli.App, d *apiv1.PlanDrainResponse, now time.Time) {

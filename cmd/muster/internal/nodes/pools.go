@@ -32,19 +32,19 @@ func PoolsCommand(a *cli.App) *cobra.Command {
 	}
 	up := &cobra.Command{
 		Use: "up NODE…", Short: "Request machines now; they are released again after the pool's idle time", Args: cli.AtLeastOne("node names"),
-		RunE: func(c *cobra.Command, args []string) error {
-			return powerNodes(c.Context(), a, args, apiv1.PowerAction_POWER_ACTION_UP, "Powering up")
-		},
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
+			return powerNodes(ctx, a, names, apiv1.PowerAction_POWER_ACTION_UP, "Powering up")
+		}),
 	}
 	var whenIdle bool
 	down := &cobra.Command{
 		Use: "down NODE…", Short: "Release the machines of idle nodes", Args: cli.AtLeastOne("node names"),
-		RunE: func(c *cobra.Command, args []string) error {
+		RunE: cli.OnHosts(func(ctx context.Context, names []string) error {
 			if whenIdle {
-				return powerNodes(c.Context(), a, args, apiv1.PowerAction_POWER_ACTION_DOWN_WHEN_IDLE, "Powering down when idle:")
+				return powerNodes(ctx, a, names, apiv1.PowerAction_POWER_ACTION_DOWN_WHEN_IDLE, "Powering down when idle:")
 			}
-			return powerNodes(c.Context(), a, args, apiv1.PowerAction_POWER_ACTION_DOWN, "Powering down")
-		},
+			return powerNodes(ctx, a, names, apiv1.PowerAction_POWER_ACTION_DOWN, "Powering down")
+		}),
 	}
 	down.Flags().BoolVar(&whenIdle, "when-idle", false, "drain busy nodes and release them once their jobs have ended, instead of refusing them")
 	c.AddCommand(up, down)
@@ -132,11 +132,7 @@ func describePoolStatus(summary *apiv1.PoolSummary, alarms []string) string {
 	return cmp.Or(strings.Join(problems, "; "), "ok")
 }
 
-func powerNodes(ctx context.Context, a *cli.App, args []string, action apiv1.PowerAction, done string) error {
-	names, err := cli.ParseHostLists(args)
-	if err != nil {
-		return err
-	}
+func powerNodes(ctx context.Context, a *cli.App, names []string, action apiv1.PowerAction, done string) error {
 	return a.WithClient(ctx, func(api *client.Client) error { return changePower(ctx, a, api, names, action, done) })
 }
 
@@ -147,16 +143,11 @@ func changePower(ctx context.Context, a *cli.App, api *client.Client, names []st
 	if err != nil {
 		return explainPoolError(err)
 	}
-	if a.JSON {
-		if err := a.PrintJSON(answer); err != nil {
-			return err
-		}
-	} else {
+	return a.ReportChange(answer, answer.Refusals, func() {
 		after, _ := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
 		untouched := withoutSuspendedAgain(before.GetNodes(), after.GetNodes())
 		printPowerChange(a, done, names, findUnchangedNodes(untouched, action), answer.Refusals)
-	}
-	return a.ReportRefusals(answer.Refusals)
+	})
 }
 
 // withoutSuspendedAgain leaves out the powered-down nodes whose power state has changed since: after a restore they may have had a machine.

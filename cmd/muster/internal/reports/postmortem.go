@@ -1,6 +1,7 @@
 package reports
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -31,11 +32,9 @@ func PostmortemCommand(a *cli.App) *cobra.Command {
 		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
 		Long: `For each failed attempt of a job, show what failed first, its last lines of output, the work lost and what happens next.
 Attempts that a user cancelled or requeued are shown only with --attempt. Inside a job, JOB defaults to the current job.`,
-		RunE: func(c *cobra.Command, args []string) error {
-			return jobselect.WithJob(a, c, args, func(ctx context.Context, api *client.Client, job uint32) error {
-				return printPostmortem(ctx, a, api, job, attempt)
-			})
-		},
+		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
+			return printPostmortem(ctx, a, api, job, attempt)
+		}),
 	}
 	c.Flags().Uint32Var(&attempt, "attempt", 0, "show only the attempt with this `number` (from 1), even if it did not fail")
 	return c
@@ -223,10 +222,7 @@ func (q *inquest) next(at, next *apiv1.Attempt, resume *apiv1.ResumePoint) strin
 
 // print writes a page.
 func (f *failure) print(a *cli.App, q *inquest) {
-	what := f.Class
-	if what == "" {
-		what = "did not fail"
-	}
+	what := cmp.Or(f.Class, "did not fail")
 	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &cli.Fields{}
 	p.Add("  Cause", "%s", f.Sentence)
@@ -269,6 +265,5 @@ func instant(t *timestamppb.Timestamp) *time.Time {
 	if t == nil {
 		return nil
 	}
-	at := t.AsTime()
-	return &at
+	return new(t.AsTime())
 }

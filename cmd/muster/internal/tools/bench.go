@@ -75,11 +75,7 @@ func BenchCommand(a *cli.App) *cobra.Command {
 			o.Progress = func(line string) { fmt.Fprintln(a.ErrOut, line) }
 			report, err := bench.Run(c.Context(), o)
 			if report != nil {
-				print := func() error { return report.Print(a.Out) }
-				if a.JSON {
-					print = func() error { return a.PrintValue(report) }
-				}
-				err = errors.Join(err, print())
+				err = errors.Join(err, printReport(a, report))
 			}
 			if err != nil {
 				return err
@@ -181,13 +177,16 @@ func benchSlurmCommand(a *cli.App) *cobra.Command {
 	return command
 }
 
-func printComparison(a *cli.App, report *sidebyside.Report) (err error) {
+// printReport prints a benchmark's report as text or, with --json, as JSON.
+func printReport(a *cli.App, report interface{ Print(io.Writer) error }) error {
 	if a.JSON {
-		err = a.PrintValue(report)
-	} else {
-		err = report.Print(a.Out)
+		return a.PrintValue(report)
 	}
-	if err != nil {
+	return report.Print(a.Out)
+}
+
+func printComparison(a *cli.App, report *sidebyside.Report) error {
+	if err := printReport(a, report); err != nil {
 		return err
 	}
 	if missed := report.Missed(); len(missed) > 0 {

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,12 +25,9 @@ import (
 // DevCommand is `muster dev`.
 func DevCommand(a *cli.App) *cobra.Command {
 	var dir string
-	c := &cobra.Command{
-		Use: "dev", Short: "Run a local development cluster", Args: cli.NoArguments,
-		Long: `Run a cluster on this machine for experiments, tests, demos and bug reports. Controllers, agents and jobs are real processes
-on loopback addresses; only the nodes' hardware is declared instead of detected. Root is not required.`,
-		RunE: cli.ShowHelp,
-	}
+	c := cli.Group("dev", "Run a local development cluster",
+		`Run a cluster on this machine for experiments, tests, demos and bug reports. Controllers, agents and jobs are real processes
+on loopback addresses; only the nodes' hardware is declared instead of detected. Root is not required.`)
 	c.PersistentFlags().StringVar(&dir, "dir", os.Getenv("MUSTER_DEV_DIR"), "the cluster's `directory` (default: $MUSTER_DEV_DIR)")
 	c.AddCommand(devUp(a, &dir), devStatus(a, &dir), devKill(a, &dir),
 		devSignal(a, &dir, "pause", "Pause a process (SIGSTOP)", "paused", (*dev.Cluster).Pause),
@@ -187,11 +185,7 @@ func devStatus(a *cli.App, dir *string) *cobra.Command {
 }
 
 func printStatus(a *cli.App, status *dev.Status) {
-	leader := status.Leader
-	if leader == "" {
-		leader = "none"
-	}
-	fmt.Fprintf(a.Out, "%s in %s: leader %s, term %d\n\n", status.Cluster, status.Dir, leader, status.Term)
+	fmt.Fprintf(a.Out, "%s in %s: leader %s, term %d\n\n", status.Cluster, status.Dir, cmp.Or(status.Leader, "none"), status.Term)
 	t := cli.Table{Header: []string{"NAME", "ROLE", "PID", "STATE", "ADDRESS", "NODES"}, Right: map[int]bool{2: true}}
 	for _, p := range status.Processes {
 		state, pid := "dead", ""
@@ -229,16 +223,24 @@ counts as a reboot. With --agent-only, kill only the agent and leave the tasks r
 Commands authenticate through the agent of n1, so they fail until you start it again.
 
 With --json, print {"name","role","pid","others","at"}, as pause, resume and start do.`,
-		RunE: withCluster(dir, func(ctx context.Context, cluster *dev.Cluster, args []string) error {
-			action, err := cluster.Kill(ctx, args[0], agentOnly)
-			if err != nil {
-				return err
-			}
-			return printAction(a, action, "killed")
+		RunE: onProcess(a, dir, "killed", func(cluster *dev.Cluster, ctx context.Context, name string) (localcluster.Action, error) {
+			return cluster.Kill(ctx, name, agentOnly)
 		}),
 	}
 	c.Flags().BoolVar(&agentOnly, "agent-only", false, "kill only the node's agent")
 	return c
+}
+
+// onProcess makes the RunE of a command that does something to the process that its argument names.
+func onProcess(a *cli.App, dir *string, verb string,
+	act func(*dev.Cluster, context.Context, string) (localcluster.Action, error)) func(*cobra.Command, []string) error {
+	return withCluster(dir, func(ctx context.Context, cluster *dev.Cluster, args []string) error {
+		action, err := act(cluster, ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return printAction(a, action, verb)
+	})
 }
 
 // printAction says what was done to a process.
@@ -264,12 +266,8 @@ func devSignal(a *cli.App, dir *string, use, short, verb string, f signalFunc) *
 	var whole bool
 	c := &cobra.Command{
 		Use: use + " NAME|leader", Short: short, Args: cli.ExactlyOne("a process name, or \"leader\""),
-		RunE: withCluster(dir, func(ctx context.Context, cluster *dev.Cluster, args []string) error {
-			action, err := f(cluster, ctx, args[0], whole)
-			if err != nil {
-				return err
-			}
-			return printAction(a, action, verb)
+		RunE: onProcess(a, dir, verb, func(cluster *dev.Cluster, ctx context.Context, name string) (localcluster.Action, error) {
+			return f(cluster, ctx, name, whole)
 		}),
 	}
 	c.Flags().BoolVar(&whole, "tree", false, "also signal the node's supervisors and tasks")
@@ -280,17 +278,13 @@ func devStart(a *cli.App, dir *string) *cobra.Command {
 	var bin string
 	c := &cobra.Command{
 		Use: "start NAME", Short: "Start a stopped process and wait until it is ready", Args: cli.ExactlyOne("a name"),
-		RunE: withCluster(dir, func(ctx context.Context, cluster *dev.Cluster, args []string) (err error) {
+		RunE: onProcess(a, dir, "started", func(cluster *dev.Cluster, ctx context.Context, name string) (none localcluster.Action, err error) {
 			if bin != "" {
 				if bin, err = filepath.Abs(bin); err != nil {
-					return err
+					return none, err
 				}
 			}
-			action, err := cluster.Start(ctx, args[0], bin)
-			if err != nil {
-				return err
-			}
-			return printAction(a, action, "started")
+			return cluster.Start(ctx, name, bin)
 		}),
 	}
 	c.Flags().StringVar(&bin, "bin", "", "`directory` of another build to use for this process from now on (upgrade or rollback)")
@@ -300,26 +294,14 @@ func devStart(a *cli.App, dir *string) *cobra.Command {
 func devStop(a *cli.App, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "stop NAME|leader", Short: "Stop a process gracefully (SIGTERM): leadership is transferred and jobs keep running", Args: cli.ExactlyOne("a process name, or \"leader\""),
-		RunE: withCluster(dir, func(ctx context.Context, cluster *dev.Cluster, args []string) error {
-			action, err := cluster.Stop(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return printAction(a, action, "stopped")
-		}),
+		RunE: onProcess(a, dir, "stopped", (*dev.Cluster).Stop),
 	}
 }
 
 func devRejoin(a *cli.App, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "rejoin NAME", Short: "Rebuild a stopped controller: move its state aside and join as a new member", Args: cli.ExactlyOne("a name"),
-		RunE: withCluster(dir, func(ctx context.Context, cluster *dev.Cluster, args []string) error {
-			action, err := cluster.Rejoin(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return printAction(a, action, "rebuilt")
-		}),
+		RunE: onProcess(a, dir, "rebuilt", (*dev.Cluster).Rejoin),
 	}
 }
 
@@ -419,7 +401,7 @@ func demoCommand(a *cli.App) *cobra.Command {
 and an agent once, which the job does not notice. Then kill one of its nodes: the job resumes from its newest checkpoint on a replacement.
 Takes under two minutes, cleans up afterwards, and fails if a check fails.`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			o.Out, o.Colour = a.Out, a.Colour
+			o.Out = a.Out
 			if dir := c.Flags().Lookup("dir"); dir != nil && dir.Changed {
 				o.Dir = dir.Value.String()
 			}
