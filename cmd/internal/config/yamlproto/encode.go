@@ -13,12 +13,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/config"
 )
 
-// Marshal writes the fields of a message that are set, in the order of their declaration. The layout is fixed, so that two
-// printed files can be compared line by line.
-func Marshal(m proto.Message) string {
-	return strings.Join(messageLines(m.ProtoReflect()), "\n") + "\n"
-}
-
 func messageLines(message protoreflect.Message) []string {
 	var lines []string
 	fields := message.Descriptor().Fields()

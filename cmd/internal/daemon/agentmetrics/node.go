@@ -55,8 +55,7 @@ func (n *Node) Connected() { n.isConnected.Store(true) }
 
 // LeaseRenewed is part of node.Observer.
 func (n *Node) LeaseRenewed(left time.Duration) {
-	end := time.Now().Add(left)
-	n.leaseEnd.Store(&end)
+	n.leaseEnd.Store(new(time.Now().Add(left)))
 	n.renewals.Add(1)
 }
 

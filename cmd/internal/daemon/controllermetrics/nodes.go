@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 const (
@@ -171,9 +172,9 @@ func (c gpuCounts) add(node *apiv1.Node, nodeIs nodeState) (own deviceCounts) {
 		}
 		state := nodeIs.freeDeviceState()
 		switch {
-		case hasBit(node.GpusAllocatedMask, number):
+		case notation.Mask(node.GpusAllocatedMask).Has(number):
 			state = deviceAllocated
-		case hasBit(node.GpusUnusableMask, number):
+		case notation.Mask(node.GpusUnusableMask).Has(number):
 			state = deviceFailed
 		}
 		own[state]++
@@ -201,5 +202,3 @@ func wordAt(mask []uint64, i int) uint64 {
 	}
 	return mask[i]
 }
-
-func hasBit(mask []uint64, bit int) bool { return wordAt(mask, bit/64)&(1<<(bit%64)) != 0 }

@@ -27,10 +27,6 @@ func collectPools(batch *metrics.Batch, view *fsm.View) {
 		batch.Gauge(poolMaxNodes, float64(pool.Config.MaxNodes), label)
 		batch.Gauge(poolFailures, float64(pool.Status.Failures), label)
 		batch.Gauge(poolReplacements, float64(len(pool.RecentReplacements(batch.Now))), label)
-		backingOff := 0.0
-		if pool.IsBackingOff(batch.Now) {
-			backingOff = 1
-		}
-		batch.Gauge(poolBackingOff, backingOff, label)
+		batch.Flag(poolBackingOff, pool.IsBackingOff(batch.Now), label)
 	}
 }

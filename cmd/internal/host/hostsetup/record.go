@@ -49,13 +49,15 @@ func (r *InitRecord) IsUnshownKey(recipient string) bool {
 }
 
 // Save writes the record durably.
-func (r *InitRecord) Save() error {
-	data, err := json.Marshal(r)
+func (r *InitRecord) Save() error { return saveRecord(r.path, r) }
+
+func saveRecord[R *InitRecord | restoreRecord](path string, record R) error {
+	data, err := json.Marshal(record)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(r.path), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return atomicfile.WriteDurable(r.path, append(data, '\n'), 0o600)
+	return atomicfile.WriteDurable(path, append(data, '\n'), 0o600)
 }

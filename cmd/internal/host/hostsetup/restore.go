@@ -21,7 +21,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/archive/export"
-	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
@@ -248,14 +247,7 @@ func (s *setup) readRestoreRecord() restoreRecord {
 }
 
 func (s *setup) saveRestoreRecord(record restoreRecord) error {
-	data, err := json.Marshal(record)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(s.controller.Dir, 0o700); err != nil {
-		return err
-	}
-	return atomicfile.WriteDurable(filepath.Join(s.controller.Dir, restoreFile), append(data, '\n'), 0o600)
+	return saveRecord(filepath.Join(s.controller.Dir, restoreFile), record)
 }
 
 // startRestored starts the daemons of a host whose controller continues a cluster alone, and says what the cluster waits for.
