@@ -160,10 +160,7 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 	}
 	spec.Name, spec.AgentVersion, spec.Features = d.Name, version.Version, d.Features
 	spec.Block, spec.Switches, spec.Profile = d.Block, d.Switches, slices.Sorted(slices.Values(d.Profile))
-	spec.AgentAddress = d.Advertise
-	if spec.AgentAddress == "" {
-		spec.AgentAddress = bound
-	}
+	spec.AgentAddress = cmp.Or(d.Advertise, bound)
 	spec.TaskAddress = d.TaskAddress
 	if spec.TaskAddress == "" {
 		if spec.TaskAddress, _, err = net.SplitHostPort(spec.AgentAddress); err != nil {

@@ -96,13 +96,9 @@ func (d *declared) interval() time.Duration {
 // saysUnknown reports whether the probe has answered that it knows nothing.
 func saysUnknown(m *gpu.Monitor) bool {
 	findings := m.Health()
-	if len(findings) == 0 { // a machine without GPUs needs no driver, so that answer leaves no finding
+	// A machine without GPUs needs no driver, so that answer leaves no finding.
+	if len(findings) == 0 || slices.ContainsFunc(findings, func(f gpu.Finding) bool { return f.Code == gpu.CodeDriverUnknown }) {
 		return true
-	}
-	for _, f := range findings {
-		if f.Code == gpu.CodeDriverUnknown {
-			return true
-		}
 	}
 	inv, age := m.Inventory()
 	return inv != nil && age < firstProbe

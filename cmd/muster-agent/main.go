@@ -157,7 +157,6 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	opts := new(options)
 	var one declared
 	var file string
-	var cpus, gpus int
 	fs := flag.NewFlagSet("muster-agent", flag.ContinueOnError)
 	fs.StringVar(&one.Dir, "dir", "", "data `directory` of the agent, with the certificates in tls/")
 	fs.StringVar(&one.Name, "name", "", "`name` of the node, as in its certificate")
@@ -177,11 +176,11 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	fs.StringVar(&one.TaskAddress, "task-address", "", "`host` at which tasks on other nodes reach this node's tasks (default: the host of --advertise)")
 	fs.Var((*daemonconfig.CommaList)(&one.Controllers), "controllers", "comma-separated API `addresses` of the controllers")
 	fs.IntVar(&one.Threads, "threads-per-core", 0, "`number` of hardware threads per core, for CPUs declared with --cpus")
-	fs.IntVar(&cpus, "cpus", 0, "declare this `number` of CPUs instead of detecting them")
+	fs.IntVar(&one.CPUs, "cpus", 0, "declare this `number` of CPUs instead of detecting them")
 	fs.StringVar(&one.Memory, "memory", "", "declare this `size` of memory (512G) instead of detecting it; disables cgroups and GPU detection\n"+
 		"unless --cgroups and --gpu-probe enable them (on a real node use --real-memory)")
 	fs.StringVar(&one.RealMemory, "real-memory", "", "`size` of the memory that jobs can allocate (default: the memory of NUMA nodes with CPUs, minus a reserve)")
-	fs.IntVar(&gpus, "gpus", 0, "declare this `number` of GPUs instead of detecting them")
+	fs.IntVar(&one.GPUs, "gpus", 0, "declare this `number` of GPUs instead of detecting them")
 	fs.StringVar(&one.GPUType, "gpu-type", "", "`type` of the declared GPUs, for example h100")
 	var probe string
 	fs.StringVar(&probe, "gpu-probe", "", "`program` and arguments for GPU detection, or none (default: $"+probeVariable+", then muster-gpu\n"+
@@ -245,7 +244,7 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 		opts.nodes, err = readNodes(file)
 		return opts, err
 	}
-	one.CPUs, one.GPUs, one.GPUProbe = cpus, gpus, strings.Fields(probe)
+	one.GPUProbe = strings.Fields(probe)
 	opts.nodes = []declared{one}
 	return opts, one.check("--")
 }

@@ -246,37 +246,29 @@ func (h host) Step(job, attempt, step uint32) (serve.Step, bool) {
 
 func (h host) Input(ctx context.Context, job, attempt, step uint32, offset uint64, data []byte, end bool) (uint64, error) {
 	taken, err := h.Agent.Input(ctx, job, attempt, step, offset, data, end)
-	switch {
-	case errors.Is(err, node.ErrNoStep):
-		err = serve.ErrNoStep
-	case errors.Is(err, node.ErrStepOver):
-		err = serve.ErrStepOver
-	}
-	return taken, err
+	return taken, translateError(err)
 }
 
 func (h host) ResizeTerminal(ctx context.Context, job, attempt, step, rows, columns uint32) error {
-	err := h.Agent.ResizeTerminal(ctx, job, attempt, step, rows, columns)
-	switch {
-	case errors.Is(err, node.ErrNoStep):
-		err = serve.ErrNoStep
-	case errors.Is(err, node.ErrStepOver):
-		err = serve.ErrStepOver
-	case errors.Is(err, node.ErrNoTerminal):
-		err = serve.ErrNoTerminal
-	}
-	return err
+	return translateError(h.Agent.ResizeTerminal(ctx, job, attempt, step, rows, columns))
 }
 
 func (h host) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
 	notice, err := h.Agent.Heartbeat(uid, req)
-	switch {
-	case errors.Is(err, node.ErrNoAttempt):
-		err = serve.ErrNoAttempt
-	case errors.Is(err, node.ErrNotOwner):
-		err = serve.ErrNotOwner
+	return notice, translateError(err)
+}
+
+// translateError turns an error of package node into its counterpart in package serve.
+func translateError(err error) error {
+	for _, pair := range [][2]error{
+		{node.ErrNoStep, serve.ErrNoStep}, {node.ErrStepOver, serve.ErrStepOver}, {node.ErrNoTerminal, serve.ErrNoTerminal},
+		{node.ErrNoAttempt, serve.ErrNoAttempt}, {node.ErrNotOwner, serve.ErrNotOwner},
+	} {
+		if errors.Is(err, pair[0]) {
+			return pair[1]
+		}
 	}
-	return notice, err
+	return err
 }
 
 func (h host) Place(job, attempt uint32) (serve.Place, bool, error) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,10 +16,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/node"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc/client"
-
-	"github.com/muster-hpc/muster/node"
 )
 
 // Bounds of the search for a way through other nodes.
@@ -149,13 +149,7 @@ func (w *ways) keep(conn net.Conn) net.Conn {
 // turn closes all connections: the next ones may go other ways.
 func (w *ways) turn() {
 	w.mu.Lock()
-	conns := slices.Collect(func(yield func(net.Conn) bool) {
-		for c := range w.open {
-			if !yield(c) {
-				return
-			}
-		}
-	})
+	conns := slices.Collect(maps.Keys(w.open))
 	w.mu.Unlock()
 	for _, c := range conns {
 		_ = c.Close() // whoever reads finds out

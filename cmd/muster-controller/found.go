@@ -132,9 +132,7 @@ func (c *controller) awaitTurnToFound(ctx context.Context) (exists bool, _ error
 // found begins a cluster of which this controller is the only member; nothing happens if it has begun.
 func (c *controller) found() error {
 	id := make([]byte, 16)
-	if _, err := rand.Read(id); err != nil {
-		return fmt.Errorf("generate the cluster id: %w", err)
-	}
+	rand.Read(id) // never fails
 	err := c.member.Bootstrap(&logv1.Bootstrap{
 		Configuration: c.options.bootstrap, Incarnation: 1, ClusterId: hex.EncodeToString(id), DefaultUserLimits: true,
 	})

@@ -97,10 +97,7 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 		{"listen", o.listen}, {"raft", o.raft}, {"advertise", o.advertise}, {"raft-advertise", o.raftAdvertise},
 		{"metrics-listen", o.metricsListen},
 	} {
-		if address.value == "" {
-			continue
-		}
-		if !hostaddress.IsHostPort(address.value) {
+		if address.value != "" && !hostaddress.IsHostPort(address.value) {
 			return nil, fmt.Errorf("--%s %q is not HOST:PORT", address.name, address.value)
 		}
 	}
@@ -114,11 +111,9 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 		return nil, errors.New("rejoin needs --join with the address of a running controller, or only --dir")
 	}
 	if *bootstrap != "" {
-		configuration, err := readConfiguration(*bootstrap)
-		if err != nil {
+		if o.bootstrap, err = readConfiguration(*bootstrap); err != nil {
 			return nil, fmt.Errorf("--bootstrap: %w", err)
 		}
-		o.bootstrap = configuration
 	}
 	for _, address := range o.join {
 		if !hostaddress.IsHostPort(address) {

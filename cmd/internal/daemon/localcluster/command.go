@@ -1,6 +1,7 @@
 package localcluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -17,12 +18,14 @@ func (s *State) command(p *Process) (string, []string, error) {
 	if p.Role == RoleController {
 		args := []string{"--dir", filepath.Join(s.Root(), p.Name), "--name", p.Name, "--listen", p.Listen, "--raft", p.Raft,
 			"--timing", s.Timing}
-		if first := s.Controllers()[0]; p.Admitted {
-			return filepath.Join(s.BinOf(p), "muster-controller"), args, nil
-		} else if p == first && !p.Rejoins {
-			return filepath.Join(s.BinOf(p), "muster-controller"), append(args, "--bootstrap", filepath.Join(s.Root(), "configuration.json")), nil
+		switch {
+		case p.Admitted:
+		case p == s.Controllers()[0] && !p.Rejoins:
+			args = append(args, "--bootstrap", filepath.Join(s.Root(), "configuration.json"))
+		default:
+			args = append(args, "--join", strings.Join(s.others(p), ","))
 		}
-		return filepath.Join(s.BinOf(p), "muster-controller"), append(args, "--join", strings.Join(s.others(p), ",")), nil
+		return filepath.Join(s.BinOf(p), "muster-controller"), args, nil
 	}
 	agent, supervisor := filepath.Join(s.BinOf(p), "muster-agent"), filepath.Join(s.BinOf(p), "muster-supervisor")
 	var cacheArgs []string
@@ -52,12 +55,7 @@ func (s *State) command(p *Process) (string, []string, error) {
 }
 
 // BinOf is the directory of a process's programs: its own, if it was started with another build than the rest.
-func (s *State) BinOf(p *Process) string {
-	if p.Bin != "" {
-		return p.Bin
-	}
-	return s.Bin
-}
+func (s *State) BinOf(p *Process) string { return cmp.Or(p.Bin, s.Bin) }
 
 // BootID is the declared boot id of a process's nodes: another after every power loss, and for every machine of a pool.
 func (p *Process) BootID() string {

@@ -168,10 +168,7 @@ func (s *State) StopAll() error {
 	if err := s.Save(); err != nil {
 		return err
 	}
-	var places []place
-	for _, p := range s.Agents() {
-		places = append(places, s.places(p)...)
-	}
+	places := s.places(s.Agents()...)
 	failures := []error{stopStandIns(places)} // Otherwise every node would start a lease keeper.
 	for _, p := range s.Agents() {
 		_, err := send(p.Pid, p.Start, syscall.SIGKILL)
@@ -203,10 +200,7 @@ func (s *State) removeMachines(machines []*Process) error {
 		return nil
 	}
 	machines = slices.Clone(machines)
-	var places []place
-	for _, p := range machines {
-		places = append(places, s.places(p)...)
-	}
+	places := s.places(machines...)
 	if err := stopStandIns(places); err != nil {
 		return err
 	}

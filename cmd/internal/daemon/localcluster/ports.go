@@ -32,11 +32,10 @@ func FreeAddresses(count int) ([]string, error) {
 		port := lowestPort + (first+i)%(highestPort-lowestPort)
 		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		listener, err := net.Listen("tcp", address)
-		if err != nil {
-			last = err
-			continue
+		if err == nil {
+			err = listener.Close()
 		}
-		if err := listener.Close(); err != nil {
+		if err != nil {
 			last = err
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 const (
@@ -128,21 +129,15 @@ func launch(program string, args []string, logPath, dir string, environment ...s
 // cleanEnvironment leaves out what belongs to the caller's job or cluster: a cluster started from within a job must not
 // look like a part of it. How its processes log, and with which probe its nodes read GPUs, is the caller's business.
 func cleanEnvironment(environment []string) []string {
-	var kept []string
-	for _, entry := range environment {
+	return slices.DeleteFunc(slices.Clone(environment), func(entry string) bool {
 		callers := strings.HasPrefix(entry, "MUSTER_LOG_") || strings.HasPrefix(entry, "MUSTER_GPU_PROBE=")
-		if callers || !strings.HasPrefix(entry, "SLURM_") && !strings.HasPrefix(entry, "MUSTER_") {
-			kept = append(kept, entry)
-		}
-	}
-	return kept
+		return !callers && (strings.HasPrefix(entry, "SLURM_") || strings.HasPrefix(entry, "MUSTER_"))
+	})
 }
 
 // awaitReady waits for the line "ready …" in the log behind offset, one for each node of an agent process. If the
 // process ends first, or does not get ready in time, the error has the last lines of its log.
 func awaitReady(ctx context.Context, p *Process, logPath string, offset int64) error {
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
 	for {
 		alive := running(p.Pid, p.Start)
 		text, err := readFrom(logPath, offset)
@@ -155,10 +150,8 @@ func awaitReady(ctx context.Context, p *Process, logPath string, offset int64) e
 		if !alive {
 			return fmt.Errorf("%s exited before it was ready; last lines of %s:\n%s", p.Name, logPath, lastLines(text, 8))
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("%s is not ready (%w); last lines of %s:\n%s", p.Name, context.Cause(ctx), logPath, lastLines(text, 8))
-		case <-ticker.C:
 		}
 	}
 }

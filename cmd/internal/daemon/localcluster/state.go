@@ -1,6 +1,7 @@
 package localcluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -136,13 +137,8 @@ func (s *State) Controllers() []*Process { return s.role(RoleController) }
 // Agents returns the agent processes.
 func (s *State) Agents() []*Process { return s.role(RoleNode) }
 
-func (s *State) role(role string) (found []*Process) {
-	for _, p := range s.Processes {
-		if p.Role == role {
-			found = append(found, p)
-		}
-	}
-	return found
+func (s *State) role(role string) []*Process {
+	return slices.DeleteFunc(slices.Clone(s.Processes), func(p *Process) bool { return p.Role != role })
 }
 
 // Find returns the process with that name, or the agent process that carries the node of that name.
@@ -158,21 +154,10 @@ func (s *State) Find(name string) (*Process, error) {
 }
 
 // ControllerAddresses returns the API addresses of all controllers.
-func (s *State) ControllerAddresses() []string {
-	var all []string
-	for _, c := range s.Controllers() {
-		all = append(all, c.Listen)
-	}
-	return all
-}
+func (s *State) ControllerAddresses() []string { return s.others(nil) }
 
 // Root is the cluster's directory by the name that processes get: a short one.
-func (s *State) Root() string {
-	if s.Link != "" {
-		return s.Link
-	}
-	return s.Dir
-}
+func (s *State) Root() string { return cmp.Or(s.Link, s.Dir) }
 
 // LogPath is the file with the output of a process.
 func (s *State) LogPath(p *Process) string { return filepath.Join(s.Dir, "logs", p.Name+".log") }

@@ -99,12 +99,8 @@ func tree(all map[int]*seen, places []place) []*seen {
 			return false
 		}
 		belongs[pid] = false // against circles in a list that was read while it changed
-		answer := decide(s.stat.Parent)
-		for _, l := range places {
-			answer = answer || l.roots(s)
-		}
-		belongs[pid] = answer
-		return answer
+		belongs[pid] = decide(s.stat.Parent) || slices.ContainsFunc(places, func(l place) bool { return l.roots(s) })
+		return belongs[pid]
 	}
 	var found []*seen
 	for pid, s := range all {
@@ -198,12 +194,10 @@ func (s *State) JobProcesses(job uint32) ([]JobProcess, error) {
 		return nil, err
 	}
 	var found []JobProcess
-	for _, p := range s.Agents() {
-		for _, l := range s.places(p) {
-			for _, one := range all {
-				if one.job == strconv.FormatUint(uint64(job), 10) && slices.Contains(l.sockets, one.socket) && len(one.command) > 0 {
-					found = append(found, JobProcess{Pid: one.pid, Start: one.stat.StartTicks, Program: filepath.Base(one.command[0])})
-				}
+	for _, l := range s.places(s.Agents()...) {
+		for _, one := range all {
+			if one.job == strconv.FormatUint(uint64(job), 10) && slices.Contains(l.sockets, one.socket) && len(one.command) > 0 {
+				found = append(found, JobProcess{Pid: one.pid, Start: one.stat.StartTicks, Program: filepath.Base(one.command[0])})
 			}
 		}
 	}
@@ -211,18 +205,19 @@ func (s *State) JobProcesses(job uint32) ([]JobProcess, error) {
 	return found, nil
 }
 
-// places says where the files of a process's nodes are.
-func (s *State) places(p *Process) []place {
-	var all []place
-	for _, n := range p.Nodes {
-		l := place{}
-		for _, root := range []string{s.Dir, s.Link} {
-			if root != "" {
-				l.dirs = append(l.dirs, filepath.Join(root, n.Name))
-				l.sockets = append(l.sockets, filepath.Join(root, n.Name, "agent.sock"))
+// places says where the files of the processes' nodes are.
+func (s *State) places(processes ...*Process) (all []place) {
+	for _, p := range processes {
+		for _, n := range p.Nodes {
+			l := place{}
+			for _, root := range []string{s.Dir, s.Link} {
+				if root != "" {
+					l.dirs = append(l.dirs, filepath.Join(root, n.Name))
+					l.sockets = append(l.sockets, filepath.Join(root, n.Name, "agent.sock"))
+				}
 			}
+			all = append(all, l)
 		}
-		all = append(all, l)
 	}
 	return all
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -104,12 +105,7 @@ func leastOffset(date, sent, received time.Time) time.Duration {
 }
 
 // subject returns the host under which a finding about the endpoint is listed.
-func (e *endpoint) subject() string {
-	if e.host != "" {
-		return e.host
-	}
-	return e.address
-}
+func (e *endpoint) subject() string { return cmp.Or(e.host, e.address) }
 
 func (e *endpoint) checkReachable(c *check) {
 	_, port, _ := net.SplitHostPort(e.address)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/muster-hpc/muster/ops/hostlayout"
 )
@@ -58,13 +59,7 @@ func (h *Host) IsConfigured(d Daemon) bool {
 
 // Configured returns the daemons that have a configuration file, in the order in which they start.
 func (h *Host) Configured() []Daemon {
-	var daemons []Daemon
-	for _, d := range []Daemon{Controller, Agent} {
-		if h.IsConfigured(d) {
-			daemons = append(daemons, d)
-		}
-	}
-	return daemons
+	return slices.DeleteFunc([]Daemon{Controller, Agent}, func(d Daemon) bool { return !h.IsConfigured(d) })
 }
 
 // Status says whether a daemon runs.

@@ -228,10 +228,7 @@ func buildSpec(components []*component, owner *apiv1.Principal, now time.Time, r
 
 // checkMinimumCPUs accepts minimum_cpus if the tasks have that many anyway: Muster has no CPU count apart from tasks.
 func (c *component) checkMinimumCPUs(resources *apiv1.ResourceRequest, result *Result) {
-	tasks := int64(resources.GetNtasks())
-	if tasks == 0 {
-		tasks = int64(max(resources.GetNodesMin(), 1)) * int64(max(resources.GetNtasksPerNode(), 1))
-	}
+	tasks := cmp.Or(int64(resources.GetNtasks()), int64(max(resources.GetNodesMin(), 1))*int64(max(resources.GetNtasksPerNode(), 1)))
 	cpus := tasks * int64(max(resources.GetCpusPerTask(), 1))
 	minimum, err := parseCount(c.members["minimum_cpus"])
 	if minimum > cpus {

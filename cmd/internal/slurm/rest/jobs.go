@@ -110,7 +110,7 @@ func (c *call) readCancellation() (*apiv1.CancelJobsRequest, *failure) {
 			request.Signal = uint32(signal)
 		}
 	}
-	for _, flag := range c.keywords("flags") {
+	for _, flag := range c.flags() {
 		switch flag {
 		case "BATCH_JOB":
 			request.BatchOnly = request.Signal != 0

@@ -32,7 +32,7 @@ func show(entity, unknownReason string) operation {
 		// A complete listing is a correct answer to any update_time, and nothing is hidden that other flags could show.
 		c.warnOfParameters("update_time", "flags")
 		var args []string
-		if slices.Contains(c.keywords("flags"), "DETAIL") {
+		if slices.Contains(c.flags(), "DETAIL") {
 			args = append(args, "--details")
 		}
 		name := c.request.PathValue("name")
@@ -101,6 +101,6 @@ func (c *call) otherParameters(known ...string) []string {
 // parameter returns the values of a query parameter, which may be repeated, separated by commas.
 func (c *call) parameter(name string) string { return strings.Join(c.query[name], ",") }
 
-func (c *call) keywords(name string) []string {
-	return strings.FieldsFunc(strings.ToUpper(c.parameter(name)), func(r rune) bool { return r == ',' })
+func (c *call) flags() []string {
+	return strings.FieldsFunc(strings.ToUpper(c.parameter("flags")), func(r rune) bool { return r == ',' })
 }

@@ -1,6 +1,7 @@
 package salloc
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -48,9 +50,7 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 	number("SLURM_JOB_GID", uint64(job.GetOwner().GetGid()))
 	given("SLURM_JOB_USER", job.GetOwner().GetUser())
 	given("SLURM_JOB_ACCOUNT", spec.GetAccount())
-	if set["SLURM_JOB_QOS"] = spec.GetQos(); spec.GetQos() == "" {
-		set["SLURM_JOB_QOS"] = "normal"
-	}
+	set["SLURM_JOB_QOS"] = cmp.Or(spec.GetQos(), "normal")
 	set["SLURM_SUBMIT_DIR"], set["SLURM_SUBMIT_HOST"] = r.s.Dir, r.s.Host
 	var cpus, tasks []uint32
 	for _, share := range shares {
@@ -64,7 +64,7 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 	given("SLURM_TASKS_PER_NODE", notation.FoldCounts(tasks))
 	if start := status.GetStartTime(); start != nil {
 		number("SLURM_JOB_START_TIME", uint64(start.GetSeconds()))
-		if limit := status.GetTimeLimitS(); limit != 0 && limit != unlimited {
+		if limit := status.GetTimeLimitS(); limit != 0 && limit != value.Unlimited {
 			number("SLURM_JOB_END_TIME", uint64(start.GetSeconds())+uint64(limit))
 		}
 	}
@@ -126,6 +126,3 @@ func components(set map[string]string, now time.Time, job *apiv1.Job, shares []*
 	set["SLURM_JOB_NUM_NODES"] = strconv.FormatUint(uint64(first.GetNumNodes()), 10)
 	set["SLURM_NNODES"] = set["SLURM_JOB_NUM_NODES"]
 }
-
-// unlimited is a time limit that does not end.
-const unlimited = 4294967295

@@ -1,6 +1,7 @@
 package salloc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -78,10 +79,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		return nil, err
 	}
 	r := &run{s: s, options: submit.Merge(line, env, &option.Set{}), words: words}
-	caller := submit.Caller{
-		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Command: submit.Salloc,
-		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
-	}
+	caller := submit.Salloc.CalledIn(s)
 	if r.spec, err = submit.Job(r.options, caller); err != nil {
 		return nil, err
 	}
@@ -99,7 +97,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	case len(words) > 0:
 		r.spec.CommandLine = strings.Join(words, " ")
 	case !r.options.Has("no-shell"):
-		r.words = []string{shell(s)}
+		r.words = []string{cmp.Or(s.Get("SHELL"), "/bin/sh")}
 	}
 	if !r.options.Has("job-name") {
 		if r.spec.Name = "interactive"; len(words) > 0 {
@@ -124,14 +122,6 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		}
 	}
 	return r, nil
-}
-
-// shell is the user's.
-func shell(s *session.Session) string {
-	if path := s.Get("SHELL"); path != "" {
-		return path
-	}
-	return "/bin/sh"
 }
 
 // say prints a line about the allocation, unless --quiet.

@@ -102,13 +102,9 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		return nil, err
 	}
 	stray = append(stray, others...)
-	umask, err := jobUmask(s)
-	if err != nil {
+	caller := submit.Sbatch.CalledIn(s)
+	if caller.Umask, err = jobUmask(s); err != nil {
 		return nil, err
-	}
-	caller := submit.Caller{
-		Dir: s.Dir, Host: s.Host, Umask: umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Command: submit.Sbatch,
-		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
 	}
 	spec, err := submit.Job(o, caller)
 	if err == nil {

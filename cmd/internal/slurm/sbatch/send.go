@@ -43,48 +43,41 @@ func send(ctx context.Context, s *session.Session, b *batch) int {
 	if b.options.Has("verbose") {
 		s.Line("job %d is stored by a majority of the controllers at index %d", id, stored.GetIndex())
 	}
-	if b.options.Has("wait") && b.spec.GetArray() != "" {
-		jobs, err := follow.ArrayEnd(ctx, cluster, id, b.spec.GetArray())
-		if err != nil && ctx.Err() == nil {
-			s.Errorf("waiting for job %d: %s", id, s.Sentence(err))
-		}
-		code := 0
-		if err != nil {
-			code = request.ErrorCode(s)
-		}
-		for _, job := range jobs { // the highest of all elements, as in Slurm
-			code = max(code, exitOf(job))
-		}
-		return code
-	}
 	if b.options.Has("wait") {
-		return wait(ctx, s, cluster, id)
+		return wait(ctx, s, cluster, id, b.spec.GetArray())
 	}
 	return 0
 }
 
-// wait follows the job to its end; its exit code is sbatch's, and a signal counts as 1.
-func wait(ctx context.Context, s *session.Session, cluster session.Cluster, id uint32) int {
-	job, err := follow.Until(ctx, cluster, id, func(job *apiv1.Job) bool { return value.Ended(job.GetStatus().GetState()) })
-	switch {
-	case err != nil && ctx.Err() == nil:
-		s.Errorf("waiting for job %d: %s", id, s.Sentence(err))
-		return request.ErrorCode(s)
-	case err != nil:
-		return request.ErrorCode(s)
-	default:
-		return exitOf(job)
+// wait follows the job, or all elements of an array, to the end. The highest exit code is sbatch's, as in Slurm.
+func wait(ctx context.Context, s *session.Session, cluster session.Cluster, id uint32, array string) (code int) {
+	var jobs []*apiv1.Job
+	var err error
+	if array != "" {
+		jobs, err = follow.ArrayEnd(ctx, cluster, id, array)
+	} else {
+		var job *apiv1.Job
+		if job, err = follow.Until(ctx, cluster, id, func(job *apiv1.Job) bool { return value.Ended(job.GetStatus().GetState()) }); err == nil {
+			jobs = append(jobs, job)
+		}
 	}
+	if err != nil {
+		code = request.ErrorCode(s)
+		if ctx.Err() == nil {
+			s.Errorf("waiting for job %d: %s", id, s.Sentence(err))
+		}
+	}
+	for _, job := range jobs {
+		code = max(code, exitOf(job))
+	}
+	return code
 }
 
-// exitOf is the exit code for a job that has ended.
+// exitOf is the exit code for a job that has ended; a signal counts as 1.
 func exitOf(job *apiv1.Job) int {
-	switch status := job.GetStatus(); {
-	case status.GetExitSignal() != 0:
+	status := job.GetStatus()
+	if status.GetExitSignal() != 0 || (status.GetExitCode() == 0 && status.GetState() != apiv1.JobState_JOB_STATE_COMPLETED) {
 		return submit.CodeRefused
-	case status.GetExitCode() == 0 && status.GetState() != apiv1.JobState_JOB_STATE_COMPLETED:
-		return submit.CodeRefused
-	default:
-		return int(status.GetExitCode())
 	}
+	return int(status.GetExitCode())
 }

@@ -1,6 +1,7 @@
 package slurmimport
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -54,12 +55,10 @@ var (
 // limits converts some keys of a statement; nil if none is set. Of two keys for one field the lower value holds.
 func (im *importer) limits(s statement, keyLists ...[]limitKey) *apiv1.Limits {
 	limits := &apiv1.Limits{}
-	for _, keys := range keyLists {
-		for _, key := range keys {
-			f := s.take(strings.Fields(key.spellings)...)
-			for entry := range strings.SplitSeq(f.text(), ",") {
-				im.setLimit(limits.ProtoReflect(), f, entry, key.fields)
-			}
+	for _, key := range slices.Concat(keyLists...) {
+		f := s.take(strings.Fields(key.spellings)...)
+		for entry := range strings.SplitSeq(f.text(), ",") {
+			im.setLimit(limits.ProtoReflect(), f, entry, key.fields)
 		}
 	}
 	if proto.Size(limits) == 0 {

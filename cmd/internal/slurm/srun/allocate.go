@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -135,10 +136,7 @@ func (q *queue) over(job *apiv1.Job) int {
 		s.Line("Force Terminated JobId=%d", q.id)
 		return request.ErrorCode(s)
 	}
-	sentence := job.GetStatus().GetSentence()
-	if sentence == "" {
-		sentence = "it ended as " + value.StateOf(job.GetStatus()).Word + " before its program ran"
-	}
+	sentence := cmp.Or(job.GetStatus().GetSentence(), "it ended as "+value.StateOf(job.GetStatus()).Word+" before its program ran")
 	s.Errorf("Job allocation %d has been revoked: %s", q.id, sentence)
 	return request.ErrorCode(s)
 }

@@ -50,9 +50,7 @@ type control struct {
 func (c *control) listen(ctx context.Context) (stop func()) {
 	var group sync.WaitGroup
 	done := make(chan struct{})
-	group.Add(1)
-	go func() {
-		defer group.Done()
+	group.Go(func() {
 		for {
 			select {
 			case s := <-c.run.heard:
@@ -63,7 +61,7 @@ func (c *control) listen(ctx context.Context) (stop func()) {
 				return
 			}
 		}
-	}()
+	})
 	return func() {
 		close(done)
 		group.Wait()
@@ -224,8 +222,7 @@ func (c *control) call(ctx context.Context, signal uint32) bool {
 		RequestId: c.run.s.RequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{c.step.GetJobId()}}, Signal: signal,
 	}
 	if !c.whole || signal != 0 {
-		id := c.step.GetId()
-		request.Step = &id
+		request.Step = new(c.step.GetId())
 	}
 	answer, err := c.cluster.Jobs().CancelJobs(ctx, request)
 	if err != nil {
@@ -252,11 +249,9 @@ var over = map[string]bool{"JOB_NOT_RUNNING": true, "JOB_ENDED": true, "STEP_END
 // endAfter ends the step after d unless ctx ends before (--wait).
 func (c *control) endAfter(ctx context.Context, d time.Duration) {
 	go func() { // it ends with ctx, which ends with the attachment
-		timer := time.NewTimer(d)
-		defer timer.Stop()
 		select {
 		case <-ctx.Done():
-		case <-timer.C:
+		case <-time.After(d):
 			c.run.s.Line("First task exited %ds ago", int(d/time.Second))
 			c.states()
 			c.run.s.Line("Terminating StepId=%d.%d", c.step.GetJobId(), c.step.GetId())

@@ -2,7 +2,6 @@ package srun
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -165,8 +164,7 @@ func inheritCPUs(s *session.Session, table *option.Table, line, env *option.Set)
 		return nil
 	}
 	if v, ok := env.Get("cpus-per-task"); ok && v.Text != own {
-		return &submit.Error{Fatal: true, Code: submit.CodeRefused, Text: fmt.Sprintf(
-			"SRUN_CPUS_PER_TASK=%s and SLURM_CPUS_PER_TASK=%s differ: unset one, or give --cpus-per-task", own, v.Text)}
+		return fatal("SRUN_CPUS_PER_TASK=%s and SLURM_CPUS_PER_TASK=%s differ: unset one, or give --cpus-per-task", own, v.Text)
 	}
 	env.Drop("cpus-per-task")
 	return env.Add(table, "cpus-per-task", own)

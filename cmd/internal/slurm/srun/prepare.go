@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -116,10 +117,7 @@ func split(table *option.Table, line *option.Set, words []string) (pieces []piec
 
 // enclosing finds the job to run in.
 func (r *run) enclosing(line *option.Set) error {
-	word := r.s.Get("SLURM_JOB_ID")
-	if word == "" {
-		word = r.s.Get("SLURM_JOBID")
-	}
+	word := cmp.Or(r.s.Get("SLURM_JOB_ID"), r.s.Get("SLURM_JOBID"))
 	if v, ok := line.Get("jobid"); ok {
 		word = v.Text
 	}
@@ -147,8 +145,8 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 			}
 		}
 	}
-	var elsewhere []string // nodes of the job that this part does not use
-	if elsewhere, err = r.onComponent(line, env); err != nil {
+	elsewhere, err := r.onComponent(line, env) // nodes of the job that this part does not use
+	if err != nil {
 		return nil, nil, err
 	}
 	if r.job != 0 {
@@ -156,11 +154,8 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 			return nil, nil, err
 		}
 	}
-	s, options := r.s, submit.Merge(line, env, &option.Set{})
-	spec, err := submit.Job(options, submit.Caller{
-		Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"), Command: submit.Srun,
-		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
-	})
+	options := submit.Merge(line, env, &option.Set{})
+	spec, err := submit.Job(options, submit.Srun.CalledIn(r.s))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -191,8 +186,7 @@ func (r *run) readRun(words []string) error {
 		if err != nil {
 			return &submit.Error{Text: "Invalid --immediate specification", Code: submit.CodeUsage}
 		}
-		limit := time.Duration(n) * time.Second
-		r.immediate = &limit
+		r.immediate = new(time.Duration(n) * time.Second)
 	}
 	var err error
 	if r.prolog, err = submit.FindProgram(r.s.Dir, "prolog", r.options.Text("prolog")); err != nil {

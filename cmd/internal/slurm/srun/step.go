@@ -164,10 +164,7 @@ func (r *run) noStep(err error) int {
 
 // givenUp says that the user does not wait any longer for the step.
 func (r *run) givenUp(heard os.Signal) int {
-	number := 0
-	if s, ok := heard.(syscall.Signal); ok {
-		number = int(s)
-	}
+	number, _ := heard.(syscall.Signal)
 	r.s.Line("Cancelled pending job step with signal %d", number)
 	r.s.Errorf("Unable to create step for job %d: Job/step already completing or completed", r.job)
 	return request.ErrorCode(r.s)

@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,11 +58,11 @@ func (r *run) readStreams() error {
 	}
 	r.spec.TaskOptions.StdinAll = st.stdinRank < 0
 	r.spec.TaskOptions.StdinRank = int32(st.stdinRank)
-	out, err := r.stream("output")
+	out, err := r.streamOf(r.options, "output")
 	if err != nil {
 		return err
 	}
-	errs, err := r.stream("error")
+	errs, err := r.streamOf(r.options, "error")
 	if err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ func (r *run) readStreams() error {
 
 func (r *run) readStdin() error {
 	st, spec := &r.streams, r.spec
-	in, err := r.stream("input")
+	in, err := r.streamOf(r.options, "input")
 	switch {
 	case err != nil:
 		return err
@@ -147,9 +148,7 @@ func isNull(stream io.Reader) bool {
 	return err == nil && os.SameFile(own, null)
 }
 
-// stream reads one of the three options.
-func (r *run) stream(name string) (target, error) { return r.streamOf(r.options, name) }
-
+// streamOf reads one of the three options.
 func (r *run) streamOf(options *option.Set, name string) (target, error) {
 	v, ok := options.Get(name)
 	switch {
@@ -164,8 +163,7 @@ func (r *run) streamOf(options *option.Set, name string) (target, error) {
 		if total := r.spec.GetResources().GetNtasks(); total > 0 && n >= uint64(total) {
 			return target{}, refused("--%s=%d: there are only %d tasks, from 0", name, n, total)
 		}
-		only := uint32(n)
-		return target{rank: &only}, nil
+		return target{rank: new(uint32(n))}, nil
 	}
 	pattern, err := submit.ExpandHome(v.Text, submit.EscapePattern)
 	return target{file: submit.Pattern(r.spec.GetWorkDir(), pattern)}, err
@@ -233,9 +231,7 @@ type files struct {
 func (f *files) close() error {
 	var first error
 	for _, file := range f.open {
-		if err := file.Close(); err != nil && first == nil {
-			first = err
-		}
+		first = cmp.Or(first, file.Close())
 	}
 	f.open = nil
 	return first

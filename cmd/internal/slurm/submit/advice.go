@@ -65,12 +65,7 @@ func checkGresFlags(a argument) error {
 }
 
 func hasOnlyWords(list string, known []string) bool {
-	for word := range strings.SplitSeq(strings.ToLower(list), ",") {
-		if !slices.Contains(known, word) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(strings.Split(strings.ToLower(list), ","), func(word string) bool { return !slices.Contains(known, word) })
 }
 
 // warnOfIgnoredAdvice prints one line for each reason.

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -34,6 +35,14 @@ type Caller struct {
 	Remote bool
 	// Override, if set, changes the specification after the options are stored and before further values are derived from them.
 	Override func(*apiv1.JobSpec)
+}
+
+// CalledIn returns the caller of a Slurm command.
+func (c Command) CalledIn(s *session.Session) Caller {
+	return Caller{
+		Command: c, Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"),
+		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
+	}
 }
 
 // job is a specification under construction.

@@ -67,9 +67,7 @@ func containerSwitch(name, variable, help string, assign func(c *apiv1.Container
 
 // container returns the job's container options, which exist from the first one on.
 func (j *job) container() *apiv1.Container {
-	if j.TaskOptions.Container == nil {
-		j.TaskOptions.Container = &apiv1.Container{}
-	}
+	j.TaskOptions.Container = cmp.Or(j.TaskOptions.Container, &apiv1.Container{})
 	return j.TaskOptions.Container
 }
 

@@ -36,10 +36,7 @@ func JobEnvironment(environ []string, options *option.Set, set map[string]string
 // what no program can do without (HOME, PATH).
 func Environment(environ []string, export string, set map[string]string) ([]byte, error) {
 	words := exportWords(export)
-	all := len(words) == 0
-	for _, word := range words {
-		all = all || strings.EqualFold(word, "ALL")
-	}
+	all := len(words) == 0 || slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(word, "ALL") })
 	chosen, order := map[string]string{}, []string{}
 	put := func(name, text string) {
 		if _, ok := chosen[name]; !ok {

@@ -1,6 +1,7 @@
 package submit
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -75,13 +76,7 @@ func (f *Flag) blankMeansUnset() bool {
 	return !isNumber && !isRecoveryOption && !preventsDuplicates && !f.row.optional
 }
 
-func (f *Flag) unset() {
-	if f.row.aliasOf != "" {
-		f.parsed.Drop(f.row.aliasOf)
-		return
-	}
-	f.parsed.Drop(f.row.name)
-}
+func (f *Flag) unset() { f.parsed.Drop(cmp.Or(f.row.aliasOf, f.row.name)) }
 
 // String is the default that the help shows; the descriptions state defaults themselves.
 func (f *Flag) String() string { return "" }

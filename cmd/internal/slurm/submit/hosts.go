@@ -116,14 +116,13 @@ func expandHosts(optionName, list string) ([]string, error) {
 	return hosts, nil
 }
 
-// unique leaves out repeated names.
-func unique(hosts []string) []string {
-	seen := map[string]bool{}
-	var out []string
-	for _, host := range hosts {
-		if !seen[host] {
-			seen[host] = true
-			out = append(out, host)
+// unique leaves out repeated items.
+func unique[T comparable](items []T) (out []T) {
+	seen := map[T]bool{}
+	for _, item := range items {
+		if !seen[item] {
+			seen[item] = true
+			out = append(out, item)
 		}
 	}
 	return out

@@ -1,6 +1,7 @@
 package submit
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
@@ -31,7 +32,7 @@ func RankCount(r *apiv1.ResourceRequest) (tasks uint32, fixed bool) {
 // begin with "#" are comments. tasks is the number of ranks; more are further arguments for every program.
 func Programs(path string, tasks uint32, more ...string) ([]*apiv1.RankProgram, error) {
 	if tasks > notation.MaxIndexes {
-		return nil, &Error{Fatal: true, Code: CodeRefused, Text: fmt.Sprintf("%d tasks are too many: a step has at most %d", tasks, notation.MaxIndexes)}
+		return nil, fatal("%d tasks are too many: a step has at most %d", tasks, notation.MaxIndexes)
 	}
 	info, err := os.Stat(path)
 	if err == nil && info.Size() > maxProgramsBytes {
@@ -42,11 +43,11 @@ func Programs(path string, tasks uint32, more ...string) ([]*apiv1.RankProgram, 
 		data, err = os.ReadFile(path)
 	}
 	if err != nil {
-		return nil, &Error{Fatal: true, Code: CodeRefused, Text: fmt.Sprintf("Unable to open configuration file %s: %v", path, err)}
+		return nil, fatal("Unable to open configuration file %s: %v", path, err)
 	}
 	p := programs{owner: make([]int, tasks)}
 	if err := p.read(string(data)); err != nil {
-		return nil, &Error{Fatal: true, Code: CodeRefused, Text: fmt.Sprintf("Line %d of configuration file %s invalid: %v", p.line, path, err)}
+		return nil, fatal("Line %d of configuration file %s invalid: %v", p.line, path, err)
 	}
 	all, err := p.list(path)
 	for _, one := range all {
@@ -132,12 +133,8 @@ func (p *programs) add(words []string) error {
 func (p *programs) list(path string) ([]*apiv1.RankProgram, error) {
 	ranks := make([][]int, len(p.entries)+1)
 	for rank, owner := range p.owner {
-		if owner == 0 {
-			owner = p.others
-		}
-		if owner == 0 {
-			return nil, &Error{Fatal: true, Code: CodeRefused, Text: fmt.Sprintf(
-				"No executable program specified for this task: rank %d is not in configuration file %s, and there is no line for \"*\"", rank, path)}
+		if owner = cmp.Or(owner, p.others); owner == 0 {
+			return nil, fatal("No executable program specified for this task: rank %d is not in configuration file %s, and there is no line for \"*\"", rank, path)
 		}
 		ranks[owner] = append(ranks[owner], rank)
 	}

@@ -2,6 +2,7 @@ package submit
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -189,14 +190,7 @@ func (r *row) option(c Command) option.Option {
 
 // rows returns the rows that the command takes, in table order.
 func (c Command) rows() []*row {
-	all := table()
-	taken := make([]*row, 0, len(all))
-	for _, r := range all {
-		if c.isIn(r.commands) {
-			taken = append(taken, r)
-		}
-	}
-	return taken
+	return slices.DeleteFunc(slices.Clone(table()), func(r *row) bool { return !c.isIn(r.commands) })
 }
 
 // Table returns the command's options for the command-line parser.

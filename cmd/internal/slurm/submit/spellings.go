@@ -1,7 +1,6 @@
 package submit
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/proto/dependency"
@@ -25,13 +24,7 @@ func ParseDependencies(text string) (conditions []dependency.Condition, anyOf bo
 		}
 	}
 	conditions, anyOf, err = dependency.Parse(strings.Join(items, separator))
-	seen := make(map[dependency.Condition]bool, len(conditions))
-	conditions = slices.DeleteFunc(conditions, func(c dependency.Condition) bool {
-		isRepeated := seen[c]
-		seen[c] = true
-		return isRepeated
-	})
-	return conditions, anyOf, err
+	return unique(conditions), anyOf, err
 }
 
 // trimArray removes what scripts leave in an --array that they compute or copy from squeue: brackets, spare commas and an empty limit.

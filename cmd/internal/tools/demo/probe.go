@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -35,10 +36,7 @@ type ack struct {
 func (p *probe) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.once(ctx)
-		select {
-		case <-ctx.Done():
-		case <-time.After(probePause):
-		}
+		wake.Sleep(ctx, probePause)
 	}
 }
 
@@ -81,10 +79,8 @@ func (p *probe) firstAfter(ctx context.Context, t time.Time) (time.Duration, err
 			}
 		}
 		p.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, 5*time.Millisecond) {
 			return 0, fmt.Errorf("no request was acknowledged since %s: %w", t.Format(time.TimeOnly), context.Cause(ctx))
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"fmt"
 
 	"go.yaml.in/yaml/v4"
@@ -103,9 +104,7 @@ func ReadCluster(path string) (*simulate.Cluster, error) {
 	}
 	c.Configuration.Version = ""
 	clusterfile.NormalizePartitions(c.Configuration.Partitions)
-	if c.Configuration.ClusterName == "" {
-		c.Configuration.ClusterName = "simulated"
-	}
+	c.Configuration.ClusterName = cmp.Or(c.Configuration.ClusterName, "simulated")
 	if len(c.Configuration.Partitions) == 0 {
 		c.Configuration.Partitions = []*apiv1.Partition{{Name: "main", Nodes: "ALL", IsDefault: true}}
 	}
@@ -184,9 +183,7 @@ func ReadPolicy(path string, c *simulate.Cluster) error {
 	if err := d.Err(); err != nil {
 		return err
 	}
-	if c.Configuration.Settings == nil {
-		c.Configuration.Settings = &apiv1.Settings{}
-	}
+	c.Configuration.Settings = cmp.Or(c.Configuration.Settings, &apiv1.Settings{})
 	proto.Merge(c.Configuration.Settings, policy)
 	return nil
 }

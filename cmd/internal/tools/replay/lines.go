@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -108,11 +109,7 @@ func submission(line, dir string, users map[string]uint32) ([]trace.Job, error) 
 		elements, spec.Array, spec.ArrayThrottle = int(set.Count()), "", 0
 	}
 	j.Spec = spec
-	jobs := make([]trace.Job, elements)
-	for i := range jobs {
-		jobs[i] = j
-	}
-	return jobs, nil
+	return slices.Repeat([]trace.Job{j}, elements), nil
 }
 
 // moment reads seconds, or a date and time in UTC, as a time after 1970.

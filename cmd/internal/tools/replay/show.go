@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -68,11 +69,7 @@ func (o *Options) draw(cfg *simulate.Config, result *simulate.Result, r *simulat
 	for _, s := range r.Curve {
 		used, waits = append(used, plot.Point{X: s.AtS, Y: s.Used}), append(waits, plot.Point{X: s.AtS, Y: s.Waiting})
 	}
-	window := o.Window
-	if window <= 0 {
-		window = chartWindow
-	}
-	from, to := result.Busiest(window)
+	from, to := result.Busiest(cmp.Or(o.Window, chartWindow))
 	panels := []plot.Panel{
 		{Title: units(r) + " in use", Points: used, Top: 1, Percent: true, Right: r.SpanS},
 		{Title: "pending jobs", Points: waits, Right: r.SpanS},
