@@ -56,8 +56,7 @@ func (r *reader) failed(what string, ret nvml.Return) bool {
 // number keeps a number if it was read.
 func number[N uint32 | uint64, M uint32 | uint64](r *reader, to **M, what string, n N, ret nvml.Return) {
 	if !r.failed(what, ret) {
-		m := M(n)
-		*to = &m
+		*to = new(M(n))
 	}
 }
 
@@ -125,8 +124,7 @@ func (r *reader) memoryErrors(l *library) {
 	}
 	status, ret := r.d.GetSramEccErrorStatus()
 	if !r.failed("errors of on-chip memory", ret) {
-		exceeded := status.BThresholdExceeded != 0
-		r.r.SramThresholdExceeded = &exceeded
+		r.r.SramThresholdExceeded = new(status.BThresholdExceeded != 0)
 	}
 }
 
@@ -136,16 +134,14 @@ func (r *reader) remapping(*library) {
 	if ret == nvml.ERROR_NOT_SUPPORTED {
 		state, ret := r.d.GetRetiredPagesPendingStatus()
 		if !r.failed("retired pages", ret) {
-			pending := state == nvml.FEATURE_ENABLED
-			r.r.RemapPending = &pending
+			r.r.RemapPending = new(state == nvml.FEATURE_ENABLED)
 		}
 		return
 	}
 	if r.failed("remapped rows", ret) {
 		return
 	}
-	c, u := uint32(corrected), uint32(uncorrected)
-	r.r.RowsRemappedCorrected, r.r.RowsRemappedUncorrected = &c, &u
+	r.r.RowsRemappedCorrected, r.r.RowsRemappedUncorrected = new(uint32(corrected)), new(uint32(uncorrected))
 	r.r.RemapPending, r.r.RemapFailed = &pending, &failure
 }
 
@@ -208,8 +204,7 @@ func (r *reader) fields(*library) {
 		return
 	}
 	if v := values[0]; nvml.Return(v.NvmlReturn) == nvml.SUCCESS {
-		n := binary.NativeEndian.Uint32(v.Value[:4])
-		r.r.MemoryTemperatureC = &n
+		r.r.MemoryTemperatureC = new(binary.NativeEndian.Uint32(v.Value[:4]))
 	}
 	if v := values[1]; nvml.Return(v.NvmlReturn) == nvml.SUCCESS {
 		r.recovery(binary.NativeEndian.Uint32(v.Value[:4]))
@@ -223,12 +218,10 @@ func (r *reader) use(*library) {
 	}
 	m, ret := r.d.GetMemoryInfo()
 	if !r.failed("memory in use", ret) {
-		used, total := m.Used>>20, m.Total>>20
-		r.r.MemoryUsedMb, r.r.MemoryTotalMb = &used, &total
+		r.r.MemoryUsedMb, r.r.MemoryTotalMb = new(m.Used>>20), new(m.Total>>20)
 	}
 	if p, ret := r.d.GetComputeRunningProcesses(); !r.failed("processes", ret) {
-		n := uint32(len(p))
-		r.r.Processes = &n
+		r.r.Processes = new(uint32(len(p)))
 	}
 }
 
@@ -269,8 +262,7 @@ func (l *library) users(index int, uuid string, use nodev1.GpuUse, list []nvml.P
 	for _, p := range list {
 		u := &nodev1.GpuProcess{Index: uint32(index), Uuid: uuid, Pid: p.Pid, Use: use}
 		if p.UsedGpuMemory != unknownMemory {
-			mb := p.UsedGpuMemory >> 20
-			u.MemoryMb = &mb
+			u.MemoryMb = new(p.UsedGpuMemory >> 20)
 		}
 		if p.GpuInstanceId != noInstance {
 			u.GpuInstance = &p.GpuInstanceId

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
 	"os"
@@ -47,12 +46,7 @@ func (m machine) pciFile(pci, name string) string {
 
 func (m machine) numaNode(pci string) *uint32 {
 	// The kernel says -1 where it does not know.
-	n, err := strconv.ParseUint(m.pciFile(pci, "numa_node"), 10, 32)
-	if err != nil {
-		return nil
-	}
-	node := uint32(n)
-	return &node
+	return parseNumber(m.pciFile(pci, "numa_node"))
 }
 
 func (m machine) cpus(pci string) string { return m.pciFile(pci, "local_cpulist") }
@@ -82,11 +76,7 @@ func (m machine) capability(minor, gpuInstance, computeInstance int) *uint32 {
 	if computeInstance >= 0 {
 		path = fmt.Sprintf("driver/nvidia/capabilities/gpu%d/mig/gi%d/ci%d/access", minor, gpuInstance, computeInstance)
 	}
-	n, ok := numberIn(filepath.Join(m.proc, path), "DeviceFileMinor:")
-	if !ok {
-		return nil
-	}
-	return &n
+	return numberIn(filepath.Join(m.proc, path), "DeviceFileMinor:")
 }
 
 func (m machine) process(pid uint32) (string, *uint32) {
@@ -95,26 +85,26 @@ func (m machine) process(pid uint32) (string, *uint32) {
 	if err != nil {
 		return "", nil
 	}
-	uid, ok := numberIn(filepath.Join(dir, "status"), "Uid:")
-	if !ok {
-		return strings.TrimSpace(string(comm)), nil
-	}
-	return strings.TrimSpace(string(comm)), &uid
+	return strings.TrimSpace(string(comm)), numberIn(filepath.Join(dir, "status"), "Uid:")
 }
 
-// numberIn returns the first number behind a label at the beginning of a line of a file.
-func numberIn(path, label string) (uint32, bool) {
-	f, err := os.Open(path)
-	if err != nil {
-		return 0, false
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if rest, ok := strings.CutPrefix(lines.Text(), label); ok {
+// numberIn returns the first number behind a label at the beginning of a line of a file; nil if there is none.
+func numberIn(path, label string) *uint32 {
+	text, _ := os.ReadFile(path) // A file that cannot be read has no such line.
+	for line := range strings.Lines(string(text)) {
+		if rest, ok := strings.CutPrefix(line, label); ok {
 			first, _, _ := strings.Cut(strings.TrimSpace(rest), "\t")
-			n, err := strconv.ParseUint(first, 10, 32)
-			return uint32(n), err == nil
+			return parseNumber(first)
 		}
 	}
-	return 0, false
+	return nil
+}
+
+// parseNumber returns nil for a text that is no number.
+func parseNumber(text string) *uint32 {
+	n, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		return nil
+	}
+	return new(uint32(n))
 }

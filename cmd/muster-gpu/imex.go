@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -28,11 +29,8 @@ func (m machine) imex() *nodev1.GpuImex {
 		if err != nil || name != imexDevices {
 			continue
 		}
-		channels, found := numberIn(filepath.Join(m.proc, "driver/nvidia/params"), "ImexChannelCount:")
-		if !found {
-			channels = defaultIMEXChannels
-		}
-		return &nodev1.GpuImex{Channels: channels, Major: uint32(major), Directory: filepath.Join("/dev", imexDevices)}
+		channels := cmp.Or(numberIn(filepath.Join(m.proc, "driver/nvidia/params"), "ImexChannelCount:"), new(uint32(defaultIMEXChannels)))
+		return &nodev1.GpuImex{Channels: *channels, Major: uint32(major), Directory: filepath.Join("/dev", imexDevices)}
 	}
 	return nil
 }

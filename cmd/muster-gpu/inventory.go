@@ -74,8 +74,7 @@ func (l *library) describe(g *card) nvml.Return {
 	s.Type, s.MemoryMb, s.PciAddress = typeOf(s.Model), memory.Total>>20, address(pci)
 	s.NumaNode, s.Cpus = l.host.numaNode(s.PciAddress), l.host.cpus(s.PciAddress)
 	if minor, ret := d.GetMinorNumber(); ret == nvml.SUCCESS && minor >= 0 {
-		m := uint32(minor)
-		s.Minor = &m
+		s.Minor = new(uint32(minor))
 	}
 	if serial, ret := d.GetSerial(); ret == nvml.SUCCESS {
 		s.Serial = serial
@@ -130,25 +129,19 @@ func (l *library) links(g *card) {
 func (l *library) pair(a, b *card) *nodev1.GpuPair {
 	p := &nodev1.GpuPair{A: a.says.Index, B: b.says.Index}
 	p.Nvlinks = min(a.toSwitches, b.toSwitches) + min(a.toPCI[b.says.PciAddress], b.toPCI[a.says.PciAddress])
-	level, ret := a.device.GetTopologyCommonAncestor(b.device)
-	if ret != nvml.SUCCESS {
-		return p
-	}
-	switch level {
-	case nvml.TOPOLOGY_INTERNAL:
-		p.Path = nodev1.GpuPath_GPU_PATH_BOARD
-	case nvml.TOPOLOGY_SINGLE:
-		p.Path = nodev1.GpuPath_GPU_PATH_SWITCH
-	case nvml.TOPOLOGY_MULTIPLE:
-		p.Path = nodev1.GpuPath_GPU_PATH_SWITCHES
-	case nvml.TOPOLOGY_HOSTBRIDGE:
-		p.Path = nodev1.GpuPath_GPU_PATH_HOST_BRIDGE
-	case nvml.TOPOLOGY_NODE:
-		p.Path = nodev1.GpuPath_GPU_PATH_NUMA_NODE
-	case nvml.TOPOLOGY_SYSTEM:
-		p.Path = nodev1.GpuPath_GPU_PATH_SYSTEM
+	if level, ret := a.device.GetTopologyCommonAncestor(b.device); ret == nvml.SUCCESS {
+		p.Path = paths[level]
 	}
 	return p
+}
+
+var paths = map[nvml.GpuTopologyLevel]nodev1.GpuPath{
+	nvml.TOPOLOGY_INTERNAL:   nodev1.GpuPath_GPU_PATH_BOARD,
+	nvml.TOPOLOGY_SINGLE:     nodev1.GpuPath_GPU_PATH_SWITCH,
+	nvml.TOPOLOGY_MULTIPLE:   nodev1.GpuPath_GPU_PATH_SWITCHES,
+	nvml.TOPOLOGY_HOSTBRIDGE: nodev1.GpuPath_GPU_PATH_HOST_BRIDGE,
+	nvml.TOPOLOGY_NODE:       nodev1.GpuPath_GPU_PATH_NUMA_NODE,
+	nvml.TOPOLOGY_SYSTEM:     nodev1.GpuPath_GPU_PATH_SYSTEM,
 }
 
 // instances reads the MIG instances of a GPU.

@@ -16,7 +16,6 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"flag"
 	"fmt"
@@ -137,7 +136,7 @@ func parse(args []string, help io.Writer) (options, string, error) {
 
 // run carries out a verb and writes its answer.
 func run(o options, verb string, w io.Writer) error {
-	out := &output{w: bufio.NewWriter(w), format: protojson.MarshalOptions{Multiline: o.indent}}
+	out := &output{w: w, format: protojson.MarshalOptions{Multiline: o.indent}}
 	if verb == "watch" {
 		return watch(o, out)
 	}
@@ -286,19 +285,16 @@ func errorsUntil(p probe, due time.Time, out *output) error {
 
 // output writes one JSON document a line.
 type output struct {
-	w      *bufio.Writer
+	w      io.Writer
 	format protojson.MarshalOptions
 }
 
 func (o *output) write(m proto.Message) error {
 	text, err := o.format.Marshal(m)
+	if err == nil {
+		_, err = o.w.Write(append(text, '\n'))
+	}
 	if err != nil {
-		return fmt.Errorf("write the answer: %w", err)
-	}
-	if _, err := o.w.Write(append(text, '\n')); err != nil {
-		return fmt.Errorf("write the answer: %w", err)
-	}
-	if err := o.w.Flush(); err != nil {
 		return fmt.Errorf("write the answer: %w", err)
 	}
 	return nil

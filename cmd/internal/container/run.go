@@ -1,6 +1,7 @@
 package container
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -148,10 +149,7 @@ func (s *session) environment(env []string, workDir string) []string {
 }
 
 func (s *session) workDir(running *instance) string {
-	if dir := s.options.GetWorkDir(); dir != "" {
-		return dir
-	}
-	return running.WorkDir
+	return cmp.Or(s.options.GetWorkDir(), running.WorkDir)
 }
 
 // save exports the overlay, which has the image and the changes but none of the container's mounts.

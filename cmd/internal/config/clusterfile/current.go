@@ -1,6 +1,7 @@
 package clusterfile
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -23,10 +24,7 @@ func VersionOf(cluster *apiv1.GetConfigurationResponse) *apiv1.Revision {
 // contentOf returns a cluster's state as a file with every section.
 func contentOf(cluster *apiv1.GetConfigurationResponse) *apiv1.ClusterFile {
 	cluster = proto.CloneOf(cluster)
-	settings := cluster.Configuration.GetSettings()
-	if settings == nil {
-		settings = &apiv1.Settings{}
-	}
+	settings := cmp.Or(cluster.Configuration.GetSettings(), &apiv1.Settings{})
 	content := &apiv1.ClusterFile{
 		ClusterName: cluster.Configuration.GetClusterName(),
 		Partitions:  cluster.Configuration.GetPartitions(),

@@ -29,10 +29,7 @@ func (f *File) lineOf(detail *apiv1.ErrorDetail) int {
 	words := strings.FieldsFunc(detail.Sentence, func(r rune) bool { return strings.ContainsRune(` ,;:"'()`, r) })
 	if before, name, found := strings.Cut(detail.Subject, "partition "); found {
 		partition := findNamed(f.content.Partitions, name)
-		key := protoreflect.Name(strings.TrimSuffix(before, " of "))
-		if key == "" {
-			key = partitionKeyIn(detail.Sentence)
-		}
+		key := cmp.Or(protoreflect.Name(strings.TrimSuffix(before, " of ")), partitionKeyIn(detail.Sentence))
 		return cmp.Or(f.document.Line(partition, key), f.document.Line(partition, ""), f.sectionLine("partitions"))
 	}
 	if name, found := strings.CutPrefix(detail.Subject, "pool "); found {

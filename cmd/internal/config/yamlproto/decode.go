@@ -1,6 +1,7 @@
 package yamlproto
 
 import (
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -14,18 +15,15 @@ func (d *Document) Decode(m proto.Message, extraKeys ...string) map[string]Pair 
 	message := m.ProtoReflect()
 	extra := map[string]Pair{}
 	d.lines[position{m, ""}] = d.Root.Line
-pairs:
 	for _, pair := range d.Pairs(d.Root, fieldIdentity(message.Descriptor())) {
 		if strings.HasPrefix(pair.Key, "x-") || strings.HasPrefix(pair.Key, ".") {
 			continue
 		}
-		for _, key := range extraKeys {
-			if Fold(pair.Key) == Fold(key) {
-				extra[key] = pair
-				continue pairs
-			}
+		if i := slices.IndexFunc(extraKeys, func(key string) bool { return Fold(key) == Fold(pair.Key) }); i >= 0 {
+			extra[extraKeys[i]] = pair
+		} else {
+			d.decodePair(message, pair, extraKeys)
 		}
-		d.decodePair(message, pair, extraKeys)
 	}
 	return extra
 }

@@ -104,12 +104,7 @@ func enumWord(value protoreflect.EnumValueDescriptor) string {
 
 // isVerbatim reports whether blanks and commas are part of a field's values.
 func isVerbatim(field protoreflect.FieldDescriptor) bool {
-	switch field.Name() {
-	case "command", "description", "organization":
-		return true
-	default:
-		return false
-	}
+	return field.Name() == "command" || field.Name() == "description" || field.Name() == "organization"
 }
 
 // isHostList reports whether a string field holds names that may also be written as a list.

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,9 +123,7 @@ func (d Driver) awaitReturn(ctx context.Context, daemon Daemon, step Step, versi
 		if waitingFor == "" && time.Since(healthySince) >= d.Settle && cluster.hasCaughtUp(step.Members) {
 			return nil
 		}
-		if waitingFor == "" {
-			waitingFor = "it has not settled and caught up yet"
-		}
+		waitingFor = cmp.Or(waitingFor, "it has not settled and caught up yet")
 		wake.Sleep(ctx, pollInterval)
 	}
 }

@@ -100,8 +100,7 @@ func restartCost(c Controller) int {
 
 // restartStep returns a step that stops some controllers, or the transfer of leadership that must come before it.
 func (c Cluster) restartStep(goal Goal, step Step, stopping ...Controller) (Step, error) {
-	var quorum *QuorumError
-	if errors.As(c.CheckStop(stopping...), &quorum) {
+	if quorum, ok := errors.AsType[*QuorumError](c.CheckStop(stopping...)); ok {
 		if goal.AllowOutage && quorum.Unavoidable() {
 			return step, nil
 		}

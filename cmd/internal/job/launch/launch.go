@@ -331,10 +331,7 @@ func (a *attachment) abandon() (Outcome, error) {
 }
 
 // spawn runs f in a goroutine that run waits for.
-func (a *attachment) spawn(f func()) {
-	a.group.Add(1)
-	go func() { defer a.group.Done(); a.guarded(f) }()
-}
+func (a *attachment) spawn(f func()) { a.group.Go(func() { a.guarded(f) }) }
 
 // guarded calls f; if that panics, the terminal is put back first, because the panic ends the program.
 func (a *attachment) guarded(f func()) {
@@ -552,10 +549,8 @@ func (a *attachment) watch(ctx context.Context) {
 
 // sleep waits for d or for the end of ctx.
 func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }

@@ -2,10 +2,13 @@ package launch
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -97,17 +100,8 @@ func (p *printer) flush() {
 	if p.lines != nil {
 		p.lines.Flush()
 	}
-	var left []source
-	for at := range p.partial {
-		left = append(left, at)
-	}
+	left := slices.SortedFunc(maps.Keys(p.partial), func(x, y source) int { return cmp.Or(cmp.Compare(x.rank, y.rank), cmp.Compare(x.stream, y.stream)) })
 	p.mu.Unlock()
-	slices.SortFunc(left, func(x, y source) int {
-		if x.rank != y.rank {
-			return int(x.rank) - int(y.rank)
-		}
-		return int(x.stream) - int(y.stream)
-	})
 	for _, at := range left {
 		p.end(at)
 	}
@@ -150,11 +144,7 @@ func (p *printer) message(format string, args ...any) {
 	defer p.mu.Unlock()
 	// Names and sentences come from others: a terminal must not obey them, and one message is one line.
 	text := notation.Printable(fmt.Sprintf(format, args...))
-	to := p.options.Messages
-	if to == nil {
-		to = p.options.Stderr
-	}
-	p.putTo(to, []byte(p.options.Program+": "+text+"\n"))
+	p.putTo(cmp.Or(p.options.Messages, p.options.Stderr), []byte(p.options.Program+": "+text+"\n"))
 }
 
 // report says how the tasks of a node ended, a line for each kind of end; good ends are not mentioned. Why a program could
@@ -180,12 +170,7 @@ func (p *printer) report(node string, exits []*apiv1.TaskExit) {
 			p.message("error: %s: %s", node, text)
 			continue
 		}
-		list, many := foldRanks(ranks[text])
-		word := "task"
-		if many {
-			word = "tasks"
-		}
-		p.message("error: %s: %s %s: %s", node, word, list, text)
+		p.message("error: %s: %s: %s", node, nameTasks(ranks[text]), text)
 	}
 }
 
@@ -221,8 +206,8 @@ var signalTexts = map[syscall.Signal]string{
 	syscall.SIGXFSZ: "File size limit exceeded", syscall.SIGSYS: "Bad system call",
 }
 
-// foldRanks folds ranks as "0-1,4", and tells whether there is more than one.
-func foldRanks(exits []*apiv1.TaskExit) (string, bool) {
+// nameTasks writes "task 3" or "tasks 0-1,4".
+func nameTasks(exits []*apiv1.TaskExit) string {
 	type span struct{ from, to uint32 }
 	var spans []span
 	for _, e := range exits {
@@ -237,16 +222,16 @@ func foldRanks(exits []*apiv1.TaskExit) (string, bool) {
 			merged = append(merged, s)
 		}
 	}
-	text, many := "", len(merged) > 1
-	for i, s := range merged {
-		if i > 0 {
-			text += ","
-		}
-		text += strconv.FormatUint(uint64(s.from), 10)
+	var parts []string
+	for _, s := range merged {
 		if s.to > s.from {
-			text += "-" + strconv.FormatUint(uint64(s.to), 10)
-			many = true
+			parts = append(parts, fmt.Sprintf("%d-%d", s.from, s.to))
+		} else {
+			parts = append(parts, fmt.Sprint(s.from))
 		}
 	}
-	return text, many
+	if len(merged) == 1 && merged[0].from == merged[0].to {
+		return "task " + parts[0]
+	}
+	return "tasks " + strings.Join(parts, ",")
 }

@@ -76,15 +76,9 @@ func (p *Progress) Lines(step string, total uint32) []string {
 		state taskState
 		text  string
 	}{{0, "not started"}, {running, "running"}, {failed, "exited abnormally"}, {exited, "exited"}} {
-		if len(ranks[s.state]) == 0 {
-			continue
+		if len(ranks[s.state]) > 0 {
+			lines = append(lines, fmt.Sprintf("StepId=%s %s: %s", step, nameTasks(ranks[s.state]), s.text))
 		}
-		list, many := foldRanks(ranks[s.state])
-		word := "task"
-		if many {
-			word = "tasks"
-		}
-		lines = append(lines, fmt.Sprintf("StepId=%s %s %s: %s", step, word, list, s.text))
 	}
 	return lines
 }

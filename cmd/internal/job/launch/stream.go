@@ -177,11 +177,7 @@ func (a *attachment) feed(ctx context.Context) {
 			a.targetsMu.Unlock()
 			var group sync.WaitGroup
 			for _, node := range targets {
-				group.Add(1)
-				go func() {
-					defer group.Done()
-					a.input(ctx, node, offset, buffer[:n], err != nil)
-				}()
+				group.Go(func() { a.input(ctx, node, offset, buffer[:n], err != nil) })
 			}
 			group.Wait()
 			offset += uint64(n)

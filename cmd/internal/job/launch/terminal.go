@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -49,9 +50,7 @@ func (t *Terminal) Raw() error {
 	if err != nil {
 		return fmt.Errorf("set the terminal to raw mode: %w", err)
 	}
-	if t.before == nil {
-		t.before = before
-	}
+	t.before = cmp.Or(t.before, before)
 	return nil
 }
 

@@ -1,8 +1,10 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -99,12 +101,7 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 
 // restarts tells whether a rule lets the job begin again.
 func (r *reader) restarts() bool {
-	for _, rule := range r.policy.Rules {
-		if rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool { return rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL })
 }
 
 // keepsNodes tells whether some failure leaves the job its nodes: hardware and hangs do unless a rule says otherwise.
@@ -115,12 +112,7 @@ func (r *reader) keepsNodes() bool {
 	for _, rule := range r.policy.Rules {
 		kept[rule.Failure] = rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
 	}
-	for _, yes := range kept {
-		if yes {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(slices.Collect(maps.Values(kept)), true)
 }
 
 // onFailure reads "CLASS:ACTION[:TRIES],…".
@@ -133,10 +125,10 @@ func (r *reader) onFailure(text string) error {
 		action, tries, counted := strings.Cut(rest, ":")
 		rule := &apiv1.RecoveryRule{}
 		if rule.Failure, ok = classes.value(class); !ok {
-			return fmt.Errorf("%q is not a failure class: use one of %s", class, classes.words(", "))
+			return fmt.Errorf("%q is not a failure class: use one of %s", class, classes.words())
 		}
 		if rule.Action, ok = actions.value(action); !ok {
-			return fmt.Errorf("%q is not an action: use one of %s", action, actions.words(", "))
+			return fmt.Errorf("%q is not an action: use one of %s", action, actions.words())
 		}
 		if counted {
 			if rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_FAIL || rule.Action == apiv1.RecoveryAction_RECOVERY_ACTION_HOLD {
@@ -147,10 +139,8 @@ func (r *reader) onFailure(text string) error {
 				return err
 			}
 		}
-		for _, other := range r.policy.Rules {
-			if other.Failure == rule.Failure {
-				return fmt.Errorf("there are two rules for %s: omit one of them", class)
-			}
+		if slices.ContainsFunc(r.policy.Rules, func(other *apiv1.RecoveryRule) bool { return other.Failure == rule.Failure }) {
+			return fmt.Errorf("there are two rules for %s: omit one of them", class)
 		}
 		r.policy.Rules = append(r.policy.Rules, rule)
 		if rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HANG && r.policy.Hang == nil {
@@ -247,9 +237,7 @@ func (r *reader) resumeArgs(text string) error {
 }
 
 func (r *reader) hang() *apiv1.HangDetection {
-	if r.policy.Hang == nil {
-		r.policy.Hang = &apiv1.HangDetection{}
-	}
+	r.policy.Hang = cmp.Or(r.policy.Hang, &apiv1.HangDetection{})
 	return r.policy.Hang
 }
 

@@ -40,8 +40,7 @@ func Find(get func(string) string) Inside {
 		in.Fence.Incarnation = n
 	}
 	if get("SLURM_STEP_ID") != "" && get("SLURM_PROCID") != "" {
-		rank := number("SLURM_PROCID")
-		in.Rank = &rank
+		in.Rank = new(number("SLURM_PROCID"))
 	}
 	return in
 }

@@ -27,7 +27,7 @@ var Options = []Option{
 	{Name: "checkpoint-dir", Meta: "DIR", Repeats: true, read: (*reader).directory,
 		Help: "directory to search for checkpoints (patterns as for --output); up to 8 times"},
 	{Name: "checkpoint-format", Meta: "FORMAT", read: (*reader).format,
-		Help: "checkpoint layout (default: detected): " + formatWords(", ")},
+		Help: "checkpoint layout (default: detected): " + formats.words()},
 	{Name: "checkpoint-keep", Meta: "N", read: (*reader).keep,
 		Help: "complete checkpoints to keep; older ones are deleted"},
 	{Name: "checkpoint-accept", Meta: "older,unknown", Restarts: true, read: (*reader).accept,

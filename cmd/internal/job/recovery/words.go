@@ -35,12 +35,12 @@ func (v vocabulary[T]) word(value T) string {
 	return ""
 }
 
-func (v vocabulary[T]) words(between string) string {
+func (v vocabulary[T]) words() string {
 	var list []string
 	for _, row := range v {
 		list = append(list, row.word)
 	}
-	return strings.Join(list, between)
+	return strings.Join(list, ", ")
 }
 
 // classes are those for which there can be a rule.
@@ -86,14 +86,11 @@ var formats = vocabulary[apiv1.CheckpointFormat]{
 	{"safetensors", apiv1.CheckpointFormat_CHECKPOINT_FORMAT_SAFETENSORS},
 }
 
-// formatWords lists them for help texts.
-func formatWords(between string) string { return formats.words(between) }
-
 // ParseFormat reads the name of a layout; the error lists them all.
 func ParseFormat(word string) (apiv1.CheckpointFormat, error) {
 	format, ok := formats.value(word)
 	if !ok {
-		return 0, fmt.Errorf("unknown layout %q: use one of %s", word, formats.words(", "))
+		return 0, fmt.Errorf("unknown layout %q: use one of %s", word, formats.words())
 	}
 	return format, nil
 }

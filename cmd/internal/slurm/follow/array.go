@@ -2,6 +2,8 @@ package follow
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -29,11 +31,7 @@ func ArrayEnd(ctx context.Context, cluster session.Cluster, id uint32, array str
 	if !over {
 		return nil, err
 	}
-	jobs := make([]*apiv1.Job, 0, len(records))
-	for _, job := range records {
-		jobs = append(jobs, job)
-	}
-	return jobs, nil
+	return slices.Collect(maps.Values(records)), nil
 }
 
 // ended counts the elements that have ended.

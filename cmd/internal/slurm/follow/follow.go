@@ -33,12 +33,10 @@ func Changes(ctx context.Context, cluster session.Cluster, id uint32, seen func(
 		if err != nil && pointless(err) {
 			return err
 		}
-		timer := time.NewTimer(retry)
 		select {
 		case <-ctx.Done():
-		case <-timer.C:
+		case <-time.After(retry):
 		}
-		timer.Stop()
 	}
 }
 
