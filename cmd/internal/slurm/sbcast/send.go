@@ -99,12 +99,10 @@ func (t *transfer) run(ctx context.Context) error {
 			t.abort(ctx)
 			return errors.Join(ctx.Err(), err)
 		}
-		timer := time.NewTimer(pause)
 		select {
-		case <-timer.C:
+		case <-time.After(pause):
 		case <-ctx.Done():
 		}
-		timer.Stop()
 		pause = min(2*pause, retryMost)
 	}
 }
@@ -152,8 +150,7 @@ func (t *transfer) abort(ctx context.Context) {
 
 // permanent tells whether sending again is pointless.
 func permanent(err error) bool {
-	var own *submit.Error
-	if errors.As(err, &own) {
+	if _, isOwn := errors.AsType[*submit.Error](err); isOwn {
 		return true
 	}
 	switch connect.CodeOf(err) {
