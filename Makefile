@@ -10,8 +10,7 @@ ifeq ($(origin PGO),undefined)
 PGO := off
 install package image bench-slurm: PGO := $(PROFILE)
 endif
-# The tag removes the planted bugs that tests switch on; see fsm/planted.
-BUILD    = CGO_ENABLED=0 $(GO) build -tags release -trimpath -pgo='$(PGO)' -ldflags '$(LDFLAGS)'
+BUILD    = CGO_ENABLED=0 $(GO) build -trimpath -pgo='$(PGO)' -ldflags '$(LDFLAGS)'
 TOOL    := $(GO) tool -modfile=tools.mod
 # Only muster-gpu (NVIDIA's library) and muster-pmix (libpmix) have cgo. Without a C compiler they are built, too, and say so when
 # asked. The libraries are found at run time, so that symbols must not be bound before they are called.
@@ -98,6 +97,11 @@ test: build ## unit tests and quick cluster tests; needs only Go, runs as any us
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
 	$(TEST) -tags integration -p 2 -timeout 45m ./e2e/recovery ./e2e/failover ./e2e/launch $(SLOW_SUITES) $(TAGGED)
 	$(TEST) -tags integration -timeout 45m ./e2e/outage
+	@$(MAKE) --no-print-directory test-planted
+
+.PHONY: test-planted
+test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)
+	$(TEST) -tags integration -count 1 -timeout 45m -v -run TaggedTests ./e2e/chaos/planted
 
 .PHONY: test-systemd
 test-systemd: ## install and upgrade the deb under a real systemd in a QEMU guest (needs root, qemu-system-x86 and mmdebstrap)
@@ -165,8 +169,8 @@ generate: ## regenerate the protobuf and Connect code, and the copies of stored 
 lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibility
 	@git rev-parse HEAD >/dev/null 2>&1 || { echo "make lint needs a git clone: gofmt, apidiff and buf breaking read its files and history"; exit 1; }
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "gofmt would change:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
-	$(GO) vet -tags integration ./...
-	$(TOOL) staticcheck -tags integration ./...
+	$(GO) vet -tags integration,planted ./...
+	$(TOOL) staticcheck -tags integration,planted ./...
 	$(TOOL) buf lint
 	$(GENERATE)
 	@git diff --exit-code -- proto fsm/state/copy.go || { echo "generated code differs: run make generate and commit"; exit 1; }

@@ -358,23 +358,6 @@ func TestLimitsHoldAndUseIsChargedOnce(t *testing.T) {
 	}
 }
 
-func TestPlantedBugsOfQuotasAreFound(t *testing.T) {
-	for name, faults := range map[string]Faults{
-		"limits are not kept when jobs are placed": {IgnoreQuotas: true},
-		"an attempt is charged twice":              {ChargeTwice: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := range int64(walks) {
-				if err := limitedWalk(t, seed, map[string]int{}, WithFaults(faults)); err != nil {
-					t.Logf("%.300s", err)
-					return
-				}
-			}
-			t.Error("nobody noticed")
-		})
-	}
-}
-
 // The planner heeds these, too; but they may have changed since it looked.
 func TestAPlacementIsHeldAgainstThePartitionsListsAndTheLimitsOfOneJob(t *testing.T) {
 	r, spec := twoNodes(t), batchSpec()

@@ -11,7 +11,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -35,9 +34,6 @@ func (m *Machine) parted(from uint32, rest indexes.Set) {
 	job := m.s.Job(from)
 	blobs.Hold(m.tx(), job.Spec.ScriptBlob, job.Spec.EnvironmentBlob)
 	blobs.Hold(m.tx(), outputs.OfStatus(job)...)
-	if planted.Active(m.faults.KeepPlacedElements) {
-		return
-	}
 	var high indexes.Set
 	if rest.Runs() > admission.MaxRuns {
 		rest, high = rest.Halve()
@@ -92,7 +88,7 @@ func (m *Machine) checkElement(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetai
 		return txn.Refuse("DEADLINE_MISSED", subject, "job %d can't end before its deadline any more", job.Id)
 	}
 	array, most := job.Status.ArrayJobId, job.Spec.ArrayThrottle
-	if placed := m.s.ArrayUse(array).Placed; array != 0 && most != 0 && job.Status.State == jobPending && placed >= most && !planted.Active(m.faults.IgnoreThrottle) {
+	if placed := m.s.ArrayUse(array).Placed; array != 0 && most != 0 && job.Status.State == jobPending && placed >= most {
 		return txn.Refuse("ARRAY_LIMIT", subject, "%d elements of array %d have nodes; %d may at a time", placed, array, most)
 	}
 	return nil

@@ -367,18 +367,3 @@ func TestArraysAndDependenciesAgreeWithAList(t *testing.T) {
 		}
 	}
 }
-
-// What is tested above must be able to fail.
-func TestPlantedBugsOfArraysAreFound(t *testing.T) {
-	for name, faults := range map[string]Faults{
-		"an element runs twice": {KeepPlacedElements: true}, "too many at a time": {IgnoreThrottle: true}, "nobody waits": {IgnoreDependencies: true},
-	} {
-		found := error(nil)
-		for seed := int64(0); seed < 30 && found == nil; seed++ {
-			found = walkArrays(t, seed, 100, faults)
-		}
-		if found == nil {
-			t.Errorf("%s: nothing was found", name)
-		}
-	}
-}

@@ -14,7 +14,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/totals"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -33,9 +32,6 @@ const (
 
 // attemptOf returns the attempt whose present placement a fence names, or nil.
 func (m *Machine) attemptOf(job uint32, f *apiv1.Fence) *apiv1.Attempt {
-	if planted.Active(m.faults.IgnoreFence) {
-		return m.s.Attempt(job, m.s.Job(job).GetStatus().GetAttempt())
-	}
 	a := m.s.Attempt(job, f.GetAttempt())
 	if a == nil || a.Fence.Incarnation != f.GetIncarnation() || a.Fence.Placement != f.GetPlacement() {
 		return nil
@@ -75,7 +71,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		return txn.Refused(txn.Refuse("ATTEMPT_NOT_PREPARING", txn.JobSubject(c.JobId), "attempt %d of job %d is not preparing any more", a.Number, c.JobId))
 	}
 	for before := range m.s.Unconcluded(c.JobId) {
-		if before.Number < a.Number && !planted.Active(m.faults.StartUnaccounted) {
+		if before.Number < a.Number {
 			return txn.Refused(txn.Refuse("ATTEMPT_UNACCOUNTED", txn.JobSubject(c.JobId),
 				"attempt %d of job %d is not accounted for on every node", before.Number, c.JobId))
 		}

@@ -8,7 +8,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
 )
@@ -29,9 +28,6 @@ func (m *Machine) chargeUse(a *apiv1.Attempt, until *timestamppb.Timestamp, over
 		due++
 	}
 	charged := int64(tally.Charged(a))
-	if over && planted.Active(m.faults.ChargeTwice) {
-		charged = 0
-	}
 	due = max(due, 0) - charged
 	job := m.s.Job(a.JobId)
 	if due == 0 || !over && due < 0 || !totals.AddUsage(m.tx(), job, tally.UseOf(a), due) {

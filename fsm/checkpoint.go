@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/recovery"
 )
 
@@ -58,8 +57,6 @@ func (m *Machine) writer(job uint32, f *apiv1.Fence) (*apiv1.Attempt, *apiv1.Err
 		return nil, staleFence(job, f)
 	case a.StartTime == nil:
 		return nil, stale("attempt %d of job %d was never started; it cannot have written a checkpoint", a.Number, job)
-	case planted.Active(m.faults.AcceptAccounted):
-		return a, nil
 	case a.State == attemptEnded:
 		return nil, stale("attempt %d of job %d is over and accounted for on every node: what is written in its name now is not resumed from", a.Number, job)
 	}
@@ -87,7 +84,7 @@ func (m *Machine) checkpointSeen(node uint32, line *logv1.TaskReport, seen *logv
 	if a == nil {
 		return nil
 	}
-	if _, index := holding(a, node); (index < 0 || !slices.Contains(a.Unaccounted, node)) && !planted.Active(m.faults.AcceptAccounted) {
+	if _, index := holding(a, node); index < 0 || !slices.Contains(a.Unaccounted, node) {
 		return nil
 	}
 	e := seen.Checkpoint
@@ -122,7 +119,7 @@ func (m *Machine) resumePoint(job *apiv1.Job, r *logv1.ResumeCheck) (*apiv1.Resu
 	torn := false
 	for i, path := range r.GetTorn() {
 		at := recovery.Find(entries, path)
-		if at < 0 || entries[at].Torn || planted.Active(m.faults.ResumeTorn) {
+		if at < 0 || entries[at].Torn {
 			continue
 		}
 		torn = true

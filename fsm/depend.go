@@ -16,7 +16,6 @@ import (
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -348,7 +347,7 @@ func (m *Machine) reassess(job *apiv1.Job) {
 	for _, c := range all {
 		if !c.Never {
 			result, from := verdictOn(&m.s.View, job, &c)
-			if result == fulfilled || planted.Active(m.faults.IgnoreDependencies) {
+			if result == fulfilled {
 				producers = append(producers, outputs.FindProducers(&m.s.View, job, c)...)
 				done++
 				if records.Later(from, begin) {

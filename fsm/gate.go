@@ -14,7 +14,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -25,9 +24,6 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.cmd = cmd
 	m.rev = &apiv1.Revision{Incarnation: incarnation, Index: index, Ordinal: ordinal}
 
-	if planted.Active(m.faults.UnknownIsNoOp) && cmd.Op == nil {
-		return &logv1.Result{Revision: m.rev}, nil
-	}
 	op := callOf(cmd)
 	if refusal := m.gate(op, cmd, term, needs); refusal != nil {
 		if m.s.Bootstrapped() {
@@ -41,7 +37,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	requests.Expire(m.tx())
 
 	var id state.RequestID
-	if cmd.RequestId != "" && !planted.Active(m.faults.SkipRequestIDs) {
+	if cmd.RequestId != "" {
 		var remembered *logv1.Result
 		var refusal *apiv1.ErrorDetail
 		switch id, remembered, refusal = requests.FindRepeated(&m.s.View, cmd); {
@@ -70,7 +66,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 	m.releaseDueNodes()
 	m.issueReboots()
 	result.Revision = m.rev
-	if cmd.RequestId != "" && m.s.Bootstrapped() && !planted.Active(m.faults.SkipRequestIDs) {
+	if cmd.RequestId != "" && m.s.Bootstrapped() {
 		if err := m.requests.Remember(m.tx(), id, result); err != nil {
 			return nil, err
 		}

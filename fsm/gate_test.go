@@ -87,20 +87,6 @@ func TestWhatIsNotUnderstoodStopsTheReplicaAndChangesNothing(t *testing.T) {
 	}
 }
 
-func TestPlantedNoOpIsFound(t *testing.T) {
-	noticed := 0
-	for name := range stoppingEntries(t, newRig(t)) {
-		r := newRig(t, WithFaults(Faults{UnknownIsNoOp: true}))
-		r.boot()
-		if _, err := r.m.Apply(r.index+1, 1, stoppingEntries(t, r)[name]); err == nil {
-			noticed++
-		}
-	}
-	if noticed == 0 {
-		t.Error("the test of unknown entries would not notice that they are applied as no-ops")
-	}
-}
-
 func TestAnEntryIsNotAppliedTwice(t *testing.T) {
 	r := newRig(t)
 	r.boot()

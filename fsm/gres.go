@@ -5,7 +5,6 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 )
 
@@ -24,9 +23,6 @@ func checkGres(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {
 
 // usable checks that nothing is taken that is out of use because of a condition.
 func (c *placementCheck) usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {
-	if planted.Active(c.m.faults.PlaceUnusable) {
-		return nil
-	}
 	for _, d := range []struct {
 		what, reason string
 		mask         []uint64

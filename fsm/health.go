@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -232,7 +231,7 @@ func (m *Machine) recentHealthDrains() []*timestamppb.Timestamp {
 // mayDrainByHealth reports whether checks may drain one more node within this hour: a check that goes mad must not empty the cluster.
 func (m *Machine) mayDrainByHealth() bool {
 	most := max(1, uint64(m.s.PoweredNodeCount())*uint64(m.s.Settings().HealthDrainPercent)/100)
-	return uint64(len(m.recentHealthDrains())) < most || planted.Active(m.faults.DrainWithoutLimit)
+	return uint64(len(m.recentHealthDrains())) < most
 }
 
 // endByCondition ends the work that a new condition is about. A condition that lasts ended it when it came; and what an operator lets run in

@@ -16,7 +16,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -107,7 +106,6 @@ func (e *EntryError) Unwrap() error { return e.Err }
 type Machine struct {
 	s      *state.State
 	ladder *level.Ladder
-	faults Faults
 	// requests and reservations have only caches, which are no part of the state.
 	requests     requests.Memory
 	reservations reservations.Table
@@ -173,7 +171,7 @@ func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, []uint32
 		return nil, nil, whole(fmt.Errorf("cannot be decoded: %w", err))
 	}
 	needs, err := m.examine(batch, entry)
-	if err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
+	if err != nil {
 		return nil, nil, whole(err)
 	}
 	if len(batch.Commands) == 0 {
@@ -183,7 +181,7 @@ func (m *Machine) decode(index uint64, entry []byte) ([]*logv1.Command, []uint32
 		return nil, nil, whole(fmt.Errorf("it comes after entry %d, which has been applied", last.GetIndex()))
 	}
 	for i, cmd := range batch.Commands {
-		if err := m.known(cmd, needs[i]); err != nil && !planted.Active(m.faults.UnknownIsNoOp) {
+		if err := m.known(cmd, needs[i]); err != nil {
 			return nil, nil, &EntryError{index, i, callOf(cmd).name, err}
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 )
 
 const (
@@ -185,7 +184,7 @@ func (m *Machine) endOnNode(n *apiv1.Node, sentence string, gone uint32) {
 func (m *Machine) endOnSilence(n *apiv1.Node, sentence string) {
 	for _, a := range m.liveAttemptsOn(n.Number) {
 		switch {
-		case m.s.Job(a.JobId).Spec.AutomaticRecovery || planted.Active(m.faults.EndOnSilence):
+		case m.s.Job(a.JobId).Spec.AutomaticRecovery:
 			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 		case a.State == attemptPreparing:
 			// A launch that failed is tried again also for a job that may not be repeated. The node is not charged: it is down already.

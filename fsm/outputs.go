@@ -9,7 +9,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/outputs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 )
 
@@ -23,7 +22,7 @@ func (m *Machine) publishOutputs(p *logv1.PublishOutputs) *logv1.Result {
 	switch {
 	case a == nil || a.State != attemptRunning:
 		return txn.Refused(txn.Refuse("JOB_NOT_RUNNING", txn.JobSubject(job.Id), "job %d does not run; only a running job publishes outputs", job.Id))
-	case p.Attempt != 0 && p.Attempt != a.Number && !planted.Active(m.faults.IgnoreFence):
+	case p.Attempt != 0 && p.Attempt != a.Number:
 		return txn.Refused(txn.Refuse("FENCE_STALE", txn.JobSubject(job.Id),
 			"attempt %d of job %d is over, and what it published is forgotten: attempt %d runs", p.Attempt, job.Id, a.Number))
 	}
@@ -52,9 +51,6 @@ func (m *Machine) publishOutputs(p *logv1.PublishOutputs) *logv1.Result {
 
 // forgetOutputs drops what an attempt published that did not end well. The caller stores the attempt.
 func (m *Machine) forgetOutputs(a *apiv1.Attempt) {
-	if planted.Active(m.faults.KeepFailedOutputs) {
-		return
-	}
 	blobs.DropGenerated(m.tx(), a.OutputsBlob)
 	a.OutputsBlob = ""
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -115,14 +114,14 @@ func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.At
 	}
 	early := beginsEarly(job, current)
 	switch {
-	case job.Status.State != jobPending && !early && !planted.Active(m.faults.StartUnaccounted):
+	case job.Status.State != jobPending && !early:
 		return txn.Refuse("JOB_NOT_PENDING", subject, "job %d does not wait any more", job.Id)
 	case job.Status.Held != 0:
 		return txn.Refuse("JOB_HELD", subject, "job %d is held", job.Id)
 	case p.Attempt != job.Status.Attempt+1 || p.PlacementNumber != 1:
 		return txn.Refuse("ATTEMPT_STALE", subject, "job %d has had %d attempts; attempt %d, placement %d cannot follow",
 			job.Id, job.Status.Attempt, p.Attempt, p.PlacementNumber)
-	case current != nil && current.State != attemptEnded && !early && !planted.Active(m.faults.StartUnaccounted):
+	case current != nil && current.State != attemptEnded && !early:
 		return txn.Refuse("ATTEMPT_UNACCOUNTED", subject, "attempt %d of job %d is not accounted for on every node", current.Number, job.Id)
 	case state.Ended(job.Status.State):
 		return txn.Refuse("JOB_ENDED", subject, "job %d has ended", job.Id)
@@ -187,11 +186,9 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 		check.own = current
 	}
 	check.learn(job, p, current)
-	if !planted.Active(m.faults.IgnoreReservations) {
-		var refusal *apiv1.ErrorDetail
-		if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, job, check.own); refusal != nil {
-			return refusal
-		}
+	var refusal *apiv1.ErrorDetail
+	if check.reserved, refusal = m.reservations.ScopeOf(&m.s.View, p, job, check.own); refusal != nil {
+		return refusal
 	}
 	if refusal := check.nodes(p.Placement); refusal != nil {
 		return refusal
@@ -230,7 +227,7 @@ func (c *placementCheck) learn(job *apiv1.Job, p *logv1.Place, last *apiv1.Attem
 		}
 	}
 	for a := range c.m.s.Unconcluded(job.Id) {
-		if a.Number == p.Attempt || planted.Active(c.m.faults.StartUnaccounted) {
+		if a.Number == p.Attempt {
 			continue
 		}
 		if c.busy == nil {
@@ -330,13 +327,6 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 	}
 	if len(c.suspends) > 0 || len(n.CpusLentMask) > 0 {
 		cpus, others = c.withoutLenders(n, cpus, others)
-	}
-	if planted.Active(c.m.faults.GiveKept) {
-		for _, o := range n.Owners {
-			if l := keptOn(c.m.s.Attempt(state.UnpackAttempt(o)), n.Number); l != nil {
-				cpus, gpus = shape.Without(cpus, l.CpuMask), shape.Without(gpus, l.GpuMask)
-			}
-		}
 	}
 	switch {
 	case shape.Overlap(cpus, g.CpuMask):
@@ -526,7 +516,7 @@ func (m *Machine) exclusiveOn(job *apiv1.Job, node uint32) bool {
 
 // checkQuotas says which limit a placement would exceed.
 func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail {
-	if m.s.Level() < level.Accounts || planted.Active(m.faults.IgnoreQuotas) {
+	if m.s.Level() < level.Accounts {
 		return nil
 	}
 	next := &apiv1.Attempt{Placement: p.Placement, State: attemptPreparing, TimeLimitS: job.Status.TimeLimitS}

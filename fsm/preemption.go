@@ -11,7 +11,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/reserve"
@@ -91,9 +90,6 @@ func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv
 // checkMadeWay checks that an attempt is still to be ended for a job, and that its time is over.
 func (m *Machine) checkMadeWay(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.ErrorDetail {
 	n := NoticeOf(a)
-	if planted.Active(m.faults.PreemptInVain) {
-		return nil
-	}
 	switch {
 	case n == nil || n.Cause != causePreemption || n.ForJob != c.PreemptedBy || !Waits(&m.s.View, c.PreemptedBy):
 		return txn.Refuse("PREEMPTION_OVER", txn.JobSubject(a.JobId), "job %d does not need the nodes of job %d", c.PreemptedBy, a.JobId)

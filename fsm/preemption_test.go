@@ -245,9 +245,6 @@ func TestWhoIsEndedForAnotherWasToldAndIsNeeded(t *testing.T) {
 			t.Fatalf("seed %d: %s", seed, wrong)
 		}
 	}
-	if wrong := walkPreemption(t, 1, Faults{PreemptInVain: true}); wrong == "" {
-		t.Error("the planted bug was not seen: jobs are ended in vain")
-	}
 }
 
 // customs is what recordings have of reservations and preemption: each change once, on nodes of its own.

@@ -473,62 +473,6 @@ func TestWalksReachEveryState(t *testing.T) {
 	}
 }
 
-// Each planted bug must be noticed by the walks: otherwise they prove nothing about the guarantee.
-func TestPlantedBugsAreFound(t *testing.T) {
-	for name, faults := range map[string]Faults{
-		"a request id is not checked (G1)":                    {SkipRequestIDs: true},
-		"a fence is ignored (G2)":                             {IgnoreFence: true},
-		"an attempt starts before the last is accounted (G2)": {StartUnaccounted: true},
-		"steps share devices":                                 {StepsShareDevices: true},
-		"an unusable device is placed":                        {PlaceUnusable: true},
-		"checks drain without limit":                          {DrainWithoutLimit: true},
-		"a checkpoint of a dead attempt is entered (G4)":      {AcceptAccounted: true},
-		"a torn checkpoint is resumed from (G4)":              {ResumeTorn: true},
-		"a kept device is given away (G2)":                    {GiveKept: true},
-		"outputs of a failed attempt are the job's":           {KeepFailedOutputs: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := range int64(walks) {
-				if _, err := compareWithTwin(t, seed, steps, WithFaults(faults)); err != nil {
-					t.Logf("found with seed %d: %.200s", seed, err.Error())
-					return
-				}
-			}
-			t.Error("nobody noticed")
-		})
-	}
-}
-
-// The invariants alone, without the twin, must see two owners and two attempts: that is how whole-system tests find them.
-func TestInvariantsSeePlantedBugs(t *testing.T) {
-	for name, faults := range map[string]Faults{
-		"an attempt starts before the last is accounted (G2)": {StartUnaccounted: true},
-		"a kept device is given away (G2)":                    {GiveKept: true},
-		"steps share devices":                                 {StepsShareDevices: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			for seed := range int64(walks) {
-				w := newWalk(t, seed, WithFaults(faults))
-				for range steps {
-					cmd, _ := w.next()
-					w.entry(cmd)
-					// The walk offers attempts after the last only for pending jobs: offer them for all.
-					if a := w.someAttempt(); a != nil {
-						place := w.placing()
-						place.JobId, place.Attempt, place.PlacementNumber = a.JobId, w.m.s.Job(a.JobId).Status.Attempt+1, 1
-						w.do(member, place)
-					}
-					if err := CheckInvariants(w.m.Publish()); err != nil {
-						t.Logf("found with seed %d: %v", seed, err)
-						return
-					}
-				}
-			}
-			t.Error("nobody noticed")
-		})
-	}
-}
-
 // A replica restored from a snapshot at any point has the same state, and goes on in the same way.
 func TestRestoredReplicaGoesOnAsTheOthers(t *testing.T) {
 	for seed := range int64(10) {

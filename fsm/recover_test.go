@@ -198,9 +198,6 @@ func TestACheckpointOfADeadAttemptIsNotResumedFrom(t *testing.T) {
 	if wrong := zombie(t); wrong != "" {
 		t.Error(wrong)
 	}
-	if zombie(t, WithFaults(Faults{AcceptAccounted: true})) == "" {
-		t.Error("the planted bug does not show")
-	}
 }
 
 // torn tells from which step a job resumes whose newest checkpoint is torn.
@@ -223,9 +220,6 @@ func torn(t *testing.T, options ...Option) uint64 {
 func TestATornCheckpointIsNotResumedFrom(t *testing.T) {
 	if got := torn(t); got != 200 {
 		t.Errorf("resumed from step %d; 200 is the newest that is whole", got)
-	}
-	if torn(t, WithFaults(Faults{ResumeTorn: true})) == 200 {
-		t.Error("the planted bug does not show")
 	}
 }
 

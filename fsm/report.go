@@ -11,7 +11,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -32,7 +31,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 		return txn.Refused(txn.Refuse("TOO_MANY", "reports", "%d reports came at once; at most %d may", len(r.Reports), maxReports))
 	}
 	n := m.s.Node(r.Node)
-	if n == nil || (n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)) && !planted.Active(m.faults.IgnoreFence) {
+	if n == nil || n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance) {
 		return &logv1.Result{}
 	}
 	result := &logv1.Result{}
@@ -70,7 +69,7 @@ func (m *Machine) attemptReaped(node uint32, line *logv1.TaskReport) {
 		m.leftoverReaped(node, line)
 		return
 	}
-	if _, index := holding(a, node); index < 0 && !planted.Active(m.faults.IgnoreFence) {
+	if _, index := holding(a, node); index < 0 {
 		return
 	}
 	if !slices.Contains(a.Unaccounted, node) {

@@ -231,9 +231,6 @@ func TestNobodyElseIsOnReservedNodes(t *testing.T) {
 			t.Fatalf("seed %d: %s", seed, wrong)
 		}
 	}
-	if wrong := walkReservations(t, 1, Faults{IgnoreReservations: true}); wrong == "" {
-		t.Error("the planted bug was not seen: reservations are ignored")
-	}
 }
 
 // A job whose limit is as long as its reservation begins again there after a failure, and ends with the reservation.

@@ -100,10 +100,3 @@ func TestEvidenceEndsWhatSilenceDidNot(t *testing.T) {
 		})
 	}
 }
-
-func TestEndingOnSilenceIsSeen(t *testing.T) {
-	r, job, _ := silentNode(t, WithFaults(Faults{EndOnSilence: true}))
-	if goesOn(r.status(job)) == "" {
-		t.Error("the planted bug does not show")
-	}
-}

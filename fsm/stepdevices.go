@@ -10,7 +10,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -28,9 +27,7 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 		}
 		return &shape.Layout{Placement: placement, Tasks: tasks}, nil
 	}
-	if !planted.Active(m.faults.StepsShareDevices) {
-		m.holds(a, shares)
-	}
+	m.holds(a, shares)
 	parts := []shape.Part{{Resources: spec.Resources, Options: spec.TaskOptions}}
 	for _, p := range spec.Parts {
 		parts = append(parts, shape.Part{Resources: p.Resources, Options: p.TaskOptions})

@@ -12,7 +12,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -121,9 +120,6 @@ func (m *Machine) resumeLenders() {
 			continue
 		}
 		if left := borrowers(&m.s.View, a); len(left) < len(a.Suspension.GetForJobs()) {
-			if planted.Active(m.faults.ResumeEarly) {
-				left = nil
-			}
 			m.suspend(a, left, a.Suspension.ByOperator)
 		}
 	}

@@ -41,30 +41,32 @@ func byOperator(job uint32, suspend bool) *logv1.UpdateJobs {
 	return &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Suspend{Suspend: suspend}}}
 }
 
+// oneOfTwoBorrowersLeft suspends a job for two others, and ends the first of them.
+func oneOfTwoBorrowersLeft(t *testing.T, options ...Option) (r *rig, job, second uint32) {
+	r = tiers(t, suspending, options...)
+	job, first, second := r.lender(1, 2), r.urgent(), r.urgent()
+	r.must(member, r.borrowing(first, 0x13, 1, job))
+	r.must(member, r.borrowing(second, 1, 2, job))
+	r.check()
+	r.ms += 100_000
+	r.vacate(first)
+	return r, job, second
+}
+
 func TestASuspendedJobGoesOnWhenTheLastBorrowerHasLeft(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		r := tiers(t, suspending, WithFaults(Faults{ResumeEarly: planted}))
-		job, first, second := r.lender(1, 2), r.urgent(), r.urgent()
-		r.must(member, r.borrowing(first, 0x13, 1, job))
-		r.must(member, r.borrowing(second, 1, 2, job))
-		r.check()
-		r.ms += 100_000
-		r.vacate(first)
-		if err := CheckInvariants(r.m.Publish()); (err != nil) != planted {
-			t.Fatalf("planted: %t; %v", planted, err)
-		} else if planted {
-			return
-		}
-		r.must(root, &logv1.CancelJobs{JobIds: []uint32{second}})
-		if s := r.status(job).Suspension; !suspension.Holds(s) || !slices.Equal(s.ForJobs, []uint32{second}) {
-			t.Errorf("while processes of a borrower may be left: %v", s)
-		}
-		r.vacate(second)
-		if s := r.status(job).Suspension; suspension.Holds(s) || s.BeforeMs/1000 != 100 || r.m.s.Node(1).CpusAllocated != 4 {
-			t.Errorf("after both: %v, %v", s, r.m.s.Node(1))
-		}
-		r.check()
+	r, job, second := oneOfTwoBorrowersLeft(t)
+	if err := CheckInvariants(r.m.Publish()); err != nil {
+		t.Fatal(err)
 	}
+	r.must(root, &logv1.CancelJobs{JobIds: []uint32{second}})
+	if s := r.status(job).Suspension; !suspension.Holds(s) || !slices.Equal(s.ForJobs, []uint32{second}) {
+		t.Errorf("while processes of a borrower may be left: %v", s)
+	}
+	r.vacate(second)
+	if s := r.status(job).Suspension; suspension.Holds(s) || s.BeforeMs/1000 != 100 || r.m.s.Node(1).CpusAllocated != 4 {
+		t.Errorf("after both: %v, %v", s, r.m.s.Node(1))
+	}
+	r.check()
 }
 
 func TestWhoMayBorrowWhat(t *testing.T) {

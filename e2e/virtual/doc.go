@@ -19,8 +19,8 @@
 // When the day is over the faults stop; then every job must end, with the exit code that its model process had, and nothing
 // may be left on any node.
 //
-// A guarantee counts only when a planted bug makes a test fail: planted_test.go. Two bugs are planted where they live:
-// reading through VerifyLeader in fsm/replica, answering below what an agent has seen also in rpc/server.
+// A guarantee counts only when a planted bug makes a test fail: planted_test.go, which `make test-planted` runs. Two bugs are
+// planted where they live: reading through VerifyLeader in fsm/replica, answering below what an agent has seen also in rpc/server.
 //
 //	go test ./e2e/virtual                          a dozen seeds
 //	MUSTER_CAMPAIGN=1 go test -timeout 3h ./e2e/virtual   2,000 seeds, and more runs of Raft

@@ -1,6 +1,11 @@
+//go:build planted
+
+// These tests need the overlay of e2e/chaos/planted: run `make test-planted`.
+
 package virtual
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -58,22 +63,25 @@ func TestPlantedBugsAreNoticed(t *testing.T) {
 	}
 }
 
-// TestAnUnknownCommandStopsThoseWhoDoNotKnowIt is what must happen without the planted bug: who does not know a command stops, and
-// nobody goes on with another state.
-func TestAnUnknownCommandStopsThoseWhoDoNotKnowIt(t *testing.T) {
-	s := newSim(1, bugs{unknownAt: 300})
-	err := s.run()
-	if err == nil || !strings.Contains(err.Error(), "stopped") || !strings.Contains(err.Error(), "does not know") {
-		t.Errorf("the day ended with %v", err)
-	}
-}
-
-// TestAHastyLeaderIsRefused shows that the state machine needs no careful leader: the same decisions as in the planted bug above,
-// and nothing happens.
-func TestAHastyLeaderIsRefused(t *testing.T) {
-	s := newSim(1, bugs{hasty: true})
-	s.dusk = 4 * time.Hour
-	if err := s.run(); err != nil {
-		t.Errorf("after %v: %v", s.now, err)
+// TestPlantedBugsAreNoticedOverRaft plants bugs in the real duties of the leader.
+func TestPlantedBugsAreNoticedOverRaft(t *testing.T) {
+	for _, c := range []struct {
+		name, word string
+		faults     control.Faults
+	}{
+		{"grant a lease without a committed entry", "a lease was granted", control.Faults{GrantWithoutCommit: true}},
+		{"start before every node is prepared", "G5", control.Faults{StartUnprepared: true}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			err := errors.New("nothing")
+			for seed := uint64(1); seed <= plantedSeeds; seed++ {
+				if _, err = runRaft(t, seed, c.faults); err != nil {
+					break
+				}
+			}
+			if err == nil || !strings.Contains(err.Error(), c.word) {
+				t.Errorf("%d runs noticed %v", plantedSeeds, err)
+			}
+		})
 	}
 }

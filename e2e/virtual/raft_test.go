@@ -2,12 +2,10 @@ package virtual
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -597,28 +595,5 @@ func TestRaftAndTheLeadersDutiesKeepTheirPromisesInVirtualTime(t *testing.T) {
 		if starts < raftJobs {
 			t.Errorf("seed %d: %d processes are too few to mean anything", seed, starts)
 		}
-	}
-}
-
-// TestPlantedBugsAreNoticedOverRaft plants bugs in the real duties of the leader.
-func TestPlantedBugsAreNoticedOverRaft(t *testing.T) {
-	for _, c := range []struct {
-		name, word string
-		faults     control.Faults
-	}{
-		{"grant a lease without a committed entry", "a lease was granted", control.Faults{GrantWithoutCommit: true}},
-		{"start before every node is prepared", "G5", control.Faults{StartUnprepared: true}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			err := errors.New("nothing")
-			for seed := uint64(1); seed <= plantedSeeds; seed++ {
-				if _, err = runRaft(t, seed, c.faults); err != nil {
-					break
-				}
-			}
-			if err == nil || !strings.Contains(err.Error(), c.word) {
-				t.Errorf("%d runs noticed %v", plantedSeeds, err)
-			}
-		})
 	}
 }

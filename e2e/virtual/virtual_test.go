@@ -149,3 +149,23 @@ func TestTheSameSeedGivesTheSameTrace(t *testing.T) {
 		t.Error("seeds 7 and 8 give the same trace")
 	}
 }
+
+// TestAnUnknownCommandStopsThoseWhoDoNotKnowIt is what must happen without the planted bug: who does not know a command stops, and
+// nobody goes on with another state.
+func TestAnUnknownCommandStopsThoseWhoDoNotKnowIt(t *testing.T) {
+	s := newSim(1, bugs{unknownAt: 300})
+	err := s.run()
+	if err == nil || !strings.Contains(err.Error(), "stopped") || !strings.Contains(err.Error(), "does not know") {
+		t.Errorf("the day ended with %v", err)
+	}
+}
+
+// TestAHastyLeaderIsRefused shows that the state machine needs no careful leader: the same decisions as in the planted bug StartUnaccounted,
+// and nothing happens.
+func TestAHastyLeaderIsRefused(t *testing.T) {
+	s := newSim(1, bugs{hasty: true})
+	s.dusk = 4 * time.Hour
+	if err := s.run(); err != nil {
+		t.Errorf("after %v: %v", s.now, err)
+	}
+}

@@ -1,11 +1,8 @@
-// Package planted keeps planted bugs out of the shipped programs.
-//
-// fsm.Faults, replica.Faults, control.Faults and server.Faults are switches with which tests break a guarantee on purpose,
-// to prove that the test of that guarantee fails. Every switch is read through Active. Under the build tag "release", which
-// `make build` sets, Active is constant false and the compiler removes the planted code.
-//
-// The set of switches is frozen. To check a new test, plant the bug in a copy of the source file and run the test with
-// `go test -overlay`. Tests in e2e/house enforce the frozen set and inspect the built programs.
+// Package planted is deprecated and has no effect, like the Faults types of fsm, fsm/replica, rpc/server and sched/control. The bugs that
+// their fields name exist only in the overlay of e2e/chaos/planted, which `make test-planted` compiles.
 //
 // Its exported names are kept only for compatibility; it is not meant for other programs.
 package planted
+
+// Active is deprecated and returns false.
+func Active(bool) bool { return false }

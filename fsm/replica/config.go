@@ -67,16 +67,12 @@ type Config struct {
 	LevelOf func(*logv1.Command) uint32
 	// Observer is told the durations of commits and of writes to the log; it may be nil.
 	Observer Observer
-	// Faults plants bugs, for tests that must notice them.
+	// Faults is deprecated and has no effect.
 	Faults Faults
 }
 
-// Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
-// The set is frozen: plant new bugs with `go test -overlay`. See package planted.
-type Faults struct {
-	// ReadThroughVerifyLeader makes ReadIndex trust hashicorp/raft's VerifyLeader instead of committing a barrier.
-	ReadThroughVerifyLeader bool
-}
+// Faults is deprecated and has no effect; see package planted.
+type Faults struct{ ReadThroughVerifyLeader bool }
 
 // Timing is how fast a member notices that another one is gone, and when it takes snapshots.
 type Timing struct {

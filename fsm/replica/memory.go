@@ -24,7 +24,7 @@ func NewInMemoryDisk(id string) *InMemoryDisk {
 }
 
 // OpenInMemory opens a member without files and sockets, which also runs in virtual time (testing/synctest). Of cfg it uses Name,
-// Profile, Log, the queue's bounds, LevelOf and Faults. The member's id is that of the disk; its address is its id.
+// Profile, Log, the queue's bounds and LevelOf. The member's id is that of the disk; its address is its id.
 func OpenInMemory[V View](cfg Config, sm StateMachine[V], disk *InMemoryDisk, net *InMemoryNetwork) (*Member[V], error) {
 	cfg.fill()
 	cfg.Dir = ""

@@ -302,13 +302,6 @@ func TestADeposedLeaderAnswersNoRead(t *testing.T) {
 	}
 }
 
-func TestThePlantedBugOfReadingThroughVerifyLeaderIsCaught(t *testing.T) {
-	linearizable, err := staleRead(t, Faults{ReadThroughVerifyLeader: true})
-	if linearizable {
-		t.Fatalf("the schedule that makes VerifyLeader confirm a deposed leader no longer does (%v): the test above proves nothing", err)
-	}
-}
-
 func TestARestartInMemoryKeepsLogVoteAndSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, func(c *Config) {

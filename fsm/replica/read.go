@@ -7,8 +7,6 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/muster-hpc/muster/fsm/planted"
 )
 
 // ReadIndex returns an index that includes everything that was acknowledged, by any leader, before the call. Wait for it with WaitIndex,
@@ -113,11 +111,7 @@ func (m *Member[V]) runBarriers() {
 // while the log is at rest. Otherwise a barrier costs little, because it shares its fsync with the entries around it.
 func (m *Member[V]) confirm(check *leaderCheck) (uint64, error) {
 	var err error
-	switch {
-	case planted.Active(m.cfg.Faults.ReadThroughVerifyLeader):
-		err = m.raft.VerifyLeader().Error()
-	case m.isLogApplied(check) && m.isTermCurrent(check):
-	default:
+	if !m.isLogApplied(check) || !m.isTermCurrent(check) {
 		err = m.commitBarrier(check)
 	}
 	if err != nil {

@@ -44,7 +44,7 @@ check_arguments() {
 
 # build_static ARCH PACKAGE... builds into $work/ARCH/bin.
 build_static() {
-  CGO_ENABLED=0 GOOS=linux GOARCH=$1 $GO build -tags release -trimpath -pgo="${PGO:-off}" -ldflags "$LDFLAGS" -o "$work/$1/bin/" "${@:2}"
+  CGO_ENABLED=0 GOOS=linux GOARCH=$1 $GO build -trimpath -pgo="${PGO:-off}" -ldflags "$LDFLAGS" -o "$work/$1/bin/" "${@:2}"
 }
 
 build_programs() {

@@ -77,14 +77,8 @@ type Founder interface {
 	Founding() (mayBootstrap bool, formerClusterID string)
 }
 
-// Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
-// The set is frozen: plant new bugs with `go test -overlay`. See package planted.
-type Faults struct {
-	// AnswerBelowSeen answers a Sync from a state below what the agent has seen.
-	AnswerBelowSeen bool
-	// GrantUncommitted passes a grant on before the leader's entry is applied here.
-	GrantUncommitted bool
-}
+// Faults is deprecated and has no effect; see package planted.
+type Faults struct{ AnswerBelowSeen, GrantUncommitted bool }
 
 // Config describes a server.
 type Config struct {
@@ -117,6 +111,6 @@ type Config struct {
 	Directives Directives
 	// Log takes the log.
 	Log *slog.Logger
-	// Faults plants bugs.
+	// Faults is deprecated and has no effect.
 	Faults Faults
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -151,18 +150,6 @@ func TestControllerBelowWhatTheAgentHasSeenRefuses(t *testing.T) {
 	}
 }
 
-func TestPlantedBugOfAnsweringBelowIsNoticed(t *testing.T) {
-	c := newCluster(t, 2, Faults{AnswerBelowSeen: true})
-	a := c.syncer("n1", c.members[1])
-	a.settle()
-	c.members[1].lag(true)
-	submitOne(t, c.user(1000, "alice", c.members[0]), "a")
-	a.seen = c.members[0].View().Revision()
-	if _, err := a.service.Sync(t.Context(), a.request(10)); err != nil {
-		t.Errorf("the planted bug is not there, so the test before this proves nothing: %v", err)
-	}
-}
-
 func TestOlderSyncIsAnsweredEmptyAndNewerOneEndsTheHold(t *testing.T) {
 	c := newCluster(t, 1)
 	a := c.syncer("n1", c.members[0])
@@ -258,21 +245,22 @@ func TestReportsAreAcknowledgedWhenCommitted(t *testing.T) {
 	}
 }
 
+// grantedWhileLagging returns the last sequence that a controller grants while it applies nothing. The beat of the first Sync may
+// have been applied before the lag began; what follows may not.
+func grantedWhileLagging(t *testing.T, faults Faults) uint64 {
+	c := newCluster(t, 2, faults)
+	a := c.syncer("n1", c.members[1])
+	a.send(a.request(0))
+	c.members[1].lag(true) // the leader commits, this controller does not apply
+	for range 3 {
+		a.send(a.request(100))
+	}
+	return a.granted
+}
+
 func TestNoGrantWithoutACommittedAndAppliedEntry(t *testing.T) {
-	for _, fault := range []bool{false, true} {
-		t.Run(fmt.Sprintf("planted=%t", fault), func(t *testing.T) {
-			c := newCluster(t, 2, Faults{GrantUncommitted: fault})
-			a := c.syncer("n1", c.members[1])
-			a.send(a.request(0))
-			c.members[1].lag(true) // the leader commits, this controller does not apply
-			for range 3 {
-				a.send(a.request(100))
-			}
-			// The beat of the first Sync may have been applied before the lag began; what follows may not.
-			if got := a.granted > 1; got != fault {
-				t.Errorf("granted up to sequence %d", a.granted)
-			}
-		})
+	if granted := grantedWhileLagging(t, Faults{}); granted > 1 {
+		t.Errorf("granted up to sequence %d", granted)
 	}
 }
 

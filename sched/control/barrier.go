@@ -8,7 +8,6 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -173,7 +172,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	switch {
 	case missing == 0 && !key.isStep && awaitsEarlierCleanup(v, key):
 		return nil, barrierIdle // The end of the attempt before is a change, and wakes the barrier.
-	case missing == 0 || planted.Active(g.r.cfg.Faults.StartUnprepared):
+	case missing == 0:
 		return g.startCommand(key, w, nodes), 0
 	case at.Sub(w.timeoutStart()) >= timeout:
 		return g.timeoutCommand(v, key, w, nodes, timeout), 0
@@ -390,7 +389,7 @@ func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *l
 	var prepared []*apiv1.PreparedNode
 	for _, n := range nodes {
 		p := g.readinessOf(key, w, n)
-		if p == nil { // Only with Faults.StartUnprepared.
+		if p == nil { // The node's report changed after countUnprepared read it.
 			p = &apiv1.PreparedNode{Node: n}
 		}
 		prepared = append(prepared, p)

@@ -75,16 +75,8 @@ type Peers interface {
 	Quarantine(ctx context.Context, member string, request *peerv1.QuarantineRequest) error
 }
 
-// Faults are bugs that tests plant to prove that they would be noticed. They have no effect under the build tag "release".
-// The set is frozen: plant new bugs with `go test -overlay`. See package planted.
-type Faults struct {
-	// GrantWithoutCommit acknowledges liveness at once (breaks the lease protocol of docs/architecture.md).
-	GrantWithoutCommit bool
-	// StartUnprepared starts a gang without waiting for its nodes (breaks G5).
-	StartUnprepared bool
-	// PlaceTwice proposes every placement a second time, as a leader that forgot the first (would break G2).
-	PlaceTwice bool
-}
+// Faults is deprecated and has no effect; see package planted.
+type Faults struct{ GrantWithoutCommit, StartUnprepared, PlaceTwice bool }
 
 // Config describes a Control.
 type Config struct {
@@ -106,7 +98,7 @@ type Config struct {
 	Log *slog.Logger
 	// Observer is told what the control loops do; it may be nil.
 	Observer Observer
-	// Faults are for tests.
+	// Faults is deprecated and has no effect.
 	Faults Faults
 	// Fault is called before and after each decision is proposed ("before Place", "after Place"), for tests that kill the leader there; nil in
 	// programs.

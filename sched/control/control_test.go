@@ -42,17 +42,6 @@ func TestAGangStartsOnlyWhenEveryNodeIsPrepared(t *testing.T) {
 	})
 }
 
-// The planted bug is seen: without the barrier the gang starts though a node never gets ready.
-func TestStartingUnpreparedWouldBeSeen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, nil, Faults{StartUnprepared: true})
-		defer r.end()
-		r.cluster(2)[1].lazy.Store(true)
-		id := r.submit(spec(2))
-		r.eventually(time.Second, "the bug starts it", r.running(id))
-	})
-}
-
 func TestALaunchThatNeverGetsReadyEndsWithTheNodesNamesAndWithoutAHotLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil, Faults{})
@@ -125,45 +114,46 @@ func TestALeaderChangeAmidTheBarrierGoesOn(t *testing.T) {
 	})
 }
 
-func TestNoGrantBeforeACommitThatFollows(t *testing.T) {
-	for _, planted := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t, nil, Faults{GrantWithoutCommit: planted})
-			defer r.end()
-			a := r.cluster(1)[0]
-			time.Sleep(time.Second)
-			a.stop()
-			hold := make(chan struct{})
-			r.log.mu.Lock()
-			r.log.paused = hold
-			r.log.mu.Unlock()
-			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-			defer cancel()
-			answered := make(chan error, 1)
-			var response *peerv1.ReportLivenessResponse
-			before := r.log.View().Revision().Index
-			go func() {
-				var err error
-				response, err = r.control.ReportLiveness(ctx, []*peerv1.Beat{{Node: a.number, Epoch: a.epoch, Instance: a.instance, Sequence: 99}})
-				answered <- err
-			}()
-			time.Sleep(20 * time.Second)
-			early := len(answered) > 0
-			if early != planted {
-				t.Fatalf("answered without a commit: %v, planted: %v", early, planted)
-			}
-			close(hold)
-			if err := <-answered; err != nil {
-				t.Fatal(err)
-			}
-			if !planted && (response.Index <= before || response.Term != 1) {
-				t.Errorf("answered with index %d, before it was %d", response.Index, before)
-			}
-			if n := r.log.count(&logv1.Command_Tick{}); n > 10 {
-				t.Errorf("%d ticks", n)
-			}
-		})
-	}
+func TestNoGrantBeforeACommitThatFollows(t *testing.T) { reportWhileTheLogIsPaused(t, false) }
+
+// reportWhileTheLogIsPaused checks that liveness is acknowledged without a commit only if that bug is planted.
+func reportWhileTheLogIsPaused(t *testing.T, planted bool) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{GrantWithoutCommit: planted})
+		defer r.end()
+		a := r.cluster(1)[0]
+		time.Sleep(time.Second)
+		a.stop()
+		hold := make(chan struct{})
+		r.log.mu.Lock()
+		r.log.paused = hold
+		r.log.mu.Unlock()
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		answered := make(chan error, 1)
+		var response *peerv1.ReportLivenessResponse
+		before := r.log.View().Revision().Index
+		go func() {
+			var err error
+			response, err = r.control.ReportLiveness(ctx, []*peerv1.Beat{{Node: a.number, Epoch: a.epoch, Instance: a.instance, Sequence: 99}})
+			answered <- err
+		}()
+		time.Sleep(20 * time.Second)
+		early := len(answered) > 0
+		if early != planted {
+			t.Fatalf("answered without a commit: %v, planted: %v", early, planted)
+		}
+		close(hold)
+		if err := <-answered; err != nil {
+			t.Fatal(err)
+		}
+		if !planted && (response.Index <= before || response.Term != 1) {
+			t.Errorf("answered with index %d, before it was %d", response.Index, before)
+		}
+		if n := r.log.count(&logv1.Command_Tick{}); n > 10 {
+			t.Errorf("%d ticks", n)
+		}
+	})
 }
 
 // An entry that was proposed before the batch came in does not acknowledge it.

@@ -8,7 +8,7 @@
 //
 // Invariants:
 //   - A batch of liveness is acknowledged only when an entry that was proposed after the batch came in has committed: a paused or deposed
-//     leader grants nothing (unless Faults plants that bug).
+//     leader grants nothing.
 //   - A gang is started only when every node of it reports the current fence prepared.
 //   - A silent node's tasks count as ended only as package internal/liveness decides.
 //   - A new leader releases no node of a pool before a pass has seen the whole queue.

@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -66,9 +65,7 @@ func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*pe
 	if hasFindings {
 		r.found.Notify()
 	}
-	if planted.Active(c.cfg.Faults.GrantWithoutCommit) {
-		response.Index = v.Revision().GetIndex()
-	} else if response.Index, err = r.committed(ctx, patienceOf(urgency, timing)); err != nil {
+	if response.Index, err = r.committed(ctx, patienceOf(urgency, timing)); err != nil {
 		return nil, err
 	}
 	r.nodes.Grant(accepted, timing, at, time.Now())

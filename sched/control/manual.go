@@ -31,9 +31,9 @@ type Manual struct {
 	requests  openRequests
 }
 
-// NewManual begins a term. id is the member that leads, began the time at which every lease counts as granted.
-func NewManual(id string, term uint64, began time.Time, faults Faults) *Manual {
-	c := New(Config{Log: slog.New(slog.DiscardHandler), Faults: faults})
+// NewManual begins a term. id is the member that leads, began the time at which every lease counts as granted. Faults has no effect.
+func NewManual(id string, term uint64, began time.Time, _ Faults) *Manual {
+	c := New(Config{Log: slog.New(slog.DiscardHandler)})
 	m := &Manual{at: began, waits: map[sched.JobID]int{}}
 	m.r = &leaderTerm{
 		c: c, cfg: &c.cfg, log: c.cfg.Log.With("member", id), term: term, began: began, nodes: liveness.New(began, began), suspects: wake.NewSignal(),

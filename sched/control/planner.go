@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -229,9 +228,6 @@ func (p *planning) makeCommands(v *fsm.View, d *sched.Decisions) (commands []*lo
 	for i := range d.Placements {
 		w := &d.Placements[i]
 		commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)
-		if planted.Active(p.r.cfg.Faults.PlaceTwice) {
-			commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)
-		}
 	}
 	for _, id := range d.Releases {
 		commands = append(commands, &logv1.Command{Op: &logv1.Command_ReleaseNodes{ReleaseNodes: &logv1.ReleaseNodes{

@@ -135,9 +135,6 @@ func TestALeaderThatDiesAtAnyStepOfARecoveryLeavesExactlyOneNewAttempt(t *testin
 	}
 }
 
-// A leader that forgot what it proposed would place the job again: the state machine refuses.
-func TestAForgottenPlacementIsNotRepeated(t *testing.T) { lose(t, 0, Faults{PlaceTwice: true}) }
-
 // Peers that reach a silent node keep its job alive for as long as it may live there. One that stops itself begins again when it has done so; one that
 // does not is waited for, also when its node is lost.
 func TestANodeThatItsPeersReachEndsNothingEarly(t *testing.T) {

@@ -4,19 +4,15 @@ import "github.com/muster-hpc/muster/e2e/chaos/check"
 
 // bug is a defect, with a chaos run that exposes it whatever the seed.
 type bug struct {
-	name         string
-	property     check.Property
+	name     string
+	property check.Property
+	// In the new texts of replacements, BUG is a condition that holds only in this bug's programs.
 	replacements []replacement
 	// isInAgent is set if muster-agent must have the bug as well as muster-controller.
 	isInAgent bool
 	// duration and faults are the variables of `make chaos`.
 	duration, faults string
 }
-
-// replacement changes a text that occurs exactly once in a file. The path is from the repository's root.
-//
-// In the new text, BUG is a condition that holds only in this bug's programs. While it is false, the code must behave as before.
-type replacement struct{ file, old, new string }
 
 var bugs = []bug{
 	{
@@ -26,8 +22,8 @@ var bugs = []bug{
 	},
 	{
 		name: "request-ids-forgotten", property: check.ExactlyOnce, duration: "10s", faults: "none",
-		replacements: []replacement{{"fsm/gate.go", `if cmd.RequestId != "" && m.s.Bootstrapped() &&`,
-			`if !(BUG && cmd.GetSubmitJobs() != nil) && cmd.RequestId != "" && m.s.Bootstrapped() &&`}},
+		replacements: []replacement{{"fsm/gate.go", `if cmd.RequestId != "" && m.s.Bootstrapped() {`,
+			`if !(BUG && cmd.GetSubmitJobs() != nil) && cmd.RequestId != "" && m.s.Bootstrapped() {`}},
 	},
 	{
 		name: "cancellation-lost", property: check.ExactlyOnce, duration: "40s", faults: "none",
@@ -78,8 +74,8 @@ var bugs = []bug{
 	},
 	{
 		name: "dependencies-ignored", property: check.Constraints, duration: "10s", faults: "none",
-		replacements: []replacement{{"fsm/depend.go", "if result == fulfilled || planted.Active",
-			"if (BUG && result != impossible) || result == fulfilled || planted.Active"}},
+		replacements: []replacement{{"fsm/depend.go", "if result == fulfilled {",
+			"if (BUG && result != impossible) || result == fulfilled {"}},
 	},
 	{
 		name: "restart-never-starts", property: check.Progress, duration: "10s", faults: "none",

@@ -1,7 +1,10 @@
-// Package planted shows that the chaos run can fail. For each property of package check it has a bug, which is compiled into Muster's
-// programs with `go build -overlay`. The source tree is never changed.
+// Package planted shows that the tests of the guarantees can fail. It compiles bugs into Muster with `go build -overlay`. The source
+// tree is never changed, and an ordinary quick test checks that the replacements still apply.
 //
-// `make chaos-planted` makes a chaos run on each bug, and fails unless that bug's property is violated. BUGS=name,name selects. Every
-// SEED must do: if one misses a bug, strengthen the workload, the faults or the check. That the replacements still apply is checked by
-// an ordinary quick test.
+// bugs_test.go has a bug for each property of package check. `make chaos-planted` makes a chaos run on each bug, and fails unless that
+// bug's property is violated. BUGS=name,name selects. Every SEED must do: if one misses a bug, strengthen the workload, the faults or
+// the check.
+//
+// switches_test.go has the bugs for unit tests and the simulation. `make test-planted` compiles them all at once, and runs the tests
+// with the build tag "planted", each of which switches a bug on.
 package planted

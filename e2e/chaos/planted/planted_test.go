@@ -66,7 +66,7 @@ func selectBugs(t *testing.T) []bug {
 
 func TestChaosCatchesEveryPlantedBug(t *testing.T) {
 	selected := selectBugs(t)
-	overlayFile := writeOverlay(t)
+	overlayFile := writeOverlay(t, plantAll(t))
 	seed := cmp.Or(os.Getenv("CHAOS_SEED"), "1")
 	for _, b := range selected {
 		t.Run(b.name, func(t *testing.T) {

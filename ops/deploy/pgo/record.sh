@@ -14,7 +14,7 @@ profiler=$PWD/ops/deploy/pgo/testdata/profiler.go
 cat >"$work/overlay.json" <<END
 {"Replace": {"$PWD/cmd/muster-controller/profiler.go": "$profiler", "$PWD/cmd/muster-agent/profiler.go": "$profiler"}}
 END
-CGO_ENABLED=0 $GO build -tags release -trimpath -overlay "$work/overlay.json" -ldflags "-X main.profileDir=$work/profiles" \
+CGO_ENABLED=0 $GO build -trimpath -overlay "$work/overlay.json" -ldflags "-X main.profileDir=$work/profiles" \
   -o "$work/bin/" ./cmd/muster-controller ./cmd/muster-agent
 
 for benchmark in throughput launch submit; do

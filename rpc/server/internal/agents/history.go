@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/replica"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -103,7 +102,7 @@ func (s *Service) viewForSync(ctx context.Context, request *nodev1.SyncRequest) 
 		return nil, err
 	}
 	view, err := s.seen(ctx, request.Seen)
-	if err == nil && (planted.Active(s.faults.AnswerBelowSeen) || fsm.HasReached(view, request.Position)) {
+	if err == nil && fsm.HasReached(view, request.Position) {
 		return view, nil
 	}
 	if position := s.positionOfSync(request); position != nil && s.checking.CompareAndSwap(false, true) {

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm/planted"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
@@ -159,11 +158,9 @@ func (s *Service) reportLiveness(batch []*queuedBeat) {
 		s.core.Log.Debug("liveness was not acknowledged", "beats", len(beats), "error", err)
 		return
 	}
-	if !planted.Active(s.faults.GrantUncommitted) {
-		if _, err := s.core.Replica.WaitIndex(ctx, response.Index); err != nil {
-			s.core.Log.Debug("the entry of a liveness batch was not applied in time", "index", response.Index, "error", err)
-			return
-		}
+	if _, err := s.core.Replica.WaitIndex(ctx, response.Index); err != nil {
+		s.core.Log.Debug("the entry of a liveness batch was not applied in time", "index", response.Index, "error", err)
+		return
 	}
 	refused := map[uint32]bool{}
 	for _, node := range response.Refused {

@@ -30,9 +30,6 @@ type Announcer interface {
 	AnnounceControllers(ctx context.Context, address string, request *nodev1.AnnounceControllersRequest) error
 }
 
-// Switches has the fields of server.Faults.
-type Switches struct{ AnswerBelowSeen, GrantUncommitted bool }
-
 // Config has what a Service needs. History and Announcer may be nil.
 type Config struct {
 	Core      *core.Controller
@@ -40,7 +37,6 @@ type Config struct {
 	Control   Control
 	History   History
 	Announcer Announcer
-	Faults    Switches
 }
 
 // Service is the handler of AgentService, and of the HistoryService and RestoreService by which followers ask the leader.
@@ -50,7 +46,6 @@ type Service struct {
 	control   Control
 	history   History
 	announcer Announcer
-	faults    Switches
 
 	sessions   *sessions
 	liveness   *livenessBatcher
@@ -65,7 +60,7 @@ type Service struct {
 // New returns a service. It starts nothing.
 func New(config Config) *Service {
 	s := &Service{
-		core: config.Core, hub: config.Hub, control: config.Control, history: config.History, announcer: config.Announcer, faults: config.Faults,
+		core: config.Core, hub: config.Hub, control: config.Control, history: config.History, announcer: config.Announcer,
 		sessions: newSessions(), gangs: desired.NewGangs(), neighbours: newNeighbours(), crowd: turnstile.New(),
 	}
 	s.liveness = &livenessBatcher{service: s}

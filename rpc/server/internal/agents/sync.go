@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/fsm/planted"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -160,7 +159,7 @@ func (s *Service) EndStreamsOnDrain(next http.Handler) http.Handler {
 // seen returns a view at or above what the agent has seen. A controller that lags says so: an answer from an older state
 // could order what is over.
 func (s *Service) seen(ctx context.Context, seen *apiv1.Revision) (*fsm.View, error) {
-	if view := s.core.Replica.View(); planted.Active(s.faults.AnswerBelowSeen) || fsm.CompareRevisions(view.Revision(), seen) >= 0 {
+	if view := s.core.Replica.View(); fsm.CompareRevisions(view.Revision(), seen) >= 0 {
 		return view, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.BehindWait)

@@ -1,0 +1,114 @@
+package planted
+
+// switches puts a bug behind each field of the Faults types of fsm, fsm/replica, rpc/server and sched/control.
+var switches = []replacement{
+	// These carry the switches to the code that reads them.
+	{"fsm/faults.go", "(Faults) Option { return func(*Machine) {} }", "(f Faults) Option { return func(m *Machine) { m.faults = f } }"},
+	{"fsm/machine.go", "type Machine struct {", "OLD faults Faults"},
+	{"rpc/server/server.go", "agents.New(agents.Config{", "OLD Faults: config.Faults,"},
+	{"rpc/server/internal/agents/service.go", "type Config struct {", "OLD Faults struct{ AnswerBelowSeen, GrantUncommitted bool }"},
+	{"rpc/server/internal/agents/service.go", "type Service struct {", "OLD faults struct{ AnswerBelowSeen, GrantUncommitted bool }"},
+	{"rpc/server/internal/agents/service.go", "s := &Service{", "OLD faults: config.Faults,"},
+	{"sched/control/manual.go", "_ Faults", "faults Faults"},
+	{"sched/control/manual.go", "New(Config{", "OLD Faults: faults,"},
+
+	// A repeated request is executed again (G1).
+	{"fsm/gate.go", `if cmd.RequestId != "" {`, `if cmd.RequestId != "" && !m.faults.SkipRequestIDs {`},
+	{"fsm/gate.go", `cmd.RequestId != "" && m.s.Bootstrapped()`, "OLD && !m.faults.SkipRequestIDs"},
+
+	// Reports and commands of old placements and attempts count as current (G2).
+	{"fsm/attempt.go", "a := m.s.Attempt(job, f.GetAttempt())",
+		"if m.faults.IgnoreFence { return m.s.Attempt(job, m.s.Job(job).GetStatus().GetAttempt()) }; OLD"},
+	{"fsm/outputs.go", "p.Attempt != 0 && p.Attempt != a.Number", "OLD && !m.faults.IgnoreFence"},
+	{"fsm/report.go", "n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)", "(OLD) && !m.faults.IgnoreFence"},
+	{"fsm/report.go", "m.leftoverReaped(node, line)\n\t\treturn\n\t}\n\tif _, index := holding(a, node); index < 0", "OLD && !m.faults.IgnoreFence"},
+
+	// The next attempt is placed and started before the cleanup of an earlier one is confirmed (G2).
+	{"fsm/attempt.go", "before.Number < a.Number", "OLD && !m.faults.StartUnaccounted"},
+	{"fsm/place.go", "job.Status.State != jobPending && !early", "OLD && !m.faults.StartUnaccounted"},
+	{"fsm/place.go", "current.State != attemptEnded && !early", "OLD && !m.faults.StartUnaccounted"},
+	{"fsm/place.go", "if a.Number == p.Attempt", "OLD || c.m.faults.StartUnaccounted"},
+
+	// Devices that are kept for a job go to others (G2).
+	{"fsm/place.go", "switch {\n\tcase shape.Overlap(cpus, g.CpuMask):", `
+		if c.m.faults.GiveKept {
+			for _, o := range n.Owners {
+				if l := keptOn(c.m.s.Attempt(state.UnpackAttempt(o)), n.Number); l != nil {
+					cpus, gpus = shape.Without(cpus, l.CpuMask), shape.Without(gpus, l.GpuMask)
+				}
+			}
+		}
+		OLD`},
+
+	// A suspended attempt resumes while other jobs still have some of its CPUs (G2).
+	{"fsm/suspend.go", "m.suspend(a, left, a.Suspension.ByOperator)", "if m.faults.ResumeEarly { left = nil }; OLD"},
+
+	// Everything on a silent node is ended (G3).
+	{"fsm/node.go", "case m.s.Job(a.JobId).Spec.AutomaticRecovery", "OLD || m.faults.EndOnSilence"},
+
+	// Checkpoints of attempts whose cleanup is confirmed are recorded (G4).
+	{"fsm/checkpoint.go", "case a.State == attemptEnded:", "case m.faults.AcceptAccounted: return a, nil; OLD"},
+	{"fsm/checkpoint.go", "index < 0 || !slices.Contains(a.Unaccounted, node)", "(OLD) && !m.faults.AcceptAccounted"},
+
+	// An attempt resumes from a torn checkpoint (G4).
+	{"fsm/checkpoint.go", "at < 0 || entries[at].Torn", "OLD || m.faults.ResumeTorn"},
+
+	// An unknown command is applied as a no-op (G8).
+	{"fsm/gate.go", "op := callOf(cmd)", "if m.faults.UnknownIsNoOp && cmd.Op == nil { return &logv1.Result{Revision: m.rev}, nil }; OLD"},
+	{"fsm/machine.go", "m.examine(batch, entry)\n\tif err != nil", "OLD && !m.faults.UnknownIsNoOp"},
+	{"fsm/machine.go", "m.known(cmd, needs[i]); err != nil", "OLD && !m.faults.UnknownIsNoOp"},
+
+	// A step gets devices that another step holds exclusively.
+	{"fsm/stepdevices.go", "m.holds(a, shares)", "if !m.faults.StepsShareDevices { OLD }"},
+
+	// Work is placed on devices that a node condition has taken out of use.
+	{"fsm/gres.go", "usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {", "OLD if c.m.faults.PlaceUnusable { return nil }"},
+
+	// Health checks drain any number of nodes.
+	{"fsm/health.go", "uint64(len(m.recentHealthDrains())) < most", "OLD || m.faults.DrainWithoutLimit"},
+
+	// Jobs are placed beyond their limits.
+	{"fsm/place.go", "m.s.Level() < level.Accounts", "OLD || m.faults.IgnoreQuotas"},
+
+	// An attempt is charged in full again when it ends.
+	{"fsm/charge.go", "charged := int64(tally.Charged(a))", "OLD; if over && m.faults.ChargeTwice { charged = 0 }"},
+
+	// Work is placed on nodes that are reserved for others.
+	{"fsm/place.go", "if check.reserved, refusal =", "if m.faults.IgnoreReservations {} else OLD"},
+
+	// The outputs of a failed attempt become the job's.
+	{"fsm/outputs.go", "forgetOutputs(a *apiv1.Attempt) {", "OLD if m.faults.KeepFailedOutputs { return }"},
+
+	// Victims are ended for jobs that no longer need their nodes, and before their time to save is over.
+	{"fsm/preemption.go", "checkMadeWay(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.ErrorDetail {", "OLD if m.faults.PreemptInVain { return nil }"},
+
+	// An array element that gets its own record also stays in the old one, so it runs twice.
+	{"fsm/array.go", "var high indexes.Set", "if m.faults.KeepPlacedElements { return }; OLD"},
+
+	// An array's throttle is exceeded.
+	{"fsm/array.go", "placed >= most", "OLD && !m.faults.IgnoreThrottle"},
+
+	// Every dependency counts as fulfilled.
+	{"fsm/depend.go", "if result == fulfilled {", "if result == fulfilled || m.faults.IgnoreDependencies {"},
+
+	// ReadIndex trusts hashicorp/raft's VerifyLeader.
+	{"fsm/replica/read.go", "if !m.isLogApplied(check) || !m.isTermCurrent(check)",
+		"if m.cfg.Faults.ReadThroughVerifyLeader { err = m.raft.VerifyLeader().Error() } else OLD"},
+
+	// A Sync is answered from a state older than the agent has seen.
+	{"rpc/server/internal/agents/history.go", "err == nil && fsm.HasReached(view, request.Position)", "OLD || err == nil && s.faults.AnswerBelowSeen"},
+	{"rpc/server/internal/agents/sync.go", "fsm.CompareRevisions(view.Revision(), seen) >= 0", "s.faults.AnswerBelowSeen || OLD"},
+
+	// A grant is passed on before the leader's entry is applied here.
+	{"rpc/server/internal/agents/liveness.go", "if _, err := s.core.Replica.WaitIndex(ctx, response.Index)", "if s.faults.GrantUncommitted {} else OLD"},
+
+	// The leader acknowledges liveness without a commit.
+	{"sched/control/liveness.go", "if response.Index, err = r.committed(",
+		"if c.cfg.Faults.GrantWithoutCommit { response.Index = v.Revision().GetIndex() } else OLD"},
+
+	// A gang starts without waiting for its nodes (G5).
+	{"sched/control/barrier.go", "case missing == 0:", "case missing == 0 || g.r.cfg.Faults.StartUnprepared:"},
+
+	// The leader proposes every placement twice.
+	{"sched/control/planner.go", "commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)", "OLD; if p.r.cfg.Faults.PlaceTwice { OLD }"},
+}
