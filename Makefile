@@ -10,10 +10,14 @@ ifeq ($(origin PGO),undefined)
 PGO := off
 install package image bench-slurm: PGO := $(PROFILE)
 endif
-BUILD    = CGO_ENABLED=0 $(GO) build -trimpath -pgo='$(PGO)' -ldflags '$(LDFLAGS)'
+# Builds, tests, the lint and its tools share these flags, and with them every compiled package.
+export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+export CGO_ENABLED := 0
+BUILD    = $(GO) build -pgo='$(PGO)' -ldflags '$(LDFLAGS)'
 TOOL    := $(GO) tool -modfile=tools.mod
 # Only muster-gpu (NVIDIA's library) and muster-pmix (libpmix) have cgo. Without a C compiler they are built, too, and say so when
 # asked. The libraries are found at run time, so that symbols must not be bound before they are called.
+WITH_CGO := ./cmd/muster-gpu ./cmd/muster-pmix
 CC_FOUND = $(shell command -v $(firstword $(shell $(GO) env CC)) >/dev/null 2>&1 && echo 1 || echo 0)
 export CGO_CFLAGS  ?= -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
@@ -35,7 +39,7 @@ PROGRESS = 2>&1 | while IFS= read -r line; do \
 .PHONY: build
 build: build-cluster ## build every program into bin/
 	$(BUILD) -o bin/ ./cmd/muster-container
-	CGO_ENABLED=$(CC_FOUND) $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/muster-gpu ./cmd/muster-pmix
+	CGO_ENABLED=$(CC_FOUND) $(GO) build -ldflags '$(LDFLAGS)' -o bin/ $(WITH_CGO)
 
 # What a local cluster needs without containers, GPUs and MPI.
 .PHONY: build-cluster
@@ -78,8 +82,8 @@ image: build ## build the container image as bin/muster-image.tar; BASE= names a
 demo: build-cluster ## kill controllers and a node under a training job on a local cluster
 	bin/muster dev demo
 
-# Tests use the flags of the build, so that both share compiled packages. So do the tests that run `make package` or `make install`.
-TEST = PGO=off CGO_ENABLED=0 GOFLAGS='$(shell $(GO) env GOFLAGS) -trimpath' $(GO) test
+# Tests that run `make package` or `make install` compile without the profile too.
+TEST = PGO=off $(GO) test
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
@@ -91,7 +95,7 @@ TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integr
 .PHONY: test
 test: build ## unit tests and quick cluster tests; needs only Go, runs as any user
 	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
-	CGO_ENABLED=$(CC_FOUND) $(GO) test -trimpath ./cmd/muster-gpu
+	CGO_ENABLED=$(CC_FOUND) $(GO) test ./cmd/muster-gpu
 
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
@@ -114,12 +118,12 @@ test-kubernetes: ## install, use and upgrade the chart under a real kubelet (nee
 
 .PHONY: test-race
 test-race: ## unit tests under the race detector
-	$(GO) test -race -timeout 1h $(PKGS)
+	CGO_ENABLED=1 $(GO) test -race -timeout 1h $(PKGS)
 
 .PHONY: test-gpu
 test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)
 	@mkdir -p bin
-	CGO_ENABLED=1 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/muster-gpu
+	CGO_ENABLED=1 $(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/muster-gpu
 	CGO_ENABLED=1 MUSTER_GPU_PROBE=$(CURDIR)/bin/muster-gpu $(GO) test -count 1 -tags gpu -v -run Hardware ./cmd/muster-gpu
 	CGO_ENABLED=1 $(GO) test -count 1 ./node/gpu/... ./cmd/muster-gpu
 
@@ -170,7 +174,9 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	@git rev-parse HEAD >/dev/null 2>&1 || { echo "make lint needs a git clone: gofmt, apidiff and buf breaking read its files and history"; exit 1; }
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "gofmt would change:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
 	$(GO) vet -tags integration,planted ./...
-	$(TOOL) staticcheck -tags integration,planted ./...
+	CGO_ENABLED=$(CC_FOUND) $(GO) vet $(WITH_CGO)
+	@echo staticcheck; $(TOOL) staticcheck -tags integration,planted $$($(GO) list -tags integration,planted ./... | grep -vF $(WITH_CGO:.%=-e %))
+	staticcheck=$$($(TOOL) -n staticcheck) && CGO_ENABLED=$(CC_FOUND) $$staticcheck $(WITH_CGO)
 	$(TOOL) buf lint
 	$(GENERATE)
 	@git diff --exit-code -- proto fsm/state/copy.go || { echo "generated code differs: run make generate and commit"; exit 1; }
