@@ -180,12 +180,9 @@ func (c JobChange) CheckRename() *apiv1.ErrorDetail {
 
 // usesJobName reports whether a file name pattern has %x, with or without a width.
 func usesJobName(pattern string) bool {
-	for _, directive := range strings.Split(pattern, "%")[1:] {
-		if strings.HasPrefix(strings.TrimLeft(directive, "0123456789"), "x") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(strings.Split(pattern, "%")[1:], func(directive string) bool {
+		return strings.HasPrefix(strings.TrimLeft(directive, "0123456789"), "x")
+	})
 }
 
 // guardedUpdate applies an update between the checks that every update shares. A server has made them already, but on an earlier

@@ -33,11 +33,7 @@ const (
 
 // conditions writes dependencies as JobStatus has them.
 func conditions(all []*apiv1.Dependency, anyOf bool) string {
-	left := make([]dependency.Condition, len(all))
-	for i, d := range all {
-		left[i] = dependency.Of(d)
-	}
-	return dependency.Write(left, anyOf)
+	return dependency.Write(conditionsOf(all), anyOf)
 }
 
 // left returns the conditions that a job waits for.

@@ -56,9 +56,7 @@ func (m *Machine) takeExits(step *apiv1.Step, node uint32, reported []*apiv1.Tas
 		return own, txn.Refuse("REPORT_MALFORMED", subject, "node %s reports %d exits for the %d tasks of the step that it has; the others are not its own",
 			name, said, len(ranks))
 	case known < uint64(len(ranks)) && !step.Ending:
-		if step.EndSentence == "" {
-			step.EndSentence = "node " + name + " did not report how all of its tasks ended"
-		}
+		step.EndSentence = cmp.Or(step.EndSentence, "node "+name+" did not report how all of its tasks ended")
 		return own, txn.Refuse("REPORT_MALFORMED", subject, "node %s reports %d exits and has %d tasks of the step", name, known, len(ranks))
 	default:
 		return own, nil
@@ -151,9 +149,7 @@ func (m *Machine) loseFrom(a *apiv1.Attempt, n *apiv1.Node, sentence string) *ap
 		if next.FinalState == apiv1.StepState_STEP_STATE_UNSPECIFIED {
 			next.FinalState = apiv1.StepState_STEP_STATE_NODE_FAIL
 		}
-		if next.EndSentence == "" {
-			next.EndSentence = sentence
-		}
+		next.EndSentence = cmp.Or(next.EndSentence, sentence)
 		m.s.PutStep(next)
 		if !next.Ending && (!step.Spec.NoKill || step.State == apiv1.StepState_STEP_STATE_PREPARING) {
 			m.orderStepEnd(next, apiv1.StepState_STEP_STATE_NODE_FAIL, sentence)

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -19,6 +17,8 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -112,12 +112,7 @@ func validCode(code string) bool {
 	if code == "" || len(code) > 64 {
 		return false
 	}
-	for _, c := range []byte(code) {
-		if (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '_' {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(code, func(c rune) bool { return (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '_' })
 }
 
 func conditionSentence(c *apiv1.Condition) string {

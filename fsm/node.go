@@ -1,19 +1,19 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/planted"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -401,9 +401,7 @@ func (m *Machine) markConfirmedDead(n *apiv1.Node) *apiv1.Node {
 }
 
 func (m *Machine) declareFenced(n *apiv1.Node, reason string) {
-	if reason == "" {
-		reason = "powered off, says " + m.cmd.Principal.Name
-	}
+	reason = cmp.Or(reason, "powered off, says "+m.cmd.Principal.GetName())
 	m.declareDown(n, reason, n.Epoch)
 	n = m.s.Node(n.Number)
 	m.fenceEndedAttempts(n, n.Epoch, true)

@@ -363,12 +363,7 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 // leaveNodes gives up the nodes that a new placement of a preparing attempt does not have. They keep their devices until they
 // have accounted for the attempt; those that stay give theirs back for a moment, to take what the new placement says.
 func (m *Machine) leaveNodes(a *apiv1.Attempt, to *apiv1.Placement) {
-	stays := make(map[uint32]bool)
-	for _, g := range to.Groups {
-		for _, n := range g.Nodes {
-			stays[n] = true
-		}
-	}
+	stays := setOf(records.NodesOf(to))
 	next := state.CopyAttempt(a)
 	next.Revision = m.rev
 	next.Leftovers = slices.Clone(a.Leftovers)

@@ -1,10 +1,8 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
@@ -15,6 +13,8 @@ import (
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/reserve"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -150,10 +150,7 @@ func (m *Machine) gotFurther(a *apiv1.Attempt) {
 	if job.Status.PreemptedGpuS == 0 || a.StartTime == nil || job.Status.Attempt != a.Number {
 		return
 	}
-	until := m.now()
-	if a.EndTime != nil {
-		until = a.EndTime
-	}
+	until := cmp.Or(a.EndTime, m.now())
 	if recovery.Progressed(recovery.Case{Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
 		Started: true, RanS: ranS(a, until)}) {
 		m.changeJob(job, func(s *apiv1.JobStatus) { s.PreemptedGpuS = 0 })

@@ -175,9 +175,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		m.measure(next, node, e)
 		m.takeFirstFailure(next, node, shape.Ranks(step, node), e.FirstFailure)
 	}
-	if next.EndSentence == "" {
-		next.EndSentence = e.Sentence
-	}
+	next.EndSentence = cmp.Or(next.EndSentence, e.Sentence)
 	if next.FinalState == apiv1.StepState_STEP_STATE_UNSPECIFIED {
 		switch {
 		case e.TimeLimit:

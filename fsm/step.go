@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
@@ -9,13 +10,12 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/containers"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/shape"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
-
-	"github.com/muster-hpc/muster/fsm/shape"
-	"github.com/muster-hpc/muster/fsm/state"
 )
 
 // maxSteps bounds the steps of one attempt, as Slurm does.
@@ -178,9 +178,7 @@ func (m *Machine) orderStepEnd(step *apiv1.Step, final apiv1.StepState, sentence
 	if next.FinalState == apiv1.StepState_STEP_STATE_UNSPECIFIED {
 		next.FinalState = final
 	}
-	if next.EndSentence == "" {
-		next.EndSentence = sentence
-	}
+	next.EndSentence = cmp.Or(next.EndSentence, sentence)
 	m.s.PutStep(next)
 	m.touchPlacement(next.Placement)
 	return next
@@ -208,9 +206,7 @@ func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 	}
 	result := resultOf(next)
 	next.State, next.EndTime = result.state, m.endOf(next)
-	if next.EndSentence == "" {
-		next.EndSentence = result.sentence
-	}
+	next.EndSentence = cmp.Or(next.EndSentence, result.sentence)
 	m.s.PutStep(next)
 	m.touchPlacement(next.Placement)
 	m.stepOver(next, result)
@@ -311,9 +307,7 @@ func resultOf(step *apiv1.Step) stepResult {
 		code := x.Code
 		if x.LaunchError != "" {
 			code = max(code, 1)
-			if r.sentence == "" {
-				r.sentence = x.LaunchError
-			}
+			r.sentence = cmp.Or(r.sentence, x.LaunchError)
 		}
 		r.exit.code, r.exit.signal = max(r.exit.code, code), max(r.exit.signal, x.Signal)
 	}

@@ -1,20 +1,21 @@
 package accounts
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -151,16 +152,6 @@ func (c *catalogue) change(r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
 	return nil
 }
 
-// sorted returns the keys of a map in order: what is found first must be the same on every replica.
-func sorted[T any](m map[string]T) []string {
-	names := make([]string, 0, len(m))
-	for name := range m {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
-}
-
 // check says what is wrong with the whole, and notes who is where.
 func (c *catalogue) check() *apiv1.ErrorDetail {
 	if len(c.accounts) > maxAccounts || len(c.users) > maxUsers || len(c.qos) > maxQos {
@@ -170,7 +161,7 @@ func (c *catalogue) check() *apiv1.ErrorDetail {
 	if c.accounts[state.RootAccount] == nil {
 		return bad("account/root", "the root account cannot be removed")
 	}
-	for _, name := range sorted(c.accounts) {
+	for _, name := range slices.Sorted(maps.Keys(c.accounts)) {
 		if refusal := c.checkAccount(c.accounts[name]); refusal != nil {
 			return refusal
 		}
@@ -178,7 +169,7 @@ func (c *catalogue) check() *apiv1.ErrorDetail {
 	if len(c.members) > maxUsers {
 		return refuse("TOO_MANY", "users", "%d users are too many; at most %d are possible", len(c.members), maxUsers)
 	}
-	for _, name := range sorted(c.qos) {
+	for _, name := range slices.Sorted(maps.Keys(c.qos)) {
 		if refusal := c.checkQos(c.qos[name]); refusal != nil {
 			return refusal
 		}
@@ -190,10 +181,7 @@ func (c *catalogue) checkAccount(a *apiv1.Account) *apiv1.ErrorDetail {
 	subject := state.EntryAccount.Key(a.Name)
 	above := a
 	for depth := 0; above.Name != state.RootAccount; depth++ {
-		parent := above.Parent
-		if parent == "" {
-			parent = state.RootAccount
-		}
+		parent := cmp.Or(above.Parent, state.RootAccount)
 		if depth >= maxDepth {
 			return bad(subject, "account %s is below itself, or more than %d accounts are above it", a.Name, maxDepth)
 		}
@@ -358,19 +346,19 @@ func (c *catalogue) settleUsers() {
 // difference returns what is new and what is gone, in the order of keys.
 func (c *catalogue) difference() (put []*logv1.Entry, gone []string) {
 	c.settleUsers()
-	for _, name := range sorted(c.accounts) {
+	for _, name := range slices.Sorted(maps.Keys(c.accounts)) {
 		key := state.EntryAccount.Key(name)
 		if a := c.accounts[name]; name == state.RootAccount || !proto.Equal(a, c.v.Entry(key).GetAccount()) {
 			put = append(put, &logv1.Entry{Key: key, Item: &logv1.Entry_Account{Account: a}})
 		}
 	}
-	for _, name := range sorted(c.users) {
+	for _, name := range slices.Sorted(maps.Keys(c.users)) {
 		key := state.EntryUser.Key(name)
 		if u := c.users[name]; !proto.Equal(u, c.v.Entry(key).GetUser()) {
 			put = append(put, &logv1.Entry{Key: key, Item: &logv1.Entry_User{User: u}})
 		}
 	}
-	for _, name := range sorted(c.qos) {
+	for _, name := range slices.Sorted(maps.Keys(c.qos)) {
 		key := state.EntryQos.Key(name)
 		if q := c.qos[name]; !proto.Equal(q, c.v.Entry(key).GetQos()) {
 			put = append(put, &logv1.Entry{Key: key, Item: &logv1.Entry_Qos{Qos: q}})

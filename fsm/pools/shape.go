@@ -1,6 +1,7 @@
 package pools
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,9 +41,7 @@ func CompleteSpec(shape *apiv1.NodeShape, reported *apiv1.NodeSpec) *apiv1.NodeS
 			spec.Features = append(spec.Features, feature)
 		}
 	}
-	if spec.Block == "" {
-		spec.Block = shape.Block
-	}
+	spec.Block = cmp.Or(spec.Block, shape.Block)
 	if spec.MemoryMb*100 >= shape.MemoryMb*(100-inventory.MemoryTolerancePercent) {
 		spec.MemoryMb = max(spec.MemoryMb, shape.MemoryMb)
 	}

@@ -180,10 +180,7 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 	set, part := r.v.Settings(), r.v.Partition(job.Status.Partition)
 	qos := r.qos(job.Spec.Qos)
 	mode := r.mode(qos, part)
-	began := a.StartTime
-	if began == nil {
-		began = a.PlaceTime
-	}
+	began := cmp.Or(a.StartTime, a.PlaceTime)
 	y := &Yield{
 		From: began.Seconds, GraceS: cmp.Or(qos.GetPreemptGraceS(), part.GetPreemptGraceS(), set.GetPreemptGraceS()),
 		Cancelled: mode == cancel || !job.Spec.Requeue || job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION,

@@ -1,13 +1,14 @@
 package priority
 
 import (
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"cmp"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // Weighed reports whether anything besides the order of submission and what users and operators set decides about the order.
@@ -31,9 +32,7 @@ type Scale struct {
 func ScaleAt(v *state.View, shares *Shares, seconds int64) *Scale {
 	p := v.Settings().GetPriority()
 	s := &Scale{view: v, settings: p, shares: shares, seconds: seconds, ageS: uint64(p.GetAgeMaxS()), nodes: uint64(max(1, v.NodeCount()))}
-	if s.ageS == 0 {
-		s.ageS = ageMaxS
-	}
+	s.ageS = cmp.Or(s.ageS, ageMaxS)
 	if shares == nil && p.GetFairShareWeight() > 0 {
 		s.shares = SharesAt(v, seconds)
 	}

@@ -25,8 +25,7 @@ func wide(n *uint32) *uint64 {
 	if n == nil {
 		return nil
 	}
-	w := uint64(*n)
-	return &w
+	return new(uint64(*n))
 }
 
 var measures = []measure{

@@ -1,12 +1,12 @@
 package quota
 
 import (
+	"cmp"
 	"fmt"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/fsm/tally"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // NoLimit as a bound bounds nothing.
@@ -124,17 +124,10 @@ func over(limits, lower *apiv1.Limits) *apiv1.Limits {
 		return lower
 	}
 	return &apiv1.Limits{
-		Jobs: either(limits.Jobs, lower.Jobs), Submitted: either(limits.Submitted, lower.Submitted), Nodes: either(limits.Nodes, lower.Nodes),
-		Cpus: either(limits.Cpus, lower.Cpus), Gpus: either(limits.Gpus, lower.Gpus), MemoryMb: either(limits.MemoryMb, lower.MemoryMb),
-		GpuMinutes: either(limits.GpuMinutes, lower.GpuMinutes), CpuMinutes: either(limits.CpuMinutes, lower.CpuMinutes),
-		JobTimeS: either(limits.JobTimeS, lower.JobTimeS), JobNodes: either(limits.JobNodes, lower.JobNodes),
-		JobCpus: either(limits.JobCpus, lower.JobCpus), JobGpus: either(limits.JobGpus, lower.JobGpus),
+		Jobs: cmp.Or(limits.Jobs, lower.Jobs), Submitted: cmp.Or(limits.Submitted, lower.Submitted), Nodes: cmp.Or(limits.Nodes, lower.Nodes),
+		Cpus: cmp.Or(limits.Cpus, lower.Cpus), Gpus: cmp.Or(limits.Gpus, lower.Gpus), MemoryMb: cmp.Or(limits.MemoryMb, lower.MemoryMb),
+		GpuMinutes: cmp.Or(limits.GpuMinutes, lower.GpuMinutes), CpuMinutes: cmp.Or(limits.CpuMinutes, lower.CpuMinutes),
+		JobTimeS: cmp.Or(limits.JobTimeS, lower.JobTimeS), JobNodes: cmp.Or(limits.JobNodes, lower.JobNodes),
+		JobCpus: cmp.Or(limits.JobCpus, lower.JobCpus), JobGpus: cmp.Or(limits.JobGpus, lower.JobGpus),
 	}
-}
-
-func either[T any](a, b *T) *T {
-	if a != nil {
-		return a
-	}
-	return b
 }

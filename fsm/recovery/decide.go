@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -68,10 +69,7 @@ func Decide(c Case) Decision {
 	} else {
 		d.Stalled++
 	}
-	tries := c.Spec.GetRecovery().GetStalledTries()
-	if tries == 0 {
-		tries = c.Settings.StalledTries
-	}
+	tries := cmp.Or(c.Spec.GetRecovery().GetStalledTries(), c.Settings.GetStalledTries())
 	switch {
 	case d.Action == actionHold:
 	case rule.Tries > 0 && Restarts(c.Status, c.Failure) >= rule.Tries:
@@ -110,9 +108,7 @@ func ruleOf(c Case) *apiv1.RecoveryRule {
 		return own
 	}
 	rule := &apiv1.RecoveryRule{Failure: c.Failure, Action: cluster.Action, Tries: own.Tries}
-	if rule.Tries == 0 {
-		rule.Tries = cluster.Tries
-	}
+	rule.Tries = cmp.Or(rule.Tries, cluster.Tries)
 	switch {
 	case !c.Spec.Requeue: // Its user does not want it to begin again, whatever the cluster does with others.
 		rule.Action = actionFail

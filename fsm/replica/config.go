@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -141,29 +142,13 @@ const (
 )
 
 func (c *Config) fill() {
-	if c.Profile == (Timing{}) {
-		c.Profile = Production()
-	}
-	if c.Profile.SnapshotBytes == 0 {
-		c.Profile.SnapshotBytes = defaultSnapshotBytes
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
-	if c.BallastBytes == 0 {
-		c.BallastBytes = defaultBallast
-	}
-	c.BallastBytes = max(c.BallastBytes, 0)
-	if c.LowSpaceBytes == 0 {
-		c.LowSpaceBytes = defaultLowSpace
-	}
-	c.LowSpaceBytes = max(c.LowSpaceBytes, 0)
-	if c.QueueCommands == 0 {
-		c.QueueCommands = defaultQueue
-	}
-	if c.QueueBytes == 0 {
-		c.QueueBytes = defaultQueueBytes
-	}
+	c.Profile = cmp.Or(c.Profile, Production())
+	c.Profile.SnapshotBytes = cmp.Or(c.Profile.SnapshotBytes, defaultSnapshotBytes)
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.BallastBytes = max(cmp.Or(c.BallastBytes, defaultBallast), 0)
+	c.LowSpaceBytes = max(cmp.Or(c.LowSpaceBytes, defaultLowSpace), 0)
+	c.QueueCommands = cmp.Or(c.QueueCommands, defaultQueue)
+	c.QueueBytes = cmp.Or(c.QueueBytes, defaultQueueBytes)
 }
 
 func (c *Config) check() error {

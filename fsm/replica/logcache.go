@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -30,9 +31,7 @@ func (c *logCache) get(index uint64) *raft.Log {
 }
 
 func (c *logCache) put(l *raft.Log) {
-	if c.low == 0 {
-		c.low = l.Index
-	}
+	c.low = cmp.Or(c.low, l.Index)
 	for ; c.low < l.Index && (l.Index-c.low >= cachedEntries || c.bytes > cachedBytes); c.low++ {
 		if old := c.get(c.low); old != nil {
 			c.bytes -= len(old.Data)

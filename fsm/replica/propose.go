@@ -329,10 +329,8 @@ func (m *Member[V]) leads() bool {
 
 // sleep waits, or less if the member is closed or ctx ends.
 func (m *Member[V]) sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-m.stop:
 	case <-ctx.Done():
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -39,9 +40,7 @@ func (m *Member[V]) setAside(reason string, keep bool) {
 	if m.quar.reason != "" {
 		return
 	}
-	if reason == "" {
-		reason = "no reason was given"
-	}
+	reason = cmp.Or(reason, "no reason was given")
 	m.quar.reason = reason
 	close(m.quar.set)
 	m.log.Error("this member is quarantined and stops serving", "reason", reason)

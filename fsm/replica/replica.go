@@ -293,12 +293,10 @@ func within(d time.Duration, f func()) bool {
 		defer close(done)
 		f()
 	}()
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-done:
 		return true
-	case <-t.C:
+	case <-time.After(d):
 		return false
 	}
 }

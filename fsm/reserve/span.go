@@ -2,6 +2,7 @@ package reserve
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -104,10 +105,5 @@ func Clash(a, b *apiv1.Reservation, now int64) bool {
 	}
 	// Both come again for ever. Everything that they do together happens in the week after both have begun.
 	begin := max(now, First(a).Begin, First(b).Begin)
-	for _, s := range Spans(a, Span{begin, begin + week + day}) {
-		if Meets(b, Span{max(s.Begin, begin), s.End}) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(Spans(a, Span{begin, begin + week + day}), func(s Span) bool { return Meets(b, Span{max(s.Begin, begin), s.End}) })
 }

@@ -1,6 +1,7 @@
 package shape
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -31,10 +32,7 @@ type Share struct {
 
 // most returns the memory that steps can ask for on the node; 0 if nothing bounds it.
 func (s *Share) most() uint64 {
-	if s.MemoryMB > 0 {
-		return s.MemoryMB
-	}
-	return s.NodeMB
+	return cmp.Or(s.MemoryMB, s.NodeMB)
 }
 
 // MaxTasks bounds the tasks of a step, so that products cannot overflow; see docs/limits.md.
@@ -56,9 +54,7 @@ func Step(r *apiv1.ResourceRequest, allocation []Share) (*apiv1.Placement, uint3
 	if tasks > MaxTasks {
 		return nil, 0, fmt.Errorf("asks for %d tasks; a step has at most %d", tasks, MaxTasks)
 	}
-	if len(chosen) > int(tasks) {
-		chosen = chosen[:tasks]
-	}
+	chosen = chosen[:min(len(chosen), int(tasks))]
 	counts, err := deal(need, tasks, chosen)
 	if err != nil {
 		return nil, 0, err
@@ -68,12 +64,7 @@ func Step(r *apiv1.ResourceRequest, allocation []Share) (*apiv1.Placement, uint3
 
 // choose picks the step's nodes.
 func choose(r *apiv1.ResourceRequest, allocation []Share) ([]Share, error) {
-	var chosen []Share
-	for _, s := range allocation {
-		if !slices.Contains(r.GetExclude(), s.Name) {
-			chosen = append(chosen, s)
-		}
-	}
+	chosen := slices.DeleteFunc(slices.Clone(allocation), func(s Share) bool { return slices.Contains(r.GetExclude(), s.Name) })
 	for _, name := range r.GetNodeList() {
 		if !slices.ContainsFunc(chosen, func(s Share) bool { return s.Name == name }) {
 			return nil, fmt.Errorf("asks for node %s, which is not in the allocation or is excluded", name)

@@ -5,15 +5,12 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Count returns the number of devices in a mask.
 func Count(mask []uint64) uint64 {
-	n := 0
-	for _, w := range mask {
-		n += bits.OnesCount64(w)
-	}
-	return uint64(n)
+	return uint64(notation.Mask(mask).Count())
 }
 
 // Overlap reports whether two masks have a device in common.

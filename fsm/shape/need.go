@@ -1,6 +1,8 @@
 package shape
 
 import (
+	"cmp"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -71,9 +73,7 @@ func Of(r *apiv1.ResourceRequest) Need {
 			n.NodesMin = max(n.NodesMin, (n.Tasks+n.PerNode-1)/n.PerNode)
 		}
 	}
-	if n.Tasks == 0 {
-		n.Tasks = n.NodesMin * max(1, n.PerNode)
-	}
+	n.Tasks = cmp.Or(n.Tasks, n.NodesMin*max(1, n.PerNode))
 	switch {
 	case r.GetNodesMax() > 0:
 		n.NodesMax = max(n.NodesMin, uint64(r.GetNodesMax()))

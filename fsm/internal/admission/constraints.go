@@ -147,9 +147,7 @@ func CheckReach(v *state.View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 				first = nil
 				break
 			}
-			if first == nil {
-				first = why
-			}
+			first = cmp.Or(first, why)
 		}
 		if first != nil {
 			return first

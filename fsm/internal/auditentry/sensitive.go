@@ -20,12 +20,7 @@ func isSensitive(field protoreflect.FieldDescriptor) bool {
 	if field.Kind() != protoreflect.StringKind {
 		return false
 	}
-	for word := range strings.SplitSeq(string(field.Name()), "_") {
-		if slices.Contains(sensitiveWords, word) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(strings.Split(string(field.Name()), "_"), func(word string) bool { return slices.Contains(sensitiveWords, word) })
 }
 
 // withoutCredentials takes the user information and the query out of a URL. Other text is returned as it is.

@@ -94,10 +94,7 @@ func (h *honour) other(node uint32) *apiv1.Reservation {
 
 // endOfRun is when an attempt's time limit ends it, in seconds since 1970.
 func endOfRun(a *apiv1.Attempt) int64 {
-	from := a.StartTime
-	if from == nil {
-		from = a.PlaceTime
-	}
+	from := cmp.Or(a.StartTime, a.PlaceTime)
 	if suspension.Holds(a.Suspension) {
 		return runOf(from.Seconds, state.Unlimited).End
 	}
@@ -202,10 +199,7 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 		}
 		blocks[n.Spec.Block] = append(blocks[n.Spec.Block], n)
 	}
-	count := int(r.NodeCount)
-	if count == 0 {
-		count = total // All that have the features.
-	}
+	count := cmp.Or(int(r.NodeCount), total) // All that have the features.
 	if r.OneBlock {
 		delete(blocks, "")
 	}

@@ -1,6 +1,8 @@
 package totals
 
 import (
+	"cmp"
+
 	"github.com/muster-hpc/muster/fsm/accounts"
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -34,10 +36,7 @@ func AddUsage(tx txn.Tx, job *apiv1.Job, use tally.Use, seconds int64) bool {
 
 func addToEntry(tx txn.Tx, name string, first *apiv1.Usage, use tally.Use, price uint64, seconds int64) {
 	key := state.EntryUsage.Key(name)
-	old := tx.State.Entry(key).GetUsage()
-	if old == nil {
-		old = first
-	}
+	old := cmp.Or(tx.State.Entry(key).GetUsage(), first)
 	halfLife := priority.HalfLife(tx.State.Settings())
 	at := priority.Grid(tx.Now().Seconds, halfLife)
 	if old.Time != nil && old.Time.Seconds > at.Seconds {
