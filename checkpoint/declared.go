@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,12 +13,9 @@ import (
 // Holds tells whether a path is one of the directories, or above one. Such a path is no checkpoint, whatever it is called: checkpoints are what
 // lies in a directory that a job declares. Paths are clean and absolute.
 func Holds(p string, directories []string) bool {
-	for _, dir := range directories {
-		if p == dir || strings.HasPrefix(dir, strings.TrimSuffix(p, "/")+"/") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(directories, func(dir string) bool {
+		return p == dir || strings.HasPrefix(dir, strings.TrimSuffix(p, "/")+"/")
+	})
 }
 
 // letter is what stands for something else in the pattern of a filename.

@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
@@ -327,35 +329,25 @@ func failureOf(t *apiv1.Attempt, end int64) int64 {
 // devicesOf returns the GPUs of an attempt, spares included, or its CPUs if it has no GPU.
 func devicesOf(t *apiv1.Attempt) uint64 {
 	cpus, gpus := countDevices(t)
-	if gpus > 0 {
-		return gpus
-	}
-	return cpus
+	return cmp.Or(gpus, cpus)
 }
 
 func countDevices(t *apiv1.Attempt) (cpus, gpus uint64) {
 	placed := map[uint32]bool{}
 	for _, g := range t.GetPlacement().GetGroups() {
-		cpus += ones(g.GetCpuMask()) * uint64(len(g.GetNodes()))
-		gpus += ones(g.GetGpuMask()) * uint64(len(g.GetNodes()))
+		cpus += uint64(notation.Mask(g.GetCpuMask()).Count()) * uint64(len(g.GetNodes()))
+		gpus += uint64(notation.Mask(g.GetGpuMask()).Count()) * uint64(len(g.GetNodes()))
 		for _, n := range g.GetNodes() {
 			placed[n] = true
 		}
 	}
 	for _, k := range t.GetKept() {
 		if !placed[k.GetNode()] {
-			cpus += ones(k.GetCpuMask())
-			gpus += ones(k.GetGpuMask())
+			cpus += uint64(notation.Mask(k.GetCpuMask()).Count())
+			gpus += uint64(notation.Mask(k.GetGpuMask()).Count())
 		}
 	}
 	return cpus, gpus
-}
-
-func ones(mask []uint64) (n uint64) {
-	for _, w := range mask {
-		n += uint64(bits.OnesCount64(w))
-	}
-	return n
 }
 
 // seconds turns milliseconds of devices into seconds.

@@ -275,9 +275,7 @@ func (inv *inventory) absent(s *classShape, names bool) string {
 			n := inv.idx.nodes[slot]
 			if state.is(n) && !slices.Contains(s.exclude, slot) && s.constraints.admits(slot) && inv.idx.capacity(n.kind, s) > 0 {
 				count++
-				if first == nil {
-					first = n
-				}
+				first = cmp.Or(first, n)
 			}
 			return true
 		})

@@ -1,6 +1,10 @@
 package sched
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/muster-hpc/muster/proto/notation"
+)
 
 // Mask is a set of devices of a node: bit i of word w is device 64w+i. Trailing zero words do not matter.
 type Mask []uint64
@@ -88,16 +92,7 @@ func (m Mask) inBoth(o Mask) Mask {
 }
 
 // upTo returns the mask of devices 0 to n-1.
-func upTo(n int) Mask {
-	m := make(Mask, (n+63)/64)
-	for i := range m {
-		m[i] = ^uint64(0)
-	}
-	if n&63 != 0 {
-		m[len(m)-1] = 1<<(n&63) - 1
-	}
-	return m
-}
+func upTo(n int) Mask { return Mask(notation.MaskUpTo(n)) }
 
 // lowest returns the n lowest devices of all that are not in used. The caller knows that there are so many.
 func lowest(n int, all, used Mask) Mask {
@@ -129,13 +124,7 @@ func (b bitset) put(i int, set bool) {
 	}
 }
 
-func (b bitset) count() int {
-	n := 0
-	for _, w := range b {
-		n += bits.OnesCount64(w)
-	}
-	return n
-}
+func (b bitset) count() int { return Mask(b).Count() }
 
 // hasAll reports whether the set has all of the slots.
 func (b bitset) hasAll(slots []int) bool {
@@ -155,13 +144,13 @@ func (b bitset) intersect(o bitset) {
 	}
 }
 
-// subtract removes the slots of another set, which may be nil.
 func (b bitset) unite(o bitset) {
 	for w, word := range o {
 		b[w] |= word
 	}
 }
 
+// subtract removes the slots of another set, which may be nil.
 func (b bitset) subtract(o bitset) {
 	b = b[:len(o)]
 	for w, word := range o {

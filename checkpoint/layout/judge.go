@@ -221,8 +221,7 @@ func (l *look) unread(d *dir, err error) {
 
 // reasonOf says what went wrong without the path, which is said already.
 func reasonOf(err error) string {
-	var p *fs.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		err = p.Err
 	}
 	return "it can't be read: " + err.Error()

@@ -190,7 +190,7 @@ var plainNumber = regexp.MustCompile(`^\d+$`)
 // number may also be a run's: then the directory has subdirectories, or files that are checkpoints by themselves.
 func isNumberedState(d *dir) bool {
 	isFoundAlone := func(e entry) bool {
-		return e.dir || (singleFile.MatchString(e.name) && d.look.singleLayout(d, e.name) != nil)
+		return e.dir || (singleFile.MatchString(e.name) && d.look.singleLayout(e.name) != nil)
 	}
 	return plainNumber.MatchString(d.name) && d.hasParts() && !slices.ContainsFunc(d.entries, isFoundAlone)
 }

@@ -30,7 +30,7 @@ func (l *look) singles(d *dir) {
 		if e.dir || !singleFile.MatchString(e.name) || strings.HasPrefix(e.name, ".") || e.link && l.alias(d, e) || d.fetched(e.name+".metadata") {
 			continue
 		}
-		y := l.singleLayout(d, e.name)
+		y := l.singleLayout(e.name)
 		if y == nil && mayCountSteps(e.name, counters) {
 			y = torchFile
 		}
@@ -43,7 +43,7 @@ func (l *look) singles(d *dir) {
 	}
 }
 
-func (l *look) singleLayout(d *dir, name string) *layout {
+func (l *look) singleLayout(name string) *layout {
 	switch path.Ext(name) {
 	case ".ckpt":
 		if l.o.Format == nemo || strings.Contains(name, "consumed_samples=") {

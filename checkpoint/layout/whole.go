@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -127,9 +128,7 @@ func (c *candidate) checkFiles(files []file, in int, check func(file) *doubt) (w
 		if d != nil && d.verdict == partial {
 			return d
 		}
-		if worst == nil {
-			worst = d
-		}
+		worst = cmp.Or(worst, d)
 	}
 	return worst
 }

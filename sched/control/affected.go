@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/preempt"
+	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched/control/internal/fit"
@@ -169,7 +170,7 @@ func comparePending(old, updated *jobJudge, job *apiv1.Job) (apiv1.JobEffect, st
 func (j *jobJudge) violations(job *apiv1.Job, attempt *apiv1.Attempt) []string {
 	partition := job.Status.Partition
 	outside := ""
-	for _, node := range nodesOfAttempt(attempt) {
+	for _, node := range shape.Nodes(attempt.Placement) {
 		if !j.v.PartitionNodes(partition).Has(node) {
 			outside = fmt.Sprintf("some of the nodes are not in partition %s", partition)
 		}
@@ -187,20 +188,12 @@ func newCause(before, after []string) string {
 	return ""
 }
 
-func nodesOfAttempt(attempt *apiv1.Attempt) []uint32 {
-	var nodes []uint32
-	for _, group := range attempt.Placement.GetGroups() {
-		nodes = append(nodes, group.Nodes...)
-	}
-	return nodes
-}
-
 // preemptorsOf names those who could preempt an attempt: they have the right, and can use one of its nodes.
 func (j *jobJudge) preemptorsOf(attempt *apiv1.Attempt, yield *preempt.Yield) []string {
 	if yield == nil {
 		return nil
 	}
-	nodes := nodesOfAttempt(attempt)
+	nodes := shape.Nodes(attempt.Placement)
 	var names []string
 	for _, kind := range yield.Kinds {
 		for _, p := range j.preemptors[kind] {

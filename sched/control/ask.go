@@ -252,8 +252,7 @@ var helps = map[sched.Code]bool{
 }
 
 func stateWord(job *apiv1.Job) string {
-	word := job.Status.State.String()
-	return word[len("JOB_STATE_"):]
+	return strings.TrimPrefix(job.Status.State.String(), "JOB_STATE_")
 }
 
 func (a *around) group(o *sched.Obstacle) *apiv1.MissingNodes {

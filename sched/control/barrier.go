@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -92,15 +93,13 @@ func (r *leaderTerm) barrier(ctx context.Context) error {
 		changed := r.cfg.Replica.Changed()
 		next := g.checkAll(ctx)
 		r.endFailed(ctx)
-		timer := time.NewTimer(next)
 		select {
 		case <-changed:
 		case <-r.ready:
 		case <-g.ended:
-		case <-timer.C:
+		case <-time.After(next):
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 	return nil
 }
@@ -220,11 +219,7 @@ func (g *launchBarrier) followState(v *fsm.View) {
 				g.trackStep(v, s.JobId, s.Attempt, s.Id, seen)
 			}
 		}
-		for key := range g.works {
-			if !seen[key] {
-				delete(g.works, key)
-			}
-		}
+		maps.DeleteFunc(g.works, func(key workKey, _ *waiting) bool { return !seen[key] })
 	} else {
 		for c := range changes {
 			switch c.Kind {
@@ -237,11 +232,7 @@ func (g *launchBarrier) followState(v *fsm.View) {
 				g.trackStep(v, c.Job, c.Attempt, c.Step, nil)
 			case state.ChangeJob:
 				if c.Removed {
-					for key := range g.works {
-						if key.job == c.Job {
-							delete(g.works, key)
-						}
-					}
+					maps.DeleteFunc(g.works, func(key workKey, _ *waiting) bool { return key.job == c.Job })
 				}
 			case state.ChangeNode:
 				g.followAgent(v, c.Node)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -276,12 +277,7 @@ func (r *leaderTerm) alarm(key, sentence string) {
 func (r *leaderTerm) alarmList() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var list []string
-	for _, sentence := range r.alarms {
-		list = append(list, sentence)
-	}
-	slices.Sort(list)
-	return list
+	return slices.Sorted(maps.Values(r.alarms))
 }
 
 // block stops all decisions with a sentence, or allows them again with an empty one.

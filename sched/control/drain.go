@@ -11,6 +11,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
@@ -90,7 +91,7 @@ func (a *around) disturbed(nodes []sched.NodeID, at sched.Time) []*apiv1.Disturb
 	on := map[uint32][]sched.NodeID{}
 	for _, id := range nodes {
 		for attempt := range a.v.NodeAttempts(uint32(id)) {
-			if s := attempt.State; s == apiv1.AttemptState_ATTEMPT_STATE_RUNNING || s == apiv1.AttemptState_ATTEMPT_STATE_PREPARING {
+			if liveness.IsLive(attempt) {
 				on[attempt.JobId] = append(on[attempt.JobId], id)
 			}
 		}
@@ -149,10 +150,7 @@ func (a *around) lost(job *apiv1.Job, attempt *apiv1.Attempt, at sched.Time) uin
 
 // savedAt is when a checkpoint was complete, as far as known.
 func savedAt(c *apiv1.Checkpoint) *timestamppb.Timestamp {
-	if t := checkpoint.Point(c).SaveTime; t != nil {
-		return t
-	}
-	return c.CommitTime
+	return cmp.Or(checkpoint.Point(c).SaveTime, c.CommitTime)
 }
 
 // plan returns when each waiting job begins that begins at once or has a promise.

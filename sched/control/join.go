@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -61,11 +62,7 @@ func (c *Control) JoinNode(ctx context.Context, request *peerv1.JoinNodeRequest)
 	}
 	response := &nodev1.JoinResponse{
 		Number: result.NodeNumber, Epoch: result.NodeEpoch, Settings: v.Settings(), Revision: result.Revision,
-		ClusterName: v.Configuration().GetClusterName(),
-	}
-	response.FeatureLevel = joinLevel
-	for m := range v.Members() {
-		response.Members = append(response.Members, m)
+		ClusterName: v.Configuration().GetClusterName(), FeatureLevel: joinLevel, Members: slices.Collect(v.Members()),
 	}
 	return response, nil
 }

@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -148,11 +149,7 @@ func (m *Manual) Start(v *fsm.View, at time.Time) []*logv1.Command {
 	}
 	m.at = at
 	m.gate.followState(v)
-	keys := make([]workKey, 0, len(m.gate.works))
-	for key := range m.gate.works {
-		keys = append(keys, key)
-	}
-	slices.SortFunc(keys, func(a, b workKey) int {
+	keys := slices.SortedFunc(maps.Keys(m.gate.works), func(a, b workKey) int {
 		return cmp.Or(cmp.Compare(a.job, b.job), cmp.Compare(a.attempt, b.attempt), cmp.Compare(a.step, b.step))
 	})
 	var commands []*logv1.Command

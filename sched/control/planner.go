@@ -74,16 +74,14 @@ func (r *leaderTerm) plan(ctx context.Context) error {
 		if nodes > 0 && nodes != p.mirror.NodeCount() {
 			wake.Sleep(ctx, min(regroupRest*p.took, regroupRestMost))
 		}
-		timer := time.NewTimer(next)
 		select {
 		case <-changed:
 		case <-r.suspects:
 		case answer := <-r.remember:
 			answer <- p.memory()
-		case <-timer.C:
+		case <-time.After(next):
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 	return nil
 }

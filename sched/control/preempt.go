@@ -8,6 +8,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // telling are the commands that tell victims to make way, and the job for which each does. Who was told already is not told again.
@@ -17,7 +18,7 @@ func (p *planning) telling(v *fsm.View, d *sched.Decisions) (commands []*logv1.C
 		for _, victim := range decision.Victims {
 			id := uint32(victim)
 			a := v.Attempt(id, v.Job(id).GetStatus().GetAttempt())
-			if a == nil || fsm.NoticeOf(a) != nil || !alive(a) {
+			if a == nil || fsm.NoticeOf(a) != nil || !liveness.IsLive(a) {
 				continue
 			}
 			y := p.mirror.Rules().Yield(a)
@@ -39,11 +40,6 @@ func describePreemption(v *fsm.View, victim, by uint32) string {
 		return fmt.Sprintf("job %d is preempted by a job that has precedence", victim)
 	}
 	return fmt.Sprintf("job %d is preempted by job %d, which has precedence", victim, by)
-}
-
-// alive tells whether an attempt has not been ended.
-func alive(a *apiv1.Attempt) bool {
-	return a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING || a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
 }
 
 // noticed returns the command that ends an attempt which was told that it will be, when its time is over or it said that everything is saved;

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 const (
@@ -96,7 +97,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 	if changed := v.EntriesChanged(state.EntryReservation); changed != u.looked {
 		u.looked = changed
 		for a := range v.LiveAttempts() {
-			if n := fsm.NoticeOf(a); n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE && !near[a.JobId] && alive(a) {
+			if n := fsm.NoticeOf(a); n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE && !near[a.JobId] && liveness.IsLive(a) {
 				commands = append(commands, withdrawing(a, n))
 			}
 		}

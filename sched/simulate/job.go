@@ -2,7 +2,6 @@ package simulate
 
 import (
 	"fmt"
-	"math/bits"
 	"slices"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -258,22 +258,15 @@ func (w *world) work(j *job, a *apiv1.Attempt) {
 func (w *world) shares(p *apiv1.Placement) []Share {
 	var on []Share
 	for _, g := range p.Groups {
-		units := ones(g.CpuMask)
+		units := uint32(shape.Count(g.CpuMask))
 		if w.cfg.Workload.Unit == trace.GPU {
-			units = ones(g.GpuMask)
+			units = uint32(shape.Count(g.GpuMask))
 		}
 		for _, number := range g.Nodes {
 			on = append(on, Share{Node: w.numbers[number].index, Units: units})
 		}
 	}
 	return on
-}
-
-func ones(mask []uint64) (n uint32) {
-	for _, word := range mask {
-		n += uint32(bits.OnesCount64(word))
-	}
-	return n
 }
 
 // saveNext lets a job save checkpoints as often as is best for its size, where nodes fail.

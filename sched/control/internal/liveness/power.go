@@ -64,13 +64,14 @@ func (t *Tracker) awaitsPowerFence(v *fsm.View, n *apiv1.Node, at time.Time) boo
 	return isSilent && !wasTried && at.Sub(r.selfFencedAt) < PowerFenceTimeout(v)
 }
 
-func isLive(a *apiv1.Attempt) bool {
+// IsLive reports whether an attempt prepares or runs.
+func IsLive(a *apiv1.Attempt) bool {
 	return a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING || a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING
 }
 
 // IsLiveOn reports whether an attempt has not ended and has a node in its present placement.
 func IsLiveOn(a *apiv1.Attempt, node uint32) bool {
-	return isLive(a) && slices.ContainsFunc(a.Placement.GetGroups(), func(g *apiv1.NodeGroup) bool { return slices.Contains(g.Nodes, node) })
+	return IsLive(a) && slices.ContainsFunc(a.Placement.GetGroups(), func(g *apiv1.NodeGroup) bool { return slices.Contains(g.Nodes, node) })
 }
 
 // RunsOn reports whether an attempt has started on a node and has not ended. One that only prepares loses nothing in a power-off.

@@ -162,7 +162,7 @@ func selfFences(v *fsm.View, a *apiv1.Attempt) bool {
 
 // isLiveOn is IsLiveOn with the survey's cache.
 func (p *pass) isLiveOn(a *apiv1.Attempt, node uint32) bool {
-	if !isLive(a) {
+	if !IsLive(a) {
 		return false
 	}
 	if p.gangs[a] == nil {

@@ -1,6 +1,8 @@
 package mirror
 
 import (
+	"cmp"
+
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/tally"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -76,10 +78,7 @@ func EndOf(v *fsm.View, a *apiv1.Attempt) sched.Time {
 	if a.TimeLimitS == fsm.Unlimited || a.TimeLimitS == 0 {
 		return end
 	}
-	from := a.StartTime
-	if from == nil {
-		from = a.PlaceTime
-	}
+	from := cmp.Or(a.StartTime, a.PlaceTime)
 	stands := standstill(v, a.Suspension)
 	if stands == sched.Never {
 		return end

@@ -1,6 +1,8 @@
 package mirror
 
 import (
+	"cmp"
+
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -96,10 +98,7 @@ func (m *Mirror) yieldOf(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 	if y == nil {
 		return nil
 	}
-	started := Time(a.StartTime)
-	if started == 0 {
-		started = Time(a.PlaceTime)
-	}
+	started := cmp.Or(Time(a.StartTime), Time(a.PlaceTime))
 	out := &sched.Yield{Kinds: y.Kinds, From: sched.Time(y.From) * 1000, GraceS: y.GraceS, SavedAt: started, Cancelled: y.Cancelled, Started: started, For: sched.JobID(by),
 		Loans: y.Loans, Within: y.Within, Suspends: y.Suspends, Suspended: y.Suspends && suspension.Holds(a.Suspension)}
 	if saved := preempt.Saved(v, a); saved != nil {
