@@ -1,14 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/node/run"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
-	"github.com/muster-hpc/muster/node/run"
 )
 
 // elapsedMS is how long a step ran here, in milliseconds, rounded up so that a step that ran is never said not to have; 0 if that was not
@@ -49,9 +49,7 @@ func usageOf(final *supervisorv1.StepState) *apiv1.StepUsage {
 			sum = new(apiv1.StepUsage)
 		}
 		resident := (u.GetMaxRssBytes() + 1023) / 1024
-		if resident == 0 {
-			resident = (u.GetPeakBytes() + 1023) / 1024
-		}
+		resident = cmp.Or(resident, (u.GetPeakBytes()+1023)/1024)
 		if sum.Tasks == 0 || resident > sum.MaxRssKb {
 			sum.MaxRssKb, sum.MaxRssRank = resident, task.GetRank()
 		}

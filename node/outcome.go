@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -11,14 +12,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
-	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // conclude finds out how a step ended that has no supervisor.
@@ -211,10 +211,7 @@ func foldExits(ranks []uint32, byRank map[uint32]*apiv1.TaskExit, missing *apiv1
 	ranks = slices.Sorted(slices.Values(ranks))
 	var exits []*apiv1.TaskExit
 	for _, rank := range ranks {
-		exit := byRank[rank]
-		if exit == nil {
-			exit = missing
-		}
+		exit := cmp.Or(byRank[rank], missing)
 		exit = proto.Clone(exit).(*apiv1.TaskExit)
 		exit.FirstRank, exit.Count, exit.LaunchError = rank, 1, clip(exit.GetLaunchError())
 		if n := len(exits); n > 0 && exits[n-1].GetFirstRank()+exits[n-1].GetCount() == rank {

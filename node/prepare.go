@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,10 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/mpi"
@@ -26,6 +23,9 @@ import (
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 // scriptFile is the batch script's name in its step's directory; scripts that look at $0 know it.
@@ -273,9 +273,7 @@ func sourceOf(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) source {
 				src.stdoutPath = "slurm-%A_%a.out"
 			}
 		}
-		if src.stdinPath == "" {
-			src.stdinPath = os.DevNull
-		}
+		src.stdinPath = cmp.Or(src.stdinPath, os.DevNull)
 	}
 	return src
 }
@@ -287,9 +285,7 @@ func (a *Agent) nameFiles(s *step, src source) {
 	for _, rank := range order.GetSteps()[0].GetRanks() {
 		names := a.paths.names(order, rank)
 		f := &nodev1.TaskFiles{Rank: rank, StdoutPath: names.Path(src.stdoutPath, src.dir()), StderrPath: names.Path(src.stderrPath, src.dir())}
-		if f.StderrPath == "" {
-			f.StderrPath = f.StdoutPath // stderr follows a redirected stdout, as in Slurm
-		}
+		f.StderrPath = cmp.Or(f.StderrPath, f.StdoutPath) // stderr follows a redirected stdout, as in Slurm
 		switch {
 		case hasTerminal(src, rank):
 			f.StderrPath = f.StdoutPath // a terminal has one stream

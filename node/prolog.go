@@ -1,13 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/health"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // busyNow tells the checks for idle nodes whether there is work. a.mu is held.
@@ -60,9 +60,7 @@ func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttem
 func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) bool {
 	fence := at.record.GetFence()
 	a.mu.Lock()
-	if order == nil {
-		order = at.admitted
-	}
+	order = cmp.Or(order, at.admitted)
 	goesOn := slices.ContainsFunc(a.control.desired, func(o *nodev1.DesiredAttempt) bool {
 		f := o.GetFence()
 		return o.GetJob().GetId() == at.record.GetJobId() && f.GetIncarnation() == fence.GetIncarnation() && f.GetAttempt() == fence.GetAttempt() &&

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,9 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
 	"github.com/muster-hpc/muster/node/bind"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // Detect returns what the machine has: CPUs, sockets, host memory, operating system and boot time. Names, addresses,
@@ -44,7 +42,7 @@ func machine() string {
 	if err := unix.Uname(&u); err != nil {
 		return runtime.GOARCH
 	}
-	return text(u.Machine[:])
+	return unix.ByteSliceToString(u.Machine[:])
 }
 
 func kernel() string {
@@ -52,14 +50,7 @@ func kernel() string {
 	if err := unix.Uname(&u); err != nil {
 		return runtime.GOOS
 	}
-	return text(u.Sysname[:]) + " " + text(u.Release[:])
-}
-
-func text(field []byte) string {
-	if i := bytes.IndexByte(field, 0); i >= 0 {
-		field = field[:i]
-	}
-	return string(field)
+	return unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:])
 }
 
 // topologyOf is where the CPUs of a node are: as the machine says if they are its own, otherwise as the declaration has them.

@@ -201,10 +201,7 @@ func (at *attempt) wasGraceSignalled() bool {
 // describeLive describes the node's part of a started attempt. It takes the size of the blobs that it adds from blobRoom. a.mu is held.
 func (a *Agent) describeLive(at *attempt, blobRoom *int) *logv1.LiveAttempt {
 	live := &logv1.LiveAttempt{Attempt: at.describePast()}
-	order := at.recordedOrder()
-	if order == nil {
-		order = at.started
-	}
+	order := cmp.Or(at.recordedOrder(), at.started)
 	if order == nil || at.ended || at.reaping {
 		return live
 	}

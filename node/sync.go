@@ -1,15 +1,15 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // This file has the contents of a Sync. Package contact decides when it is sent, and to which controller.
@@ -37,10 +37,7 @@ type control struct {
 }
 
 func (c *control) leaseLength() time.Duration {
-	if ms := c.settings.GetLeaseMs(); ms > 0 {
-		return time.Duration(ms) * time.Millisecond
-	}
-	return defaultLease
+	return cmp.Or(time.Duration(c.settings.GetLeaseMs())*time.Millisecond, defaultLease)
 }
 
 // sentSync is what the response to a Sync is interpreted against.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/node/run"
 )
 
 // Output is where one stream of a task goes.
@@ -139,17 +139,11 @@ func (a *Agent) Input(ctx context.Context, job, attempt, step uint32, offset uin
 		}
 		if handle != nil && phase == PhaseRunning {
 			taken, err := handle.Input(ctx, offset, data, end)
-			if err == nil || !errors.Is(err, run.ErrClosed) {
+			if !errors.Is(err, run.ErrClosed) {
 				return taken, err
 			}
 		}
-		wait, cancel := context.WithTimeout(ctx, attachRetry) // also a new connection, which is no change
-		select {
-		case <-changed:
-		case <-wait.Done():
-		}
-		cancel()
-		if ctx.Err() != nil {
+		if !wake.SleepOrWake(ctx, attachRetry, changed) { // also a new connection, which is no change
 			return 0, fmt.Errorf("write to the step's stdin: %w", ctx.Err())
 		}
 	}
@@ -178,17 +172,11 @@ func (a *Agent) ResizeTerminal(ctx context.Context, job, attempt, step, rows, co
 			switch {
 			case refused(err):
 				return fmt.Errorf("%w: %w", ErrNoTerminal, err)
-			case err == nil || !errors.Is(err, run.ErrClosed):
+			case !errors.Is(err, run.ErrClosed):
 				return err
 			}
 		}
-		wait, cancel := context.WithTimeout(ctx, attachRetry) // also a new connection, which is no change
-		select {
-		case <-changed:
-		case <-wait.Done():
-		}
-		cancel()
-		if ctx.Err() != nil {
+		if !wake.SleepOrWake(ctx, attachRetry, changed) { // also a new connection, which is no change
 			return fmt.Errorf("resize the step's terminal: %w", ctx.Err())
 		}
 	}

@@ -233,12 +233,7 @@ func (r CPURequest) wholeSockets(cpus []int) []int {
 func (r CPURequest) choose(b *CPUBinding, given []notation.Mask) {
 	for i := range b.Masks {
 		wanted := given[i%len(given)]
-		var mine []int
-		for _, cpu := range wanted.Devices() {
-			if r.CPUs.Has(cpu) {
-				mine = append(mine, cpu)
-			}
-		}
+		mine := slices.DeleteFunc(wanted.Devices(), func(cpu int) bool { return !r.CPUs.Has(cpu) })
 		if len(mine) == 0 {
 			b.Problems[i] = fmt.Sprintf("it was to be bound to the CPUs %s of the node, of which the step has none: it may use all of the step's (%s)", wanted, r.CPUs)
 			continue

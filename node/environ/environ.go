@@ -1,18 +1,18 @@
 package environ
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/node/bind"
+	"github.com/muster-hpc/muster/ops/stepbinding"
 	"github.com/muster-hpc/muster/proto/jobmemory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/tracecontext"
-
-	"github.com/muster-hpc/muster/node/bind"
-	"github.com/muster-hpc/muster/ops/stepbinding"
 )
 
 // BatchStep is the id of the step that runs the batch script, Slurm's number for it.
@@ -215,10 +215,7 @@ func (r Request) job(v *vars, submitDir, submitHost string) {
 	v.set("SLURM_JOB_USER", owner.GetUser())
 	v.setIf("SLURM_JOB_ACCOUNT", spec.GetAccount())
 	v.set("SLURM_JOB_PARTITION", job.GetStatus().GetPartition())
-	qos := spec.GetQos()
-	if qos == "" {
-		qos = "normal"
-	}
+	qos := cmp.Or(spec.GetQos(), "normal")
 	v.set("SLURM_JOB_QOS", qos)
 	v.setIf("SLURM_JOB_RESERVATION", spec.GetReservation())
 	v.setIf("SLURM_JOB_LICENSES", licenseList(spec.GetResources()))

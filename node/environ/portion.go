@@ -1,6 +1,7 @@
 package environ
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -83,12 +84,8 @@ func (p *Portion) source(order *nodev1.DesiredAttempt, step *apiv1.Step) {
 			}
 		}
 	}
-	if p.Options == nil {
-		p.Options = new(apiv1.TaskOptions)
-	}
-	if p.Resources == nil {
-		p.Resources = new(apiv1.ResourceRequest)
-	}
+	p.Options = cmp.Or(p.Options, new(apiv1.TaskOptions))
+	p.Resources = cmp.Or(p.Resources, new(apiv1.ResourceRequest))
 }
 
 // GPUsPerTask is how many accelerators each task was to have; 0 if nobody asked.
@@ -157,28 +154,18 @@ func memory(v *vars, res *apiv1.ResourceRequest) {
 func stepResources(order *nodev1.DesiredAttempt, step *apiv1.Step) *apiv1.ResourceRequest {
 	job, own := order.GetJob().GetSpec().GetResources(), step.GetSpec().GetResources()
 	return &apiv1.ResourceRequest{
-		NtasksPerNode:    first(own.GetNtasksPerNode(), job.GetNtasksPerNode()),
-		CpusPerTask:      first(own.GetCpusPerTask(), job.GetCpusPerTask()),
-		GpusPerNode:      first(own.GetGpusPerNode(), job.GetGpusPerNode()),
-		GpusTotal:        first(own.GetGpusTotal(), job.GetGpusTotal()),
-		GpusPerTask:      first(own.GetGpusPerTask(), job.GetGpusPerTask()),
-		GpuType:          first(own.GetGpuType(), job.GetGpuType()),
-		GpusOption:       first(own.GetGpusOption(), job.GetGpusOption()),
-		OneThreadPerCore: first(own, job).GetOneThreadPerCore(),
+		NtasksPerNode:    cmp.Or(own.GetNtasksPerNode(), job.GetNtasksPerNode()),
+		CpusPerTask:      cmp.Or(own.GetCpusPerTask(), job.GetCpusPerTask()),
+		GpusPerNode:      cmp.Or(own.GetGpusPerNode(), job.GetGpusPerNode()),
+		GpusTotal:        cmp.Or(own.GetGpusTotal(), job.GetGpusTotal()),
+		GpusPerTask:      cmp.Or(own.GetGpusPerTask(), job.GetGpusPerTask()),
+		GpuType:          cmp.Or(own.GetGpuType(), job.GetGpuType()),
+		GpusOption:       cmp.Or(own.GetGpusOption(), job.GetGpusOption()),
+		OneThreadPerCore: cmp.Or(own, job).GetOneThreadPerCore(),
 		MemoryPerCpuMb:   own.GetMemoryPerCpuMb(),
 		MemoryPerGpuMb:   own.GetMemoryPerGpuMb(),
 		MemoryPerNodeMb:  own.GetMemoryPerNodeMb(),
 	}
-}
-
-func first[T comparable](values ...T) T {
-	var zero T
-	for _, v := range values {
-		if v != zero {
-			return v
-		}
-	}
-	return zero
 }
 
 // Program returns the program and arguments of a rank: those of the part, or of the rank's own entry of a step of several programs, in

@@ -1,6 +1,7 @@
 package environ
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,9 +70,7 @@ func (v *vars) unset(name string) {
 
 func (v *vars) clone() *vars {
 	c := &vars{list: slices.Clone(v.list), at: make(map[string]int, len(v.at)+16)}
-	for name, i := range v.at {
-		c.at[name] = i
-	}
+	maps.Copy(c.at, v.at)
 	return c
 }
 

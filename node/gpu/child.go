@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -117,13 +118,10 @@ func environment() []string {
 
 // reap collects stuck probes that have ended meanwhile.
 func (c *children) reap() {
-	still := c.stuck[:0]
-	for _, pid := range c.stuck {
-		if gone, _ := collect(pid); !gone {
-			still = append(still, pid)
-		}
-	}
-	c.stuck = still
+	c.stuck = slices.DeleteFunc(c.stuck, func(pid int) bool {
+		gone, _ := collect(pid)
+		return gone
+	})
 }
 
 // collect reaps a process if it has ended.

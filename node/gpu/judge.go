@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,10 +69,7 @@ func (j *judge) sort() {
 		if c := int(b.Severity) - int(a.Severity); c != 0 {
 			return c
 		}
-		if c := slices.Compare(a.Devices, b.Devices); c != 0 {
-			return c
-		}
-		return strings.Compare(a.UUID+a.Code, b.UUID+b.Code)
+		return cmp.Or(slices.Compare(a.Devices, b.Devices), strings.Compare(a.UUID+a.Code, b.UUID+b.Code))
 	})
 }
 

@@ -15,10 +15,7 @@ import (
 
 // bootID returns the kernel's id of this boot; empty if it does not say.
 func bootID() string {
-	text, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return ""
-	}
+	text, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // empty if it cannot be read
 	return strings.TrimSpace(string(text))
 }
 

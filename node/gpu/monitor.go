@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,12 +72,8 @@ type Monitor struct {
 // Open returns a Monitor with what is remembered. It starts nothing: that is Run's matter. A memory that can't be read is logged and
 // begun anew.
 func Open(cfg Config) *Monitor {
-	if cfg.Timeout == 0 {
-		cfg.Timeout = defaultTimeout
-	}
-	if cfg.Interval == 0 {
-		cfg.Interval = defaultInterval
-	}
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
 	if cfg.BootID == "" {
 		cfg.BootID = bootID()
 	}

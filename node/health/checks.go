@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/ops/subprocess"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -41,7 +42,7 @@ type Checks struct {
 	cfg Config
 	run runner
 	// wake wakes Run.
-	wake chan struct{}
+	wake wake.Signal
 
 	mu       sync.Mutex
 	settings *apiv1.Settings
@@ -60,7 +61,7 @@ type Checks struct {
 // New returns the programs of a node, with what they found before. It starts nothing: that is Run's matter.
 func New(cfg Config) *Checks {
 	c := &Checks{
-		cfg: cfg, wake: make(chan struct{}, 1), settings: &apiv1.Settings{}, found: map[string][]*apiv1.Condition{},
+		cfg: cfg, wake: wake.NewSignal(), settings: &apiv1.Settings{}, found: map[string][]*apiv1.Condition{},
 		due: map[string]time.Time{}, told: map[string]time.Time{}, quiet: time.Now(), prologs: map[attemptKey]*prolog{},
 	}
 	if err := c.load(); err != nil {
@@ -85,16 +86,12 @@ func (c *Checks) Configure(settings *apiv1.Settings, cluster string) {
 			gone = true
 		}
 	}
-	for name := range c.due {
-		if !c.has(name) {
-			delete(c.due, name)
-		}
-	}
+	maps.DeleteFunc(c.due, func(name string, _ time.Time) bool { return !c.has(name) })
 	if gone {
 		c.save()
 		c.cfg.Changed()
 	}
-	c.poke()
+	c.wake.Notify()
 }
 
 // has reports whether the configuration has a program of this name. c.mu is held.
@@ -106,13 +103,6 @@ func (c *Checks) has(owner string) bool {
 		return c.settings.Epilog != ""
 	}
 	return slices.ContainsFunc(c.settings.HealthChecks, func(h *apiv1.HealthCheck) bool { return h.Name == owner })
-}
-
-func (c *Checks) poke() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
 }
 
 // Busy says whether work is on the node. When some comes, a check for idle nodes is killed at once.
@@ -130,7 +120,7 @@ func (c *Checks) Busy(busy bool) {
 		return
 	}
 	c.quiet = time.Now()
-	c.poke()
+	c.wake.Notify()
 }
 
 // Conditions returns what programs found, those that have expired left out, worst first and at most as many as are told of a node. The
@@ -159,13 +149,7 @@ func (c *Checks) Run(ctx context.Context) {
 			c.interval(ctx, h, idle)
 			continue
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-ctx.Done():
-		case <-c.wake:
-		case <-timer.C:
-		}
-		timer.Stop()
+		wake.SleepOrWake(ctx, wait, c.wake)
 	}
 }
 
@@ -203,10 +187,7 @@ func (c *Checks) next(now time.Time) (first *apiv1.HealthCheck, idle bool, wait 
 }
 
 func interval(h *apiv1.HealthCheck) time.Duration {
-	if h.IntervalS > 0 {
-		return time.Duration(h.IntervalS) * time.Second
-	}
-	return defaultInterval
+	return cmp.Or(time.Duration(h.IntervalS)*time.Second, defaultInterval)
 }
 
 // Jitter is a time from 0 to the interval, the same for a name every time: many nodes that begin together do not do everything together.
@@ -339,10 +320,6 @@ func (c *Checks) unknown(name string, why error) {
 	}))
 }
 
-func equal(a, b []*apiv1.Condition) bool {
-	return slices.EqualFunc(a, b, func(x, y *apiv1.Condition) bool { return proto.Equal(x, y) })
-}
-
 // environment is what every program gets: nothing of the agent's own.
 func (c *Checks) environment() []string {
 	c.mu.Lock()
@@ -356,4 +333,8 @@ func (c *Checks) environment() []string {
 		"SLURMD_NODENAME=" + c.cfg.Node, "SLURM_CLUSTER_NAME=" + c.cluster, "MUSTER_NODE=" + c.cfg.Node,
 		"MUSTER_AGENT_SOCKET=" + filepath.Join(filepath.Dir(c.cfg.Dir), "agent.sock"),
 	}
+}
+
+func equal(a, b []*apiv1.Condition) bool {
+	return slices.EqualFunc(a, b, func(x, y *apiv1.Condition) bool { return proto.Equal(x, y) })
 }

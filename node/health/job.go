@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,13 +79,7 @@ func (c *Checks) BeforeJob(ctx context.Context, order *nodev1.DesiredAttempt) er
 
 // checksAt are the checks of a time. c.mu is held.
 func (c *Checks) checksAt(at apiv1.CheckTime) []*apiv1.HealthCheck {
-	var some []*apiv1.HealthCheck
-	for _, h := range c.settings.HealthChecks {
-		if slices.Contains(h.Times, at) {
-			some = append(some, h)
-		}
-	}
-	return some
+	return slices.DeleteFunc(slices.Clone(c.settings.HealthChecks), func(h *apiv1.HealthCheck) bool { return !slices.Contains(h.Times, at) })
 }
 
 func (c *Checks) prepare(ctx context.Context, key attemptKey, order *nodev1.DesiredAttempt) error {
@@ -135,10 +130,7 @@ func (c *Checks) failure(owner string, gpus []uint64) *apiv1.Condition {
 }
 
 func (c *Checks) prologTimeout() time.Duration {
-	if s := c.settings.PrologTimeoutS; s > 0 {
-		return time.Duration(s) * time.Second
-	}
-	return defaultPrologTimeout
+	return cmp.Or(time.Duration(c.settings.PrologTimeoutS)*time.Second, defaultPrologTimeout)
 }
 
 // prolog runs the prolog. Its failure is the node's; what else it says in JSON are conditions.
@@ -216,12 +208,7 @@ func (c *Checks) AfterFailure(ctx context.Context) bool {
 	c.mu.Lock()
 	checks := c.checksAt(apiv1.CheckTime_CHECK_TIME_ON_FAILURE)
 	c.mu.Unlock()
-	for _, h := range checks {
-		if c.check(ctx, h, "on_failure", nil) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(checks, func(h *apiv1.HealthCheck) bool { return c.check(ctx, h, "on_failure", nil) })
 }
 
 // epilog runs the epilog; false if the context ended it.

@@ -2,6 +2,7 @@ package health
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -70,10 +71,7 @@ func Parse(code int, output []byte, now time.Time, d Defaults) []*apiv1.Conditio
 		}
 	}
 	if code != 0 && worst < d.Severity {
-		reason := Reason(text)
-		if reason == "" {
-			reason = fmt.Sprintf("it ended with exit code %d and printed nothing", code)
-		}
+		reason := cmp.Or(Reason(text), fmt.Sprintf("it ended with exit code %d and printed nothing", code))
 		c := &apiv1.Condition{Owner: d.Owner, Code: d.Code, Severity: d.Severity, Reason: reason, Clears: d.Clears, Since: timestamppb.New(now),
 			EndsWork: d.EndsWork && d.Severity == apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED}
 		found = append(found, c)
@@ -111,9 +109,7 @@ func finding(raw []byte, now time.Time, d Defaults) *apiv1.Condition {
 		c.EndsWork = *l.EndsWork
 	}
 	c.EndsWork = c.EndsWork && severity == apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED
-	if c.Clears == "" {
-		c.Clears = d.Clears
-	}
+	c.Clears = cmp.Or(c.Clears, d.Clears)
 	if l.ExpiresS > 0 {
 		c.Expires = timestamppb.New(now.Add(time.Duration(l.ExpiresS) * time.Second))
 	}
@@ -232,9 +228,7 @@ func bit(n uint32) ([]uint64, bool) {
 	if n >= maxDevice {
 		return nil, false
 	}
-	mask := make([]uint64, n/64+1)
-	mask[n/64] = 1 << (n % 64)
-	return mask, true
+	return notation.MaskOf(int(n)), true
 }
 
 // Reason is the sentence in lines of text: what a node health check (NHC) says, else the last line.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -17,7 +18,7 @@ import (
 // book is what is known of the checkpoints of one attempt.
 type book struct {
 	k    *Keeper
-	news chan struct{}
+	news wake.Signal
 
 	// retell makes the next look forget what was told.
 	retell atomic.Bool
@@ -52,13 +53,6 @@ type book struct {
 type sight struct {
 	hash  string
 	since time.Time
-}
-
-func (b *book) wake() {
-	select {
-	case b.news <- struct{}{}:
-	default:
-	}
 }
 
 func (b *book) attempt() Attempt {

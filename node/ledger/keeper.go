@@ -9,14 +9,14 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/resumecheck"
-
-	"github.com/muster-hpc/muster/node/internal/storage"
-	"github.com/muster-hpc/muster/node/rights"
 )
 
 const (
@@ -191,12 +191,12 @@ func (k *Keeper) Tend(ctx context.Context, a Attempt) {
 			b.tend(ctx)
 		})
 	}
-	b.wake()
+	b.news.Notify()
 }
 
 // open makes the book of an attempt. k.mu is held.
 func (k *Keeper) open(a Attempt) *book {
-	b := &book{k: k, now: a, news: make(chan struct{}, 1), before: map[string]sight{}}
+	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}}
 	b.known = k.load(a)
 	k.books[a.Name] = b
 	return b

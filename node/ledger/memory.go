@@ -3,12 +3,14 @@ package ledger
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/node/internal/protofile"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -16,11 +18,7 @@ import (
 func (k *Keeper) load(a Attempt) map[string]*nodev1.KnownCheckpoint {
 	known := map[string]*nodev1.KnownCheckpoint{}
 	record := new(nodev1.LedgerRecord)
-	data, err := os.ReadFile(k.file(a.Name))
-	if err == nil {
-		err = proto.Unmarshal(data, record)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := protofile.Read(k.file(a.Name), record); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		k.cfg.Log.Warn("the record of reported checkpoints is lost; reporting them again", "job", a.job(), "err", err)
 	}
 	for _, c := range record.GetKnown() {
@@ -41,16 +39,9 @@ func (k *Keeper) file(name string) string { return filepath.Join(k.cfg.Dir, name
 func (k *Keeper) save(a Attempt, known map[string]*nodev1.KnownCheckpoint) {
 	k.files.Lock()
 	defer k.files.Unlock()
-	record := new(nodev1.LedgerRecord)
-	for _, c := range known {
-		record.Known = append(record.Known, c)
-	}
-	data, err := proto.Marshal(record)
+	err := os.MkdirAll(k.cfg.Dir, 0o700)
 	if err == nil {
-		err = os.MkdirAll(k.cfg.Dir, 0o700)
-	}
-	if err == nil {
-		err = atomicfile.Write(k.file(a.Name), data, 0o600)
+		err = protofile.Write(k.file(a.Name), &nodev1.LedgerRecord{Known: slices.Collect(maps.Values(known))})
 	}
 	if err != nil {
 		k.cfg.Log.Warn("cannot save the record of reported checkpoints", "job", a.job(), "err", err)

@@ -104,8 +104,7 @@ func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoin
 		}
 	}
 	err = b.k.cfg.Files.Remove(ctx, r, entries)
-	var kept *store.KeptError
-	if errors.As(err, &kept) {
+	if kept, ok := errors.AsType[*store.KeptError](err); ok {
 		return kept.Reasons, nil
 	}
 	return nil, err

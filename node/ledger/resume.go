@@ -200,8 +200,7 @@ func splitNewest(found []*apiv1.Checkpoint) (newest, older []*apiv1.Checkpoint) 
 
 // settle waits until the controllers offer a checkpoint that was just told. Some never are: then what they offer is good enough.
 func (b *book) settle(ctx context.Context, best *apiv1.Checkpoint) error {
-	timer := time.NewTimer(settleTimeout)
-	defer timer.Stop()
+	timeout := time.After(settleTimeout)
 	for {
 		if slices.ContainsFunc(b.attempt().Order.GetResumeCandidates(), func(o *apiv1.Checkpoint) bool {
 			return o.GetPath() == best.GetPath() && o.GetManifestHash() == best.GetManifestHash()
@@ -211,7 +210,7 @@ func (b *book) settle(ctx context.Context, best *apiv1.Checkpoint) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-timer.C:
+		case <-timeout:
 			return nil
 		case <-b.news:
 		}

@@ -70,8 +70,7 @@ func (a Attempt) directoryOf(checkpointPath string) string {
 
 // asFault makes a failure to read checkpoints a storage fault: the job waits, and neither it nor the node is charged.
 func asFault(err error) error {
-	var fault *storage.Fault
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*storage.Fault](err); ok {
 		return fault
 	}
 	return &storage.Fault{Report: &apiv1.StorageFault{Message: storage.Printable(fmt.Sprint("the job's checkpoints cannot be read on this node: ", err))}}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -51,7 +52,7 @@ type Config struct {
 type Watch struct {
 	cfg  Config
 	zero time.Time
-	wake chan struct{}
+	wake wake.Signal
 
 	mu       sync.Mutex
 	attempts map[string]*watched
@@ -69,7 +70,7 @@ type watched struct {
 
 // New returns a Watch that knows of no attempt.
 func New(cfg Config) *Watch {
-	return &Watch{cfg: cfg, zero: time.Now(), wake: make(chan struct{}, 1), attempts: map[string]*watched{}}
+	return &Watch{cfg: cfg, zero: time.Now(), wake: wake.NewSignal(), attempts: map[string]*watched{}}
 }
 
 func (w *Watch) now() time.Duration { return time.Since(w.zero) }
@@ -82,7 +83,7 @@ func (w *Watch) Tend(a Attempt) {
 	if known == nil {
 		known = &watched{beats: newBeats(w.now(), proto.CloneOf(a.Memory))}
 		w.attempts[a.Name] = known
-		w.poke()
+		w.wake.Notify()
 	}
 	known.Attempt = a
 	if a.Rules.Several {
@@ -119,16 +120,9 @@ func (w *Watch) Hear(name string, rank *uint32, step uint64) bool {
 		w.cfg.Log.Info("a rank steadily finishes training steps after all others of this node", "job", a.Job, "rank", s.Rank, "behind", s.Behind)
 	}
 	if a.toldAt == 0 {
-		w.poke()
+		w.wake.Notify()
 	}
 	return true
-}
-
-func (w *Watch) poke() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
 }
 
 // Run reports until the context ends.

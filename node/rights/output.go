@@ -2,7 +2,6 @@ package rights
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 
@@ -43,13 +42,5 @@ func openWithoutMagicLinks(path string, flags int, mode fs.FileMode) (*os.File, 
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
-	f := os.NewFile(uintptr(fd), path)
-	info, err := f.Stat()
-	if err == nil && (!info.Mode().IsRegular() || onProc(f)) {
-		err = fmt.Errorf("%s: %w", path, ErrNotRegular)
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+	return keepIfRegular(os.NewFile(uintptr(fd), path))
 }

@@ -88,9 +88,14 @@ func OpenRegular(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	return keepIfRegular(f)
+}
+
+// keepIfRegular returns f if it is a regular file outside /proc, and closes it otherwise.
+func keepIfRegular(f *os.File) (*os.File, error) {
 	info, err := f.Stat()
 	if err == nil && (!info.Mode().IsRegular() || onProc(f)) {
-		err = fmt.Errorf("%s: %w", path, ErrNotRegular)
+		err = fmt.Errorf("%s: %w", f.Name(), ErrNotRegular)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

@@ -122,11 +122,8 @@ func readEnviron(pid int) []byte {
 
 // marked reports whether the environment of a process has the mark.
 func marked(pid int, mark []byte) bool {
-	b := readEnviron(pid)
-	for len(b) > 0 {
-		var v []byte
-		v, b, _ = bytes.Cut(b, []byte{0})
-		if bytes.Equal(v, mark) {
+	for variable := range bytes.SplitSeq(readEnviron(pid), []byte{0}) {
+		if bytes.Equal(variable, mark) {
 			return true
 		}
 	}

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -25,11 +26,7 @@ type route struct {
 func (r *route) choose(controllers []string, now time.Time) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for address, at := range r.failed {
-		if now.Sub(at) >= avoidFor {
-			delete(r.failed, address)
-		}
-	}
+	maps.DeleteFunc(r.failed, func(_ string, at time.Time) bool { return now.Sub(at) >= avoidFor })
 	isUsable := func(address string) bool { return r.failed[address].IsZero() }
 	if slices.Contains(controllers, r.leader) && isUsable(r.leader) {
 		return r.leader

@@ -115,7 +115,7 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 		guard.Hosts = hostRules{host}
 	}
 	server := connect.NewServer(guard.Interceptor(), rpc.ReportUnknownFields)
-	nodev1connect.RegisterNodeServiceHandler(server, &nodeService{host: host, log: log, puts: rpc.NewSlots(maxPuts, maxPuts/2),
+	nodev1connect.RegisterNodeServiceHandler(server, &nodeService{host: host, puts: rpc.NewSlots(maxPuts, maxPuts/2),
 		lookups:   rpc.NewSlots(maxOperatorLookups, maxOperatorLookups/4),
 		launchers: &launchers{host: host, log: log, of: map[stepKey]*launcher{}}})
 	nodev1connect.RegisterPeerServiceHandler(server, &peerService{host, host.Status().GetNode()})
@@ -133,7 +133,6 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 // nodeService is the NodeService.
 type nodeService struct {
 	host    Host
-	log     *slog.Logger
 	puts    *rpc.Slots // pieces of files that are being written
 	lookups *rpc.Slots // questions to the controllers about operators
 

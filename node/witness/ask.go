@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -42,12 +43,7 @@ func GoOn(ctx context.Context, peers Peers, book *nodev1.PeerBook, window time.D
 		if v.Next > 0 { // their leases may be over sooner
 			again = min(again, v.Next)
 		}
-		pause := time.NewTimer(max(again-(clock()-began), againLeast))
-		select {
-		case <-ctx.Done():
-		case <-pause.C:
-		}
-		pause.Stop()
+		wake.Sleep(ctx, max(again-(clock()-began), againLeast))
 	}
 	return 0, false
 }

@@ -58,11 +58,10 @@ func twice(ctx context.Context, call func(ctx context.Context) error) bool {
 	tried := make(chan bool, 2)
 	try := func() { wg.Go(func() { tried <- call(ctx) == nil }) }
 	try()
-	again := time.NewTimer(reachPause)
-	defer again.Stop()
+	again := time.After(reachPause)
 	for range 3 { // the pause and two answers
 		select {
-		case <-again.C:
+		case <-again:
 			try()
 		case reached := <-tried:
 			if reached {

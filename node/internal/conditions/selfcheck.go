@@ -77,11 +77,8 @@ func (s *SelfCheck) Run(ctx context.Context) {
 		if !s.stuck.isEmpty() {
 			interval = stuckCheckInterval
 		}
-		select {
-		case <-ctx.Done():
+		if !wake.SleepOrWake(ctx, interval, s.due) {
 			return
-		case <-s.due:
-		case <-time.After(interval):
 		}
 	}
 }

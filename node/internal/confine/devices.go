@@ -83,10 +83,7 @@ func neededDeviceFiles(spec *apiv1.NodeSpec, gpus notation.Mask, gres []*apiv1.G
 // areMinorsKnown reports whether each of the step's GPUs has a numbered device file. Otherwise any minor number may be its own.
 func areMinorsKnown(spec *apiv1.NodeSpec, gpus notation.Mask) bool {
 	isNumbered := func(file string) bool { return gpu.Kin(file, false) != nil }
-	for _, g := range spec.GetGpus() {
-		if gpus.Has(int(g.GetIndex())) && !slices.ContainsFunc(g.GetDeviceFiles(), isNumbered) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(spec.GetGpus(), func(g *apiv1.Gpu) bool {
+		return gpus.Has(int(g.GetIndex())) && !slices.ContainsFunc(g.GetDeviceFiles(), isNumbered)
+	})
 }

@@ -1,6 +1,7 @@
 package imagecache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,9 +106,7 @@ func Open(options Options) (*Cache, error) {
 		return nil, fmt.Errorf("open the image cache: %w", err)
 	}
 	options.Dir = dir
-	if options.Log == nil {
-		options.Log = slog.New(slog.DiscardHandler)
-	}
+	options.Log = cmp.Or(options.Log, slog.New(slog.DiscardHandler))
 	return &Cache{
 		options: options, freeBytes: readFreeBytes, reserving: make(chan struct{}, 1), images: map[Pin]*entry{}, fetches: map[Pin]*fetch{},
 	}, nil

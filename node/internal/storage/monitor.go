@@ -13,9 +13,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
 	"github.com/muster-hpc/muster/ops/mounts"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // Owner is the owner of this package's node conditions.
@@ -38,7 +38,7 @@ const (
 // Monitor checks directories and follows outages. It is safe for concurrent use.
 type Monitor struct {
 	publish func([]*apiv1.Condition)
-	raised  chan struct{}
+	raised  wake.Signal
 
 	mu      sync.Mutex
 	known   map[string]bool
@@ -57,7 +57,7 @@ type watch struct {
 // New returns a Monitor that calls publish with all its conditions whenever they may have changed. publish must not block.
 func New(publish func([]*apiv1.Condition)) *Monitor {
 	m := &Monitor{
-		publish: publish, raised: make(chan struct{}, 1),
+		publish: publish, raised: wake.NewSignal(),
 		known: map[string]bool{}, probes: map[*probe]bool{}, outages: map[string]watch{},
 	}
 	table, _ := mounts.ReadTable() // every check reads it again, and reports the error
@@ -88,10 +88,7 @@ func (m *Monitor) raise(o outage, remedy string, isOver func(context.Context) bo
 	}
 	m.outages[code] = w
 	m.publishLocked()
-	select {
-	case m.raised <- struct{}{}:
-	default:
-	}
+	m.raised.Notify()
 	return code
 }
 

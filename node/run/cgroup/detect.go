@@ -1,6 +1,7 @@
 package cgroup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -30,9 +31,7 @@ const agentGroup = "agent"
 // Detect finds where the groups of the node's jobs can be and makes the node's. It returns nil if the machine offers
 // none, and a sentence for each limit that jobs will not have, or why there is none at all.
 func Detect(d Detection) (*Hierarchy, []string) {
-	if d.Proc == "" {
-		d.Proc = "/proc"
-	}
+	d.Proc = cmp.Or(d.Proc, "/proc")
 	if d.Node == "" || strings.ContainsAny(d.Node, "/\x00\n") {
 		return nil, []string{without(fmt.Errorf("%q cannot be the name of a group", d.Node))}
 	}

@@ -3,7 +3,6 @@ package cgroup
 import (
 	"errors"
 	"fmt"
-	"math/bits"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -128,16 +127,7 @@ func parseCPUs(list string) (notation.Mask, error) {
 
 // within reports whether every bit of a mask is in another.
 func within(mask, in []uint64) bool {
-	for i, word := range mask {
-		var has uint64
-		if i < len(in) {
-			has = in[i]
-		}
-		if bits.OnesCount64(word&^has) > 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(notation.Mask(mask).Devices(), func(cpu int) bool { return !notation.Mask(in).Has(cpu) })
 }
 
 func (g *Group) setShares(shares uint64) (string, error) {

@@ -133,19 +133,17 @@ func greet(conn net.Conn, key []byte, index int) (*link, error) {
 	return newLink(conn, key, theirs, mine, number, false), nil
 }
 
-// send queues a frame; false if the connection has ended or is given up because too many frames wait.
-func (l *link) send(k kind, payload []byte) bool {
+// send queues a frame, unless the connection has ended. It gives the connection up if too many frames wait.
+func (l *link) send(k kind, payload []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
-		return false
+		return
 	}
 	select {
 	case l.out <- append([]byte{byte(k)}, payload...):
-		return true
 	default:
 		_ = l.conn.Close() // its receiver finds out
-		return false
 	}
 }
 

@@ -1,6 +1,7 @@
 package pmi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,10 +157,7 @@ func (r *Root) Gather(ctx context.Context, fence uint64, mine []byte) ([]byte, e
 	r.mu.Lock()
 	r.waiter = waiter
 	failure, err := r.take(0, fence, mine)
-	r.mu.Unlock()
-	if failure != nil {
-		r.fail(*failure)
-	}
+	r.unlockAndFail(failure)
 	if err != nil {
 		return nil, err
 	}
@@ -202,17 +200,19 @@ func (r *Root) fail(f Failure) {
 	}
 }
 
-// leave notes that a node will take part in no further fence.
-func (r *Root) leave(node int, why string) {
-	r.mu.Lock()
-	if r.peers[node].gone == "" {
-		r.peers[node].gone = why
-	}
-	failure := r.look()
+// unlockAndFail releases mu, and then ends the step if there is a failure.
+func (r *Root) unlockAndFail(failure *Failure) {
 	r.mu.Unlock()
 	if failure != nil {
 		r.fail(*failure)
 	}
+}
+
+// leave notes that a node will take part in no further fence.
+func (r *Root) leave(node int, why string) {
+	r.mu.Lock()
+	r.peers[node].gone = cmp.Or(r.peers[node].gone, why)
+	r.unlockAndFail(r.look())
 }
 
 // take notes a contribution. The last one completes the fence. It returns a failure if the fence can't be completed, and
@@ -311,11 +311,7 @@ func (r *Root) watch() {
 		case <-r.alarm.C:
 		}
 		r.mu.Lock()
-		failure := r.look()
-		r.mu.Unlock()
-		if failure != nil {
-			r.fail(*failure)
-		}
+		r.unlockAndFail(r.look())
 	}
 }
 
@@ -414,10 +410,7 @@ func (r *Root) part(node int, l *link, err error) {
 		}
 		failure = r.look()
 	}
-	r.mu.Unlock()
-	if failure != nil {
-		r.fail(*failure)
-	}
+	r.unlockAndFail(failure)
 }
 
 // receive takes a node's frames.
@@ -435,10 +428,7 @@ func (r *Root) receive(node int, l *link) error {
 			}
 			r.mu.Lock()
 			failure, err := r.take(node, fence, pairs)
-			r.mu.Unlock()
-			if failure != nil {
-				r.fail(*failure)
-			}
+			r.unlockAndFail(failure)
 			if err != nil {
 				return err
 			}

@@ -2,6 +2,7 @@ package pmi
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,9 +113,7 @@ func newFence() *fence { return &fence{entered: make(map[uint32]bool), done: mak
 
 // NewServer makes a server. Nothing is started before Serve.
 func NewServer(c Config) *Server {
-	if c.Universe == 0 {
-		c.Universe = c.Size
-	}
+	c.Universe = cmp.Or(c.Universe, c.Size)
 	s := &Server{
 		c: c, clients: make(map[*client]bool), kvs: newStore(maxStore), pending: newStore(maxPart), now: newFence(),
 		left: make(map[uint32]departure), attributes: newStore(maxAttributes), awaited: make(map[string]chan struct{}),

@@ -2,6 +2,7 @@ package pmix
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -226,9 +227,6 @@ func (s *Server) runFence(mine []byte) {
 
 // convertFailure bounds what muster-pmix said: it runs as the user.
 func convertFailure(failure *supervisorv1.PmixFailure) pmi.Failure {
-	message := fmt.Sprintf("%.*s", maxFailureRunes, failure.GetMessage())
-	if message == "" {
-		message = "the PMIx server has failed"
-	}
+	message := cmp.Or(fmt.Sprintf("%.*s", maxFailureRunes, failure.GetMessage()), "the PMIx server has failed")
 	return pmi.Failure{Rank: int(failure.GetRank()), Code: int(failure.GetExitCode() & 0xff), Sentence: message}
 }

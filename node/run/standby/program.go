@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -40,9 +41,7 @@ func (p *Program) install(path string) error {
 	if err := os.Rename(temporary, path); err != nil {
 		return fmt.Errorf("install the keeper's program: %w", err)
 	}
-	if p.first == "" {
-		p.first = path
-	}
+	p.first = cmp.Or(p.first, path)
 	return removeIfPresent(temporary) // rename leaves both names if they are one file already
 }
 

@@ -116,8 +116,8 @@ func (s *supervisor) spawn(i int, p *program) (*staged, error) {
 	return stage, err
 }
 
-// asideEnded takes the end of a program; false if the process is none.
-func (s *supervisor) asideEnded(pid int, status unix.WaitStatus) bool {
+// asideEnded takes the end of a program, if the process is one.
+func (s *supervisor) asideEnded(pid int, status unix.WaitStatus) {
 	for i, t := range s.tasks {
 		p := t.aside
 		if p == nil || p.pid != pid || p.ended {
@@ -128,9 +128,8 @@ func (s *supervisor) asideEnded(pid int, status unix.WaitStatus) bool {
 			_ = p.read.SetReadDeadline(time.Now().Add(outputTimeout))
 		}
 		s.settleAside(i)
-		return true
+		return
 	}
-	return false
 }
 
 // settleAside draws the consequences of a program that has ended.

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -24,10 +25,7 @@ func (s *supervisor) cutLimits() string {
 		if err := unix.Getrlimit(int(l.GetResource()), &r); err != nil || l.GetSoft() <= r.Max {
 			continue
 		}
-		name := limitNames[l.GetResource()]
-		if name == "" {
-			name = strconv.FormatUint(uint64(l.GetResource()), 10)
-		}
+		name := cmp.Or(limitNames[l.GetResource()], strconv.FormatUint(uint64(l.GetResource()), 10))
 		cut = append(cut, fmt.Sprintf("%s %s instead of %s", name, amount(r.Max), amount(l.GetSoft())))
 	}
 	if len(cut) == 0 {
