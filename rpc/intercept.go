@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,10 +85,7 @@ func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool, limit
 // Interceptor returns the server interceptor: it recovers panics, finds out who calls, looks into the authorisation
 // table, and makes every error fit for the wire. Handlers find the caller by PrincipalOf.
 func (g *Guard) Interceptor() connect.ServerInterceptor {
-	limit := g.MaxCalls
-	if limit == 0 {
-		limit = MaxUserCalls
-	}
+	limit := cmp.Or(g.MaxCalls, MaxUserCalls)
 	return func(next connect.ServerFunc) connect.ServerFunc {
 		next = g.endWithToken(next)
 		return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) (err error) {

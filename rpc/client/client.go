@@ -155,10 +155,7 @@ func OpenDirect(direct Direct) *Client {
 }
 
 func build(direct Direct) *Client {
-	log := direct.Log
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log := cmp.Or(direct.Log, slog.New(slog.DiscardHandler))
 	scheme, controllers := newTransport(direct.TLS, direct.Dial)
 	nodeScheme, nodes := newTransport(direct.NodeTLS, nil)
 	c := &Client{

@@ -54,12 +54,10 @@ func (v *voucher) insist(ctx context.Context) (*nodev1.VouchResponse, error) {
 		if err == nil || !later || missing && time.Since(began) >= noSocketPatience {
 			return answer, err
 		}
-		timer := time.NewTimer(pause/2 + rand.N(pause/2+1))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil, err
-		case <-timer.C:
+		case <-time.After(pause/2 + rand.N(pause/2+1)):
 		}
 	}
 }

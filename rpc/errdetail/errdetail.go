@@ -37,8 +37,7 @@ func Sentence(err error) string {
 	if detail := Of(err); detail != nil && detail.Sentence != "" {
 		return detail.Sentence
 	}
-	var e *connect.Error
-	if errors.As(err, &e) && e.Message() != "" {
+	if e, ok := errors.AsType[*connect.Error](err); ok && e.Message() != "" {
 		return e.Message()
 	}
 	return err.Error()

@@ -5,8 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -58,9 +56,7 @@ func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.Chang
 	if err != nil {
 		return nil, err
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: inner}}
+	command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: intake.WithoutRequestID(request)}}
 	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect/v2"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -82,10 +81,7 @@ func chooseBackupKey(view *fsm.View, given *apiv1.BackupKey) (*apiv1.BackupKey, 
 		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "BACKUP_KEY_MISSING", "key",
 			"the cluster has no recovery key: create one with `muster backup key create`")
 	}
-	if refusal := fsm.CheckBackupKey(key); refusal != nil {
-		return nil, rpc.FromDetail(refusal)
-	}
-	return key, nil
+	return key, rpc.FromDetail(fsm.CheckBackupKey(key))
 }
 
 // backupStream sends each write as one message, until the controller shuts down.
@@ -141,8 +137,7 @@ func (s backupService) ChangeBackups(ctx context.Context, request *apiv1.ChangeB
 			"a stored recovery key and scheduled backups need feature level %d, and the cluster is at level %d; until the upgrade is finalized, "+
 				"use `muster backup key generate` and `muster backup create --key-file`", level.Backups, view.Level()))
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
+	inner := intake.WithoutRequestID(request)
 	command.Op = &logv1.Command_ChangeBackups{ChangeBackups: &logv1.ChangeBackups{Change: &logv1.ChangeBackups_Request{Request: inner}}}
 	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"connectrpc.com/connect/v2"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
@@ -101,9 +100,7 @@ func (s checkpointService) UpdateCheckpoint(ctx context.Context, request *apiv1.
 	if err := s.changes.RecallJob(ctx, request.JobId); err != nil {
 		return nil, err
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	command.Op = &logv1.Command_UpdateCheckpoint{UpdateCheckpoint: &logv1.UpdateCheckpoint{Request: inner}}
+	command.Op = &logv1.Command_UpdateCheckpoint{UpdateCheckpoint: &logv1.UpdateCheckpoint{Request: intake.WithoutRequestID(request)}}
 	entry, revision, err := s.enter(ctx, command, request.JobId, request.Path)
 	if err != nil {
 		return nil, err

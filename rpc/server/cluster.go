@@ -76,9 +76,7 @@ func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNo
 	if err != nil {
 		return nil, err
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	command.Op = &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: inner}}
+	command.Op = &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: intake.WithoutRequestID(request)}}
 	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err

@@ -11,12 +11,9 @@ import (
 
 // unready says why this controller should not be sent calls, or "".
 func (s *Server) unready() string {
-	select {
-	case <-s.core.Serving.Done():
-		return "leaving"
-	default:
-	}
 	switch reason := s.replica.Quarantined(); {
+	case s.core.Serving.Err() != nil:
+		return "leaving"
 	case reason != "":
 		return "quarantined: " + reason
 	case s.replica.Leader().ID == "":

@@ -22,9 +22,7 @@ func (s *Server) announce(ctx context.Context) {
 		changed := s.replica.Changed() // before View, so that no publication is missed
 		view := s.replica.View()
 		if !s.core.IsMember() || view.ClusterID() == "" || s.replica.Quarantined() != "" {
-			if !wake.SleepOrWake(ctx, announcePause, changed) {
-				return
-			}
+			wake.SleepOrWake(ctx, announcePause, changed)
 			continue
 		}
 		member := s.ownMemberWithVersion()
@@ -33,17 +31,13 @@ func (s *Server) announce(ctx context.Context) {
 		}
 		if current := view.Member(s.replica.ID()); current != nil && proto.Equal(current, member) {
 			// Look again soon: while the log is replayed, the state may show an older announcement of this same release.
-			if !wake.Sleep(ctx, announcePause) {
-				return
-			}
+			wake.Sleep(ctx, announcePause)
 			continue
 		}
 		if address := view.Member(s.replica.ID()).GetApiAddress(); s.hasTwinAt(ctx, address) {
 			s.log.Error("not announced: another process uses this controller's id, so one of the two has a copied data directory",
 				"id", s.replica.ID(), "address", address)
-			if !wake.Sleep(ctx, time.Minute) {
-				return
-			}
+			wake.Sleep(ctx, time.Minute)
 			continue
 		}
 		trying, cancel := context.WithTimeout(ctx, core.SilenceOfLeader)
@@ -63,9 +57,7 @@ func (s *Server) announce(ctx context.Context) {
 			}
 			continue
 		}
-		if !wake.Sleep(ctx, announcePause) {
-			return
-		}
+		wake.Sleep(ctx, announcePause)
 	}
 }
 
@@ -104,8 +96,5 @@ func (s *Server) JoinCluster(ctx context.Context, c *client.Client) error {
 // stepAside leaves this controller's removal to another one, and reports whether another one can lead. A controller that has been
 // removed could neither finish the call nor commit its audit record.
 func (s *Server) stepAside(ctx context.Context) bool {
-	if !s.replica.Leader().IsSelf {
-		return true
-	}
-	return s.replica.Transfer(ctx, "-") == nil
+	return s.TransferLeadership(ctx) == nil
 }

@@ -22,8 +22,7 @@ type nodeAdminService struct{ *Server }
 
 // RemoveNodes retires nodes, and says what still names them.
 func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.RemoveNodesRequest) (*apiv1.RemoveNodesResponse, error) {
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
+	inner := intake.WithoutRequestID(request)
 	result, err := s.administer(ctx, request, false, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Remove{Remove: inner}})
 	if err != nil {
 		return nil, err
@@ -37,8 +36,7 @@ func (s nodeAdminService) RemoveNodes(ctx context.Context, request *apiv1.Remove
 
 // RebootNodes has nodes rebooted once they are idle.
 func (s nodeAdminService) RebootNodes(ctx context.Context, request *apiv1.RebootNodesRequest) (*apiv1.RebootNodesResponse, error) {
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
+	inner := intake.WithoutRequestID(request)
 	result, err := s.administer(ctx, request, request.All, &logv1.AdministerNodes{Request: &logv1.AdministerNodes_Reboot{Reboot: inner}})
 	if err != nil {
 		return nil, err
@@ -48,9 +46,7 @@ func (s nodeAdminService) RebootNodes(ctx context.Context, request *apiv1.Reboot
 
 // CancelReboot withdraws reboots that have not been issued.
 func (s nodeAdminService) CancelReboot(ctx context.Context, request *apiv1.CancelRebootRequest) (*apiv1.CancelRebootResponse, error) {
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_CancelReboot{CancelReboot: inner}}
+	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_CancelReboot{CancelReboot: intake.WithoutRequestID(request)}}
 	result, err := s.administer(ctx, request, request.All, op)
 	if err != nil {
 		return nil, err
@@ -60,9 +56,7 @@ func (s nodeAdminService) CancelReboot(ctx context.Context, request *apiv1.Cance
 
 // AcceptHardware ends the drain of nodes that came back with less hardware.
 func (s nodeAdminService) AcceptHardware(ctx context.Context, request *apiv1.AcceptHardwareRequest) (*apiv1.AcceptHardwareResponse, error) {
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_AcceptHardware{AcceptHardware: inner}}
+	op := &logv1.AdministerNodes{Request: &logv1.AdministerNodes_AcceptHardware{AcceptHardware: intake.WithoutRequestID(request)}}
 	result, err := s.administer(ctx, request, false, op)
 	if err != nil {
 		return nil, err

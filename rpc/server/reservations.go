@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"connectrpc.com/connect/v2"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -74,9 +73,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	if err != nil {
 		return nil, err
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	change := &logv1.ChangeReservation{Request: inner}
+	change := &logv1.ChangeReservation{Request: intake.WithoutRequestID(request)}
 	asked := cmp.Or(request.GetCreate(), request.GetUpdate())
 	var warnings []string
 	if asked != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/planted"
+	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
@@ -127,12 +128,7 @@ func (b *livenessBatcher) turn() {
 			return
 		}
 		b.mu.Unlock()
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-b.service.core.Lifetime.Done():
-		}
-		timer.Stop()
+		wake.Sleep(b.service.core.Lifetime, wait)
 	}
 }
 

@@ -31,7 +31,7 @@ type session struct {
 	members    string        // controllers as they were told last
 	asked      string        // nodes that it was asked about last
 	refused    string        // what checks found, as it was refused last
-	wake       chan struct{}
+	wake       wake.Signal
 	// bookAt is when the next peer book is due, and bookNodes the cluster's size at the last.
 	bookAt    time.Time
 	bookNodes int
@@ -52,7 +52,7 @@ func (t *sessions) of(request *nodev1.SyncRequest) *session {
 	s := t.byNo[request.Node]
 	if s == nil || s.bootID != request.Instance.GetBootId() || s.nonce != request.Instance.GetNonce() || s.epoch != request.Epoch {
 		s = &session{bootID: request.Instance.GetBootId(), nonce: request.Instance.GetNonce(), epoch: request.Epoch,
-			wake: make(chan struct{}, 1)}
+			wake: wake.NewSignal()}
 		t.byNo[request.Node] = s
 	}
 	return s
@@ -87,10 +87,7 @@ func (s *session) grant(granted grantedSync) {
 		s.granted = granted
 	}
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.Notify()
 }
 
 // dropGrantBefore discards an undelivered grant for a Sync that was received before a time.

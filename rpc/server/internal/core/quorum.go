@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,10 +94,7 @@ func (c *Controller) ExplainLostQuorum(ctx context.Context) string {
 				led = led || status.LeaderId != ""
 				return
 			}
-			name := names[server.ID]
-			if name == "" {
-				name = server.Address
-			}
+			name := cmp.Or(names[server.ID], server.Address)
 			silent = append(silent, name)
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 )
@@ -23,9 +24,8 @@ type Hub struct {
 	last  *apiv1.Revision // up to which everybody concerned was woken
 }
 
-// waiter is woken through a channel of capacity one, or by a call of a function that does not block.
+// waiter is woken by a call of a function that does not block.
 type waiter struct {
-	wake   chan struct{}
 	notify func()
 }
 
@@ -35,19 +35,19 @@ func New(r core.Replica) *Hub {
 }
 
 // Node registers for changes of what a node shall do; call the returned function when done.
-func (h *Hub) Node(number uint32) (wake <-chan struct{}, done func()) { return h.add(h.nodes, number) }
+func (h *Hub) Node(number uint32) (woken <-chan struct{}, done func()) { return h.add(h.nodes, number) }
 
 // Job registers for changes of a job, its attempts and steps.
-func (h *Hub) Job(id uint32) (wake <-chan struct{}, done func()) { return h.add(h.jobs, id) }
+func (h *Hub) Job(id uint32) (woken <-chan struct{}, done func()) { return h.add(h.jobs, id) }
 
 // OnNode is Node for a caller that has no goroutine to wait with.
 func (h *Hub) OnNode(number uint32, notify func()) (done func()) {
 	return h.register(h.nodes, number, &waiter{notify: notify})
 }
 
-func (h *Hub) add(table map[uint32]map[*waiter]struct{}, key uint32) (wake <-chan struct{}, done func()) {
-	w := &waiter{wake: make(chan struct{}, 1)}
-	return w.wake, h.register(table, key, w)
+func (h *Hub) add(table map[uint32]map[*waiter]struct{}, key uint32) (woken <-chan struct{}, done func()) {
+	signal := wake.NewSignal()
+	return signal, h.register(table, key, &waiter{notify: signal.Notify})
 }
 
 func (h *Hub) register(table map[uint32]map[*waiter]struct{}, key uint32, w *waiter) (done func()) {
@@ -64,17 +64,6 @@ func (h *Hub) register(table map[uint32]map[*waiter]struct{}, key uint32, w *wai
 		if len(table[key]) == 0 {
 			delete(table, key)
 		}
-	}
-}
-
-func (w *waiter) poke() {
-	if w.notify != nil {
-		w.notify()
-		return
-	}
-	select {
-	case w.wake <- struct{}{}:
-	default: // it is awake already
 	}
 }
 
@@ -109,7 +98,7 @@ func (h *Hub) publish(view *fsm.View) {
 	if len(h.nodes) > 0 {
 		for number := range view.NodesTouchedSince(last) {
 			for w := range h.nodes[number] {
-				w.poke()
+				w.notify()
 			}
 		}
 	}
@@ -120,7 +109,7 @@ func (h *Hub) publish(view *fsm.View) {
 			continue
 		}
 		for w := range h.jobs[change.Job] {
-			w.poke()
+			w.notify()
 		}
 	}
 }
@@ -138,7 +127,7 @@ func (h *Hub) publishSuspect(view *fsm.View, number uint32, asked map[*apiv1.Att
 		for _, group := range attempt.Placement.GetGroups() {
 			for _, peer := range group.Nodes {
 				for w := range h.nodes[peer] {
-					w.poke()
+					w.notify()
 				}
 			}
 		}
@@ -148,7 +137,7 @@ func (h *Hub) publishSuspect(view *fsm.View, number uint32, asked map[*apiv1.Att
 func wakeAll(table map[uint32]map[*waiter]struct{}) {
 	for _, waiters := range table {
 		for w := range waiters {
-			w.poke()
+			w.notify()
 		}
 	}
 }

@@ -57,8 +57,7 @@ func (s hostService) CreateJoinToken(ctx context.Context, request *apiv1.CreateJ
 	if err != nil {
 		return nil, err
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
+	inner := intake.WithoutRequestID(request)
 	command.Op = &logv1.Command_ChangeJoinToken{ChangeJoinToken: &logv1.ChangeJoinToken{Change: &logv1.ChangeJoinToken_Create{Create: inner}}}
 	view, err := s.core.CommitAndView(ctx, command)
 	if err != nil {
@@ -173,9 +172,7 @@ func (s hostService) ChangeHosts(ctx context.Context, request *apiv1.ChangeHosts
 	if _, err := s.viewWithHosts(ctx); err != nil {
 		return nil, err
 	}
-	inner := proto.CloneOf(request)
-	inner.RequestId = ""
-	command.Op = &logv1.Command_ChangeHosts{ChangeHosts: &logv1.ChangeHosts{Request: inner}}
+	command.Op = &logv1.Command_ChangeHosts{ChangeHosts: &logv1.ChangeHosts{Request: intake.WithoutRequestID(request)}}
 	view, err := s.core.CommitAndView(ctx, command)
 	if err != nil {
 		return nil, err

@@ -85,3 +85,14 @@ func CallersTrace(ctx context.Context) tracecontext.Context {
 	}
 	return tracecontext.Parse(info.RequestHeader().Get(tracecontext.Header))
 }
+
+// WithoutRequestID returns the copy of a request that goes into its command, which has the id already.
+func WithoutRequestID[M interface {
+	proto.Message
+	GetRequestId() string
+}](request M) M {
+	inner := proto.CloneOf(request)
+	message := inner.ProtoReflect()
+	message.Clear(message.Descriptor().Fields().ByName("request_id"))
+	return inner
+}

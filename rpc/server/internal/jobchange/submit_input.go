@@ -1,6 +1,7 @@
 package jobchange
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,9 +45,7 @@ func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.Jo
 	if jobinput.HasDOSInterpreterLine(job.Script) {
 		warnings = append(warnings, `the script's first line ends with \r\n, so its interpreter will not be found; use \n line breaks`)
 	}
-	if job.Spec.WorkDir == "" {
-		job.Spec.WorkDir = home
-	}
+	job.Spec.WorkDir = cmp.Or(job.Spec.WorkDir, home)
 	jobinput.DefaultToBatch(job)
 	if err := jobinput.MergeEnv(job); err != nil {
 		return nil, intake.Malformed("env", "%v", err)

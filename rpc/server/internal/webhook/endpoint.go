@@ -125,8 +125,7 @@ const maxErrorBytes = 300
 
 // withoutURL returns the cause of a failed request as short, valid text. The URL is left out because it may hold a token.
 func withoutURL(err error) error {
-	var failed *url.Error
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
 		if failed.Timeout() {
 			return fmt.Errorf("no response within %s", postTimeout)
 		}

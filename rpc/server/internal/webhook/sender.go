@@ -143,8 +143,7 @@ func (s *sender) backOff(ctx context.Context, status *apiv1.WebhookStatus, failu
 }
 
 func retryDelay(backoff time.Duration, failure error) time.Duration {
-	var answer *statusError
-	if errors.As(failure, &answer) {
+	if answer, ok := errors.AsType[*statusError](failure); ok {
 		return max(backoff, min(answer.retryAfter, maxRetryAfter))
 	}
 	return backoff
