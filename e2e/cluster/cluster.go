@@ -7,6 +7,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,9 +86,7 @@ func Campaign() bool { return os.Getenv("MUSTER_CAMPAIGN") != "" }
 func Bin(t testing.TB) string {
 	t.Helper()
 	bin, err := filepath.Abs("../../bin")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	// go test runs a test again when something changed that it looked at.
 	for _, program := range []string{"muster", "muster-controller", "muster-agent", "muster-supervisor", "muster-slurm", "muster-srun"} {
 		if _, err := os.Stat(filepath.Join(bin, program)); err != nil {
@@ -101,9 +100,7 @@ func Bin(t testing.TB) string {
 func Up(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "muster-e2e-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	c := &Cluster{Dir: dir, t: t, bin: Bin(t)}
 	t.Cleanup(c.down)
 	c.Dev(append([]string{"up"}, flags...)...)
@@ -189,9 +186,7 @@ func (c *Cluster) RunWith(cmd Command) Outcome {
 	if _, err := os.Stat(path); err != nil {
 		path = filepath.Join(c.bin, cmd.Name)
 	}
-	if cmd.Timeout == 0 {
-		cmd.Timeout = 3 * time.Minute
-	}
+	cmd.Timeout = cmp.Or(cmd.Timeout, 3*time.Minute)
 	ctx, cancel := context.WithTimeout(context.Background(), cmd.Timeout)
 	defer cancel()
 	process := exec.CommandContext(ctx, path, cmd.Args...)
@@ -265,9 +260,7 @@ func (c *Cluster) Process(name string) Process {
 func (c *Cluster) Client() *client.Client {
 	c.t.Helper()
 	api, err := client.Open(context.Background(), client.Config{Socket: c.Socket()})
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	c.t.Cleanup(api.Close)
 	return api
 }
@@ -325,8 +318,13 @@ func (c *Cluster) WaitState(bound time.Duration, id string, states ...string) {
 func (c *Cluster) Script(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.Dir, name)
-	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, os.WriteFile(path, []byte(text), 0o755))
 	return path
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

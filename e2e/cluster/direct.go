@@ -32,9 +32,7 @@ func (c *Cluster) Direct(address string) *client.Client {
 	c.t.Helper()
 	answer := c.Vouch()
 	roots, err := rpc.Roots(answer.CaPem)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	api := client.OpenDirect(client.Direct{
 		Controllers: []string{address},
 		TLS:         rpc.CheckingTLS(roots, rpc.RoleController, ""),

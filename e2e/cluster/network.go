@@ -101,9 +101,7 @@ func inNetworks(t testing.TB) string {
 	t.Helper()
 	real, dir := Bin(t), t.TempDir()
 	for _, name := range []string{"muster", "muster-controller", "muster-supervisor", "slurm"} {
-		if err := os.Symlink(filepath.Join(real, name), filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Symlink(filepath.Join(real, name), filepath.Join(dir, name)))
 	}
 	script := fmt.Sprintf(`#!/bin/sh
 previous=
@@ -118,9 +116,7 @@ number=${name#n}
 exec nsenter --net=/run/netns/muster-%d-$name %s/muster-agent "$@" \
 	--listen 0.0.0.0:$port --advertise %s$number:$port --task-address %s$number
 `, os.Getpid(), real, managementNet, trainingNet)
-	if err := os.WriteFile(filepath.Join(dir, "muster-agent"), []byte(script), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(dir, "muster-agent"), []byte(script), 0o755))
 	return dir
 }
 

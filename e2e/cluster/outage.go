@@ -20,9 +20,7 @@ func (c *Cluster) Watchdog(node string) int {
 	}
 	defer file.Close()
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
-	if err := unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock); err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock))
 	if lock.Type == unix.F_UNLCK {
 		return 0
 	}
@@ -42,7 +40,5 @@ func (c *Cluster) Silence(node string) {
 		c.t.Fatal(err)
 	}
 	c.Dev("pause", node)
-	if err := syscall.Kill(watchdog, syscall.SIGKILL); err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, syscall.Kill(watchdog, syscall.SIGKILL))
 }

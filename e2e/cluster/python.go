@@ -27,9 +27,7 @@ func Python(t testing.TB, environment string, required bool) string {
 func Files(t testing.TB, pattern string) []string {
 	t.Helper()
 	pattern, err := filepath.Abs(pattern)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	paths, err := filepath.Glob(pattern)
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("nothing matches %s: %v", pattern, err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -116,15 +117,8 @@ func groupFrom(getenv func(string) string) (group, error) {
 		}
 		g.master = net.JoinHostPort(getenv("MASTER_ADDR"), getenv("MASTER_PORT"))
 	}
-	g.run = fmt.Sprintf("%s.%s.%s", orDash(getenv("SLURM_JOB_ID")), orDash(getenv("SLURM_RESTART_COUNT")), orDash(getenv("SLURM_STEP_ID")))
+	g.run = fmt.Sprintf("%s.%s.%s", cmp.Or(getenv("SLURM_JOB_ID"), "-"), cmp.Or(getenv("SLURM_RESTART_COUNT"), "-"), cmp.Or(getenv("SLURM_STEP_ID"), "-"))
 	return g, nil
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 func run(ctx context.Context, args []string, getenv func(string) string, out io.Writer) error {
@@ -132,9 +126,7 @@ func run(ctx context.Context, args []string, getenv func(string) string, out io.
 	if err != nil {
 		return err
 	}
-	if o.from == "" {
-		o.from = getenv("MUSTER_CHECKPOINT_PATH")
-	}
+	o.from = cmp.Or(o.from, getenv("MUSTER_CHECKPOINT_PATH"))
 	o.notice = getenv("MUSTER_NOTICE_FILE")
 	g, err := groupFrom(getenv)
 	if err != nil {
@@ -257,9 +249,7 @@ func descendTo(ctx context.Context, o options, r *ring, network *model, p *progr
 		}
 		network.descend(gradient[:count], p.velocity, float32(o.rate), float32(o.momentum))
 		p.step++
-		if spent.loading == 0 {
-			spent.loading = time.Since(executed)
-		}
+		spent.loading = cmp.Or(spent.loading, time.Since(executed))
 		if r.rank == 0 && (p.step%o.logEvery == 0 || p.step == 1 || p.step == o.steps) {
 			fmt.Fprintf(out, "step %d loss %.4f\n", p.step, loss)
 		}
@@ -301,12 +291,10 @@ func wait(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	}
 }

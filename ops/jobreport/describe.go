@@ -1,6 +1,7 @@
 package jobreport
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -34,10 +35,7 @@ func StepEnd(s *apiv1.Step) string {
 		if e.Count > 1 {
 			who = fmt.Sprintf("tasks %d-%d", e.FirstRank, e.FirstRank+e.Count-1)
 		}
-		what := fmt.Sprintf("exit %d:%d", e.Code, e.Signal)
-		if e.LaunchError != "" {
-			what = e.LaunchError
-		}
+		what := cmp.Or(e.LaunchError, fmt.Sprintf("exit %d:%d", e.Code, e.Signal))
 		if parts = append(parts, who+": "+what); len(parts) == 3 {
 			parts = append(parts, "…")
 			break

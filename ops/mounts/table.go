@@ -2,6 +2,7 @@ package mounts
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,10 +73,7 @@ func isNodeLocal(point string) bool {
 
 // Points returns the mount points in ascending order.
 func (t Table) Points() []string {
-	points := make([]string, 0, len(t.mounted))
-	for point := range t.mounted {
-		points = append(points, point)
-	}
+	points := slices.AppendSeq(make([]string, 0, len(t.mounted)), maps.Keys(t.mounted))
 	slices.Sort(points)
 	return points
 }

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -123,10 +124,7 @@ func (c *CA) newHostTemplate(subject Subject, now time.Time) (*x509.Certificate,
 	if err != nil {
 		return nil, err
 	}
-	lifetime := subject.Lifetime
-	if lifetime == 0 {
-		lifetime = DefaultHostLifetime
-	}
+	lifetime := cmp.Or(subject.Lifetime, DefaultHostLifetime)
 	template := &x509.Certificate{
 		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: name, OrganizationalUnit: []string{string(subject.Role)}},

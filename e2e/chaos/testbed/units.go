@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // Unit is a part of a host that the testbed keeps running.
@@ -123,10 +125,5 @@ func (h *Host) logPath(daemon Unit) string {
 
 // Sleep waits for a time, and reports whether ctx is still alive.
 func Sleep(ctx context.Context, duration time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(duration):
-		return true
-	}
+	return wake.Sleep(ctx, duration)
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -56,7 +57,7 @@ type requester struct {
 func (w *Workload) runClient(ctx context.Context, random *rand.Rand, number int) {
 	r := &requester{w: w, api: &connection{config: w.config}, random: random, number: number}
 	defer r.api.close()
-	for count := 1; pause(w.active, between(random, 0, time.Second)); count++ {
+	for count := 1; wake.Sleep(w.active, between(random, 0, time.Second)); count++ {
 		r.act(ctx, fmt.Sprintf("%d.%d", number, count))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -56,7 +57,7 @@ func (w *Workload) listJobs(ctx context.Context, filter *apiv1.JobFilter) ([]*ap
 
 // awaitJob waits until the job or ctx has ended.
 func (w *Workload) awaitJob(ctx context.Context, id uint32) {
-	for pause(ctx, pollInterval) {
+	for wake.Sleep(ctx, pollInterval) {
 		if response, err := w.getJob(ctx, id); err != nil || hasEnded(response.Job) {
 			return
 		}
@@ -66,7 +67,7 @@ func (w *Workload) awaitJob(ctx context.Context, id uint32) {
 // awaitAllJobs waits until ctx or every job that can run has ended. Muster holds a job after repeated launch failures, which faults
 // cause. Such a job is released, as its user would do.
 func (w *Workload) awaitAllJobs(ctx context.Context) {
-	for pause(ctx, pollInterval) {
+	for wake.Sleep(ctx, pollInterval) {
 		jobs, err := w.listJobs(ctx, &apiv1.JobFilter{Active: true})
 		jobs = slices.DeleteFunc(jobs, func(job *apiv1.Job) bool { return roleOf(job) == history.Target })
 		if err != nil || len(jobs) == 0 {
@@ -91,7 +92,7 @@ func (w *Workload) awaitRetention(ctx context.Context) {
 	for {
 		events, err := w.readLogs()
 		events = slices.DeleteFunc(events, func(e history.Event) bool { return e.JobID != w.pacedTrainer })
-		if err != nil || showsDeletion(events) || !pause(ctx, pollInterval) {
+		if err != nil || showsDeletion(events) || !wake.Sleep(ctx, pollInterval) {
 			return
 		}
 	}

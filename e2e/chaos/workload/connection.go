@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -51,7 +52,7 @@ func (c *connection) call(ctx context.Context, try func(context.Context, *client
 func (c *connection) insist(ctx context.Context, try func(context.Context, *client.Client) error) error {
 	for {
 		err := c.call(ctx, try)
-		if err == nil || !pause(ctx, pollInterval) {
+		if err == nil || !wake.Sleep(ctx, pollInterval) {
 			return err
 		}
 	}

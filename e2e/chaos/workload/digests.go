@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -19,7 +20,7 @@ import (
 const finalDigestRounds = 20
 
 func (w *Workload) sampleDigests(ctx context.Context, random *rand.Rand) {
-	for pause(w.active, between(random, time.Second, 3*time.Second)) {
+	for wake.Sleep(w.active, between(random, time.Second, 3*time.Second)) {
 		w.readDigests(ctx)
 	}
 }
@@ -27,7 +28,7 @@ func (w *Workload) sampleDigests(ctx context.Context, random *rand.Rand) {
 // compareDigests samples until all controllers answer at the same revision.
 func (w *Workload) compareDigests(ctx context.Context) {
 	for range finalDigestRounds {
-		if w.readDigests(ctx) || !pause(ctx, pollInterval) {
+		if w.readDigests(ctx) || !wake.Sleep(ctx, pollInterval) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -109,7 +110,7 @@ func (w *Workload) submitTrainer(ctx context.Context, owner *connection, name st
 }
 
 func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
-	for number := 1; pause(w.active, between(random, time.Second, 10*time.Second)); number++ {
+	for number := 1; wake.Sleep(w.active, between(random, time.Second, 10*time.Second)); number++ {
 		w.runPipeline(ctx, strconv.Itoa(number))
 	}
 }
@@ -151,7 +152,7 @@ func (w *Workload) allowsIdempotencyKeys(ctx context.Context) bool {
 // restart. The others leave the slower trainer time to save.
 func (w *Workload) runUrgentJobs(ctx context.Context, random *rand.Rand) {
 	wait := between(random, 2*time.Second, 6*time.Second)
-	for number := 1; pause(w.active, wait); number++ {
+	for number := 1; wake.Sleep(w.active, wait); number++ {
 		job := w.newJob(history.Urgent, strconv.Itoa(number), uint32(len(w.config.Nodes)-1), "work", shortSteps)
 		job.Spec.Partitions, job.Spec.Resources.Exclusive = []string{highPartition}, true
 		w.runJob(ctx, job, history.Constraints{})
@@ -170,7 +171,7 @@ func (w *Workload) runJob(ctx context.Context, job *apiv1.JobSubmission, constra
 
 // runReservations reserves a node, runs a job in the reservation, and removes it again.
 func (w *Workload) runReservations(ctx context.Context, random *rand.Rand) {
-	for number := 1; pause(w.active, between(random, 15*time.Second, 45*time.Second)); number++ {
+	for number := 1; wake.Sleep(w.active, between(random, 15*time.Second, 45*time.Second)); number++ {
 		reservation := &apiv1.Reservation{
 			Name: namePrefix + strconv.Itoa(number), NodeList: w.config.Nodes[random.IntN(len(w.config.Nodes))], Users: []string{"root"},
 			StartTime: timestamppb.Now(), EndTime: timestamppb.New(time.Now().Add(24 * time.Hour)), IgnoreJobs: true, Lend: true,

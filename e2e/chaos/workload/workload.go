@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/chaos/history"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -117,7 +118,7 @@ func (w *Workload) prepare(ctx context.Context) error {
 		if err != nil || slices.ContainsFunc(events, isSave) {
 			return err
 		}
-		if !pause(ctx, pollInterval) {
+		if !wake.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("no trainer saved a checkpoint; see the jobs' output in %s: %w", w.dir, ctx.Err())
 		}
 	}
@@ -183,15 +184,6 @@ func (w *Workload) noteRequest(request history.Request) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.record.Requests = append(w.record.Requests, request)
-}
-
-// pause waits, and reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
 
 // between returns a random duration from least up to most.

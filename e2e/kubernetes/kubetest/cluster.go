@@ -155,9 +155,7 @@ func (c *Cluster) CreateNamespace(t testing.TB, name string) {
 func (c *Cluster) ServiceAccountDir(t testing.TB, namespace, account string) string {
 	t.Helper()
 	certificates, err := os.ReadFile(c.CAFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	dir := filepath.Join("accounts", namespace, account)
 	c.WriteFile(t, filepath.Join(dir, "token"), strings.TrimSpace(c.Kubectl(t, "create", "token", account, "--namespace", namespace)))
 	c.WriteFile(t, filepath.Join(dir, "ca.crt"), string(certificates))
@@ -169,12 +167,8 @@ func (c *Cluster) ServiceAccountDir(t testing.TB, namespace, account string) str
 func (c *Cluster) WriteFile(t testing.TB, name, text string) string {
 	t.Helper()
 	path := filepath.Join(c.Dir, name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -197,9 +191,7 @@ func Eventually(t testing.TB, what string, check func() error) {
 func makeDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "muster-kubernetes-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the logs of Kubernetes are kept in %s", dir)
@@ -222,9 +214,7 @@ func freeAddresses(t testing.TB, count int) []netip.AddrPort {
 	var addresses []netip.AddrPort
 	for range count {
 		listener, err := net.Listen("tcp", host.String()+":0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer listener.Close()
 		addresses = append(addresses, netip.MustParseAddrPort(listener.Addr().String()))
 	}
@@ -234,12 +224,15 @@ func freeAddresses(t testing.TB, count int) []netip.AddrPort {
 func newSigningKey(t testing.TB) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	der, err := x509.MarshalECPrivateKey(key)
+	must(t, err)
+	return string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}))
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}))
 }

@@ -80,14 +80,10 @@ func (c *Cluster) StartDaemon(t testing.TB, program string, args ...string) {
 	t.Helper()
 	cmd := c.Command(t, program, args...)
 	log, err := os.Create(filepath.Join(c.Dir, program+".log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, cmd.Start())
 	stopping, exited := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(exited)

@@ -27,9 +27,7 @@ type Release struct {
 func List(t testing.TB) []Release {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(suiteDir, "releases"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var all []Release
 	for line := range strings.Lines(string(text)) {
 		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
@@ -56,9 +54,7 @@ func Previous(t testing.TB) Release {
 func (r Release) Build(t testing.TB) string {
 	t.Helper()
 	cache, err := filepath.Abs(filepath.Join(suiteDir, ".cache", r.Commit))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	bin := filepath.Join(cache, "bin")
 	if _, err := os.Stat(filepath.Join(bin, "muster-slurm")); err == nil {
 		return bin
@@ -67,9 +63,7 @@ func (r Release) Build(t testing.TB) string {
 		t.Skipf("this checkout does not have commit %s of release %s: fetch the whole history to test upgrades from it", r.Commit, r.Name)
 	}
 	source := filepath.Join(cache, "source")
-	if err := os.MkdirAll(source, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(source, 0o755))
 	archive := exec.Command("git", "archive", "--format=tar", r.Commit)
 	archive.Dir = "../.."
 	var tar, stderr bytes.Buffer
@@ -87,11 +81,14 @@ func (r Release) Build(t testing.TB) string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("release %s does not build any more: %v\n%s", r.Name, err, out)
 	}
-	if err := os.Rename(filepath.Join(source, "bin"), bin); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(source); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(filepath.Join(source, "bin"), bin))
+	must(t, os.RemoveAll(source))
 	return bin
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

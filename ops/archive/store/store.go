@@ -191,8 +191,7 @@ func (s *Store) UnusedBytes() (uint64, error) {
 
 // classify wraps ErrDamaged around the errors that show damage, and remembers them.
 func (s *Store) classify(err error) error {
-	var failure *sqlite.Error
-	if errors.As(err, &failure) && showsDamage(failure.Code()) && !errors.Is(err, ErrDamaged) {
+	if failure, ok := errors.AsType[*sqlite.Error](err); ok && showsDamage(failure.Code()) && !errors.Is(err, ErrDamaged) {
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if errors.Is(err, ErrDamaged) {

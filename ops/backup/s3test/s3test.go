@@ -54,13 +54,9 @@ func Start(t testing.TB) *Server {
 		CredentialsFile: filepath.Join(dir, "credentials"),
 	}
 	profile := fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", s.AccessKey, s.SecretKey)
-	if err := os.WriteFile(s.CredentialsFile, []byte(profile), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(s.CredentialsFile, []byte(profile), 0o600))
 	log, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer log.Close()
 	command := exec.Command(program, "server", "--quiet", "--address", address, filepath.Join(dir, "data"))
 	command.Env = []string{
@@ -69,9 +65,7 @@ func Start(t testing.TB) *Server {
 	}
 	command.Stdout, command.Stderr = log, log
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := command.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, command.Start())
 	t.Cleanup(func() {
 		_ = command.Process.Kill() // it may have exited already
 		_ = command.Wait()         // reports the kill
@@ -115,9 +109,7 @@ func findProgram(t testing.TB) string {
 func findFreeAddress(t testing.TB) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer listener.Close()
 	return listener.Addr().String()
 }
@@ -138,5 +130,12 @@ func (s *Server) createBucket(address string) error {
 		if !wake.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
+	}
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

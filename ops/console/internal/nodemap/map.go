@@ -1,6 +1,7 @@
 package nodemap
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"slices"
@@ -86,10 +87,7 @@ func (m nodeMap) renderSection(s section) g.Node {
 }
 
 func nameGroup(group *queryv1.NodeGroup) string {
-	if group.Block != "" {
-		return group.Block
-	}
-	return group.NodeList
+	return cmp.Or(group.Block, group.NodeList)
 }
 
 // renderNames draws each matching node of a group as a link.

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	_ "embed"
 	"slices"
 	"time"
@@ -72,9 +73,7 @@ func showSchedule(r *page.Request) (page.Response, error) {
 }
 
 func parseRange(name string) (timeRange, error) {
-	if name == "" {
-		name = defaultRange
-	}
+	name = cmp.Or(name, defaultRange)
 	i := slices.IndexFunc(ranges, func(r timeRange) bool { return r.name == name })
 	if i < 0 {
 		return timeRange{}, page.BadRequest("unknown range: use 6h, 24h, 7d or 30d")
