@@ -6,11 +6,13 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/level"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/suspension"
-
+	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/indexes"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // CheckInvariants recomputes from the records what must hold in every published state, and returns the first violation: the
@@ -237,6 +239,185 @@ func checkDevices(v *View) error {
 			return fmt.Errorf("node %s says owners %v, CPUs %x, GPUs %x, memory %d, %v; its attempts say %v, %x, %x, %d, %v", n.Spec.Name,
 				n.Owners, n.CpusAllocatedMask, n.GpusAllocatedMask, n.MemoryAllocatedMb, n.GresAllocated, u.owners, u.cpus, u.gpus, u.memory, u.gres)
 		}
+	}
+	return nil
+}
+
+// checkArrays checks that each element of an array belongs to one record, that only single ones have had nodes, and that nobody waits for what has
+// happened.
+func checkArrays(v *View) error {
+	covered := map[uint32]indexes.Set{}
+	for job := range v.Jobs(0) {
+		if job.Status.ArrayJobId != 0 {
+			elements := state.Elements(job)
+			array := covered[job.Status.ArrayJobId]
+			if twice, _ := array.Split(elements); !twice.Empty() {
+				return fmt.Errorf("elements %s of array %d belong to several records, one of them is job %d", twice, job.Status.ArrayJobId, job.Id)
+			}
+			covered[job.Status.ArrayJobId] = array.Union(elements)
+			asked, err := indexes.Read(job.Spec.Array)
+			if extra := elements.Minus(asked); err != nil || !extra.Empty() || elements.Empty() {
+				return fmt.Errorf("job %d stands for the elements %q of the array %q", job.Id, elements, job.Spec.Array)
+			}
+			if elements.Count() > 1 && job.Status.Attempt > 0 {
+				return fmt.Errorf("job %d stands for %d elements and has had nodes", job.Id, elements.Count())
+			}
+			for _, index := range []uint32{elements.First(), elements.Last()} {
+				if found := v.Element(job.Status.ArrayJobId, index); found != job {
+					return fmt.Errorf("element %d of array %d is that of job %d, found is %v", index, job.Status.ArrayJobId, job.Id, found)
+				}
+			}
+		}
+		if err := checkWaiting(v, job); err != nil {
+			return fmt.Errorf("job %d: %w", job.Id, err)
+		}
+	}
+	return nil
+}
+
+func checkWaiting(v *View, job *apiv1.Job) error {
+	if job.Status.Dependency == "" {
+		return nil
+	}
+	if job.Status.State != jobPending && !state.Ended(job.Status.State) {
+		return fmt.Errorf("it is %s and depends on %s", job.Status.State, job.Status.Dependency)
+	}
+	if job.Status.State != jobPending {
+		return nil
+	}
+	all, _ := left(job)
+	for _, c := range all {
+		if now := c; !c.Never {
+			if result, _ := verdictOn(v, job, &now); result != waiting || now != c {
+				return fmt.Errorf("it waits for %s, which is known", c)
+			}
+		}
+	}
+	return nil
+}
+
+// checkPoolInvariants checks that the configuration, the nodes' power states, their indexes and the pools' tokens agree.
+func checkPoolInvariants(v *View) error {
+	inPools, indexed, powered := 0, 0, 0
+	for n := range v.Nodes() {
+		if !pools.IsOff(n) {
+			powered++
+		}
+		if n.Power == nil {
+			continue
+		}
+		inPools++
+		if err := checkPoolNode(v, n); err != nil {
+			return fmt.Errorf("node %s (%s): %w", n.Spec.Name, records.DescribePower(n), err)
+		}
+	}
+	for _, config := range v.Configuration().GetNodePools() {
+		indexed += len(slices.Collect(v.PoolNodes(config.Name)))
+		names, _ := pools.Names(config)
+		for _, name := range names {
+			if v.NodeByName(name).GetPower().GetPool() != config.Name {
+				return fmt.Errorf("pool %s has no record of node %s", config.Name, name)
+			}
+		}
+	}
+	if inPools != indexed || powered != v.PoweredNodeCount() {
+		return fmt.Errorf("%d nodes are in pools and %d powered; the indexes say %d and %d", inPools, powered, indexed, v.PoweredNodeCount())
+	}
+	for entry := range v.Entries(state.EntryJoinToken) {
+		token := entry.GetJoinToken()
+		if token.Node != "" && (token.Joins > 1 || v.NodeByName(token.Node).GetPower().GetJoinTokenId() != token.Id) {
+			return fmt.Errorf("join token %s of node %s has outlived its request, or admitted %d machines", token.Id, token.Node, token.Joins)
+		}
+	}
+	return nil
+}
+
+func checkPoolNode(v *View, n *apiv1.Node) error {
+	switch {
+	case pools.Configured(v, n.Power.Pool) == nil:
+		return fmt.Errorf("its pool %s does not exist", n.Power.Pool)
+	case pools.IsOff(n) && n.State != nodeDown:
+		return fmt.Errorf("it is %s", n.State)
+	case n.Power.State == pools.Starting && len(n.Owners) > 0:
+		return fmt.Errorf("it has the owners %v", n.Owners)
+	case n.Power.JoinTokenId != "" && n.Power.State != pools.Starting:
+		return fmt.Errorf("it has the join token %s", n.Power.JoinTokenId)
+	case isDueForRelease(n) && records.OpenRestore(v) == nil:
+		return fmt.Errorf("it waits for its release with the owners %v", n.Owners)
+	}
+	return nil
+}
+
+// checkRecovering checks what an attempt has for the recovery of its job: nodes are kept only for a job that can use them, and it began from a
+// checkpoint of an attempt before it.
+func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
+	waits := a.Number == job.Status.Attempt && !records.IsLive(a) && a.FinalState == jobPending && job.Status.Held == 0
+	switch {
+	case a.KeepUntil != nil && !waits:
+		return fmt.Errorf("it is %s and keeps nodes until %v for a job that is not waiting to restart", a.State, a.KeepUntil.AsTime())
+	case len(a.Kept) > 0 && a.KeepUntil == nil && !records.IsLive(a):
+		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
+	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):
+		return fmt.Errorf("it resumes from %s, which attempt %d wrote", a.Resume.Path, a.Resume.Attempt)
+	}
+	for _, l := range a.Kept {
+		if slices.Contains(a.Unaccounted, l.Node) {
+			return fmt.Errorf("node %d is kept, and has not confirmed its cleanup", l.Node)
+		}
+		if n := v.Node(l.Node); records.IsLive(a) && slices.Contains(records.NodesOf(a.Placement), l.Node) {
+			return fmt.Errorf("it runs on its spare node %s", n.Spec.Name)
+		}
+	}
+	return nil
+}
+
+// checkBudget checks that a job's restarts are those of its attempts: a budget that forgets lets it begin again for ever.
+func checkBudget(job *apiv1.Job, attempts []*apiv1.Attempt) error {
+	s := job.Status
+	var counted uint32
+	for _, c := range s.RestartsByClass {
+		counted += c.Count
+	}
+	var started uint32
+	for _, a := range attempts {
+		if a.StartTime != nil {
+			started++
+		}
+	}
+	switch {
+	case counted > s.Restarts:
+		return fmt.Errorf("it restarted %d times, and %d times by class", s.Restarts, counted)
+	case s.StalledRestarts > started:
+		return fmt.Errorf("%d of its attempts were started, and %d restarts in a row made no progress", started, s.StalledRestarts)
+	case s.Ahead && state.Ended(s.State):
+		return fmt.Errorf("it has ended and is ahead of those that wait")
+	default:
+		return nil
+	}
+}
+
+// checkLedger checks a job's checkpoints: one entry for a path, written by an attempt that ran, and not more than a ledger may have.
+func checkLedger(v *View, job *apiv1.Job) error {
+	ledger := v.Ledger(job.Id)
+	pinned := 0
+	paths := make(map[string]bool, len(ledger))
+	for _, c := range ledger {
+		writer := v.Attempt(job.Id, c.Fence.Attempt)
+		switch {
+		case paths[c.Path]:
+			return fmt.Errorf("its ledger has two entries for %s", c.Path)
+		case c.Fence.Attempt != 0 && writer.GetStartTime() == nil:
+			return fmt.Errorf("the checkpoint %s was written by attempt %d, which never began", c.Path, c.Fence.Attempt)
+		case c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED:
+			return fmt.Errorf("nobody knows whether the checkpoint %s is complete", c.Path)
+		}
+		paths[c.Path] = true
+		if c.Pinned {
+			pinned++
+		}
+	}
+	if len(ledger) > recovery.MaxEntries || pinned > recovery.MaxPinned {
+		return fmt.Errorf("its ledger has %d entries, %d of them pinned", len(ledger), pinned)
 	}
 	return nil
 }

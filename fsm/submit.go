@@ -1,8 +1,7 @@
 package fsm
 
 import (
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/admission"
@@ -12,7 +11,10 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -167,4 +169,43 @@ func (m *Machine) submitOnce(c *logv1.SubmitJobs, i int, owner *apiv1.JobOwner) 
 		requests.StoreKey(m.tx(), owner.Uid, key, result.JobId)
 	}
 	return result
+}
+
+// maxRecordedJobs is how many jobs of one submission have spans. They share one trace, which must stay small.
+const maxRecordedJobs = 16
+
+// traceOf returns the trace context for a job of the current submission; nil if it has none. Below feature level 8 a command with a
+// trace context does not get here.
+func (m *Machine) traceOf(spec *apiv1.JobSpec) *apiv1.TraceContext {
+	submission := m.cmd.GetSubmitJobs()
+	trace := submission.GetTrace()
+	if !trace.GetRecorded() {
+		return trace
+	}
+	first := submission.Specs[:min(len(submission.Specs), maxRecordedJobs)]
+	if slices.Contains(first, spec) {
+		return trace
+	}
+	return &apiv1.TraceContext{Traceparent: trace.Traceparent}
+}
+
+// Draft returns a job as it would wait if it were submitted now; nil if one of its partitions does not exist. ValidateSpec says whether it would be taken.
+func Draft(v *View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.Job {
+	partitions, refusal := records.CandidatePartitions(v, spec)
+	if refusal != nil {
+		return nil
+	}
+	first := partitions[0]
+	spec = state.CopyJobSpec(spec)
+	spec.Account, spec.Qos = quota.Named(v, spec, p)
+	job := &apiv1.Job{
+		Id: v.NextJobID(), Spec: spec, Owner: &apiv1.JobOwner{Uid: p.GetUid(), Gid: p.GetGid(), User: p.GetName()},
+		Status: &apiv1.JobStatus{
+			State: jobPending, SubmitTime: v.Now(), Partition: first.Name, Priority: priorityOf(spec), TimeLimitS: admission.FirstTimeLimit(v, spec, first),
+		},
+	}
+	if quota.Enforced(v) {
+		_ = admission.ChoosePartition(v, job) // A QOS may shorten the time limit. Whether limits refuse the job is for Apply to say.
+	}
+	return job
 }

@@ -117,10 +117,10 @@ func Restore(r io.Reader, clean func(proto.Message) error) (*State, error) {
 func (s *State) RestoreSuccessor(r io.Reader, clean func(proto.Message) error) (*State, error) {
 	reader := snapshot.NewReader(r)
 	first, err := reader.Read()
+	if errors.Is(err, io.EOF) {
+		return nil, errors.New("the snapshot is empty")
+	}
 	if err != nil {
-		if errors.Is(err, io.EOF) {
-			return nil, errors.New("the snapshot is empty")
-		}
 		return nil, err
 	}
 	header := first.GetHeader()
@@ -410,12 +410,10 @@ func (l *loader) finish(header *logv1.SnapshotHeader) (*State, error) {
 		return nil, fmt.Errorf("the snapshot's contents have digest %016x, its header says %016x", digest, header.Digest)
 	}
 	// What was forgotten before is not known any more; and nodes are asked to look once more.
-	switch {
-	case s.tombstones.Len() >= MaxTombstones:
+	s.horizon = Rev{Incarnation: s.Incarnation()}
+	if s.tombstones.Len() >= MaxTombstones {
 		key, _, _ := s.tombstones.First()
 		s.horizon = key.rev
-	default:
-		s.horizon = Rev{Incarnation: s.Incarnation()}
 	}
 	s.CountAccounts()
 	s.countAuditRecords()

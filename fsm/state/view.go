@@ -6,12 +6,11 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
 	"github.com/muster-hpc/muster/fsm/table"
 	"github.com/muster-hpc/muster/fsm/tally"
 	"github.com/muster-hpc/muster/proto/fabric"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // stateCount is the number of job states; a test compares it with the enum.
@@ -496,3 +495,6 @@ func values[K, V any](pairs iter.Seq2[K, V]) iter.Seq[V] {
 		}
 	}
 }
+
+// Ledgers returns the checkpoint ledgers of all jobs, by job id.
+func (v *View) Ledgers() iter.Seq[*logv1.Ledger] { return values(v.ledgers.All()) }

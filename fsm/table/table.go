@@ -2,6 +2,8 @@ package table
 
 import (
 	"iter"
+
+	"github.com/google/btree"
 )
 
 // degree is the branching of the trees: the measured compromise between the size of the nodes copied after a clone and
@@ -159,3 +161,66 @@ func (t *Table[K, V]) Before(at K) (K, V, bool) {
 	})
 	return key, value, found
 }
+
+// Index is an ordered set of keys derived from tables: it has no part in the digest. The rules of Table about
+// goroutines hold for it too.
+type Index[K any] struct {
+	tree tree[K]
+}
+
+// NewIndex returns an empty index ordered by less.
+func NewIndex[K any](less func(a, b K) bool) *Index[K] {
+	return &Index[K]{tree: newTree(less)}
+}
+
+// Put adds a key, replacing an equal one.
+func (x *Index[K]) Put(key K) { x.tree.ReplaceOrInsert(key) }
+
+// Delete removes a key.
+func (x *Index[K]) Delete(key K) { x.tree.Delete(key) }
+
+// Get returns the stored key that is equal to key.
+func (x *Index[K]) Get(key K) (K, bool) { return x.tree.Get(key) }
+
+// Len returns the number of keys.
+func (x *Index[K]) Len() int { return x.tree.Len() }
+
+// First returns the lowest key.
+func (x *Index[K]) First() (K, bool) { return x.tree.Min() }
+
+// Clone returns a copy that never changes, in constant time.
+func (x *Index[K]) Clone() *Index[K] { return &Index[K]{tree: x.tree.clone()} }
+
+// From yields the keys not below from, ascending.
+func (x *Index[K]) From(from K) iter.Seq[K] {
+	return func(yield func(K) bool) { x.tree.ascendFrom(from, yield) }
+}
+
+// All yields every key, ascending.
+func (x *Index[K]) All() iter.Seq[K] {
+	return func(yield func(K) bool) { x.tree.ascend(yield) }
+}
+
+// tree is the part of a B-tree that tables and indexes use. It is an interface for the sake of the build: the compiler generates all
+// methods of a generic type again in each package that can reach the type, and fsm.View has thirty kinds of B-tree. That took seven
+// seconds for each of some sixty packages.
+type tree[T any] interface {
+	ReplaceOrInsert(item T) (T, bool)
+	Delete(item T) (T, bool)
+	Get(item T) (T, bool)
+	Min() (T, bool)
+	Len() int
+	ascend(yield func(T) bool)
+	ascendFrom(from T, yield func(T) bool)
+	descendFrom(from T, yield func(T) bool)
+	clone() tree[T]
+}
+
+type bTree[T any] struct{ *btree.BTreeG[T] }
+
+func newTree[T any](less func(a, b T) bool) tree[T] { return bTree[T]{btree.NewG(degree, less)} }
+
+func (b bTree[T]) ascend(yield func(T) bool)              { b.Ascend(yield) }
+func (b bTree[T]) ascendFrom(from T, yield func(T) bool)  { b.AscendGreaterOrEqual(from, yield) }
+func (b bTree[T]) descendFrom(from T, yield func(T) bool) { b.DescendLessOrEqual(from, yield) }
+func (b bTree[T]) clone() tree[T]                         { return bTree[T]{b.Clone()} }
