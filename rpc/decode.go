@@ -1,10 +1,16 @@
 package rpc
 
 import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/internal/bounded"
 )
 
@@ -28,4 +34,66 @@ func BoundedDecoding() connecthttp.Option {
 // BoundedBinaryCodec is the protobuf codec of BoundedDecoding, for requests that come by another transport.
 func BoundedBinaryCodec() connect.Codec {
 	return bounded.Codecs(requestLimits)[0]
+}
+
+// WarningHeader is the response header that names the unknown fields of a JSON request that was carried out without them.
+const WarningHeader = "Muster-Warning"
+
+// CollectUnknownFields lets the codecs of BoundedDecoding tell ReportUnknownFields what they drop from JSON requests.
+func CollectUnknownFields(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		mayBeJSON := request.Method == http.MethodGet || strings.Contains(strings.ToLower(request.Header.Get("Content-Type")), "json")
+		if mayBeJSON {
+			request = request.WithContext(bounded.WithUnknown(request.Context()))
+		}
+		next.ServeHTTP(w, request)
+	})
+}
+
+// ReportUnknownFields is a server interceptor that follows a Guard's. It refuses JSON requests with unknown fields from callers with
+// a service or OIDC token. Other callers get a warning, because such requests of theirs have always been accepted.
+func ReportUnknownFields(next connect.ServerFunc) connect.ServerFunc {
+	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
+		unknown := bounded.UnknownOf(ctx)
+		info, ok := connect.CallInfoForServerContext(ctx)
+		if unknown == nil || !ok {
+			return next(ctx, spec, stream)
+		}
+		return next(ctx, spec, &unknownFieldStream{ServerStream: stream, unknown: unknown, info: info, refuses: IsExternal(PrincipalOf(ctx))})
+	}
+}
+
+type unknownFieldStream struct {
+	connect.ServerStream
+	unknown *bounded.Unknown
+	info    *connect.CallInfo
+	refuses bool
+	// warning is set by the first message that has unknown fields.
+	warning string
+}
+
+func (s *unknownFieldStream) Receive(message any) error {
+	if err := s.ServerStream.Receive(message); err != nil || s.unknown.Count == 0 || s.warning != "" {
+		return err
+	}
+	list := "unknown " + strings.Join(s.unknown.Names, ", ")
+	if more := s.unknown.Count - len(s.unknown.Names); more > 0 {
+		list += fmt.Sprintf(" and %d more", more)
+	}
+	if s.refuses {
+		return Refuse(connect.CodeInvalidArgument, "UNKNOWN_FIELD", s.unknown.Names[0],
+			list+"; nothing was done: check the names against the API's protos")
+	}
+	s.warning = "ignored " + list
+	s.info.ResponseHeader().Set(WarningHeader, s.warning)
+	return nil
+}
+
+func (s *unknownFieldStream) Send(message any) error {
+	if response, ok := message.(*apiv1.SubmitJobsResponse); ok && s.warning != "" {
+		for _, result := range response.Results {
+			result.Warnings = append(result.Warnings, s.warning)
+		}
+	}
+	return s.ServerStream.Send(message)
 }

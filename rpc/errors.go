@@ -74,3 +74,10 @@ func Local(err error) error {
 	}
 	return connect.NewError(connect.CodeInternal, err.Error()).WithCause(err)
 }
+
+// NeedsUpgrade reports whether a request was refused because the controllers are too old for it, or the feature level is too low.
+// The caller may repeat the request without its newer fields.
+func NeedsUpgrade(err error) bool { return errdetail.NeedsUpgrade(err) }
+
+// RetryAfterHeader has a refusal's ErrorDetail.retry_after_ms in whole seconds, rounded up.
+const RetryAfterHeader = "Retry-After"

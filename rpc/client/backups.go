@@ -5,16 +5,9 @@ import (
 	"errors"
 	"io"
 
-	"connectrpc.com/connect/v2"
-
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 )
-
-// Backups returns the backup service; calls go to the leader where it is known.
-func (c *Client) Backups() apiv1connect.BackupServiceClient {
-	return apiv1connect.NewBackupServiceClient(connect.NewClient(c.balance))
-}
 
 // StreamBackup asks a controller for a backup, and returns the archive as it arrives. A nil key means the cluster's.
 func (c *Client) StreamBackup(ctx context.Context, key *apiv1.BackupKey) (io.ReadCloser, error) {

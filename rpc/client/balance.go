@@ -49,12 +49,17 @@ func newBalancer(addresses []string, scheme string, transport *http.Transport, c
 	b := &balancer{scheme: scheme, transport: transport, credentials: credentials, timeout: timeout,
 		hedgeAfter: HedgeAfter, log: log}
 	b.lineage.next = transport
+	b.addTargets(addresses)
+	return b
+}
+
+// addTargets appends the controllers that are not known yet.
+func (b *balancer) addTargets(addresses []string) {
 	for _, address := range addresses {
 		if !slices.ContainsFunc(b.targets, func(t *target) bool { return t.address == address }) {
 			b.targets = append(b.targets, b.newTarget(address))
 		}
 	}
-	return b
 }
 
 func (b *balancer) newTarget(address string) *target {
@@ -109,4 +114,17 @@ func (b *balancer) NewClientStream(ctx context.Context, spec connect.Spec) (conn
 		return &unary{balancer: b, ctx: ctx, spec: spec}, nil
 	}
 	return &serverStream{balancer: b, ctx: ctx, spec: spec}, nil
+}
+
+// SetControllers replaces the API addresses that balanced calls go to. Controllers that stay keep their order of preference. An
+// empty list changes nothing.
+func (c *Client) SetControllers(addresses []string) {
+	if len(addresses) == 0 {
+		return
+	}
+	b := c.balance
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.targets = slices.DeleteFunc(b.targets, func(t *target) bool { return !slices.Contains(addresses, t.address) })
+	b.addTargets(addresses)
 }

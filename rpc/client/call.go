@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/tracecontext"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -50,13 +52,9 @@ func (u *unary) CloseSend() error   { return nil }
 func (u *unary) Close() error       { return nil }
 
 func (u *unary) Send(msg any) error {
-	message, ok := msg.(proto.Message)
-	if !ok {
-		return fmt.Errorf("send a request: %T is not a protobuf message", msg)
-	}
-	data, err := proto.Marshal(message)
+	data, err := encodeRequest(msg)
 	if err != nil {
-		return fmt.Errorf("encode the request: %w", err)
+		return err
 	}
 	if len(data) > rpc.MaxRequestBytes {
 		return rpc.Refuse(connect.CodeInvalidArgument, rpc.ReasonTooLarge, u.spec.Procedure,
@@ -182,7 +180,7 @@ func (a *attempts) loop() ([]byte, error) {
 		case got := <-a.answers:
 			delete(a.running, got.target)
 			if got.err == nil {
-				a.prefer(got)
+				a.u.balancer.prefer(cmp.Or(got.leader, got.target.address)) // later calls begin there
 				return got.data, nil
 			}
 			if a.ctx.Err() != nil {
@@ -214,12 +212,7 @@ func (a *attempts) start(t *target) {
 }
 
 func (a *attempts) try(t *target) answer {
-	ctx, info := connect.NewClientContext(a.ctx)
-	if outer, ok := connect.CallInfoForClientContext(a.ctx); ok {
-		for key, values := range outer.RequestHeader().All() {
-			info.RequestHeader().SetValues(key, values)
-		}
-	}
+	ctx, info := newTryContext(a.ctx)
 	a.u.inheritTrace(info.RequestHeader())
 	tokens := a.u.balancer.credentials.current(ctx)
 	authorize(info, tokens.controllers)
@@ -229,15 +222,6 @@ func (a *attempts) try(t *target) answer {
 	var got frame
 	err := t.client.CallUnary(ctx, a.u.spec, &frame{data: a.u.request}, &got)
 	return answer{target: t, data: got.data, leader: info.ResponseHeader().Get(rpc.LeaderHeader), tokens: tokens, err: err}
-}
-
-// prefer lets later calls begin with the leader, or else with whoever answered.
-func (a *attempts) prefer(got answer) {
-	if got.leader != "" {
-		a.u.balancer.prefer(got.leader)
-	} else {
-		a.u.balancer.prefer(got.target.address)
-	}
 }
 
 // failed decides what follows a try that failed; an error ends the call.
@@ -354,3 +338,37 @@ func (u *unary) reads() bool { return u.spec.IdempotencyLevel == connect.Idempot
 // hasty reports whether the caller is better served by a soon "nobody can answer now" than by waiting for the answer. A long poll
 // outlives such a time, as the work does that it waits for.
 func (u *unary) hasty() bool { return u.reads() && u.wait == 0 && !u.balancer.patient }
+
+// jobWaitOf returns for how long a controller may hold a WaitJob.
+func jobWaitOf(request *apiv1.WaitJobRequest) time.Duration {
+	if request.TimeoutS == nil {
+		return 24 * time.Hour
+	}
+	return time.Duration(*request.TimeoutS) * time.Second
+}
+
+// pauseAsHinted delays the next round of a throttled call. It does not turn to the other controllers meanwhile, which would only
+// multiply the load. If the call's deadline comes first, the refusal is returned with its hint.
+func (a *attempts) pauseAsHinted(refusal error) error {
+	delay := errdetail.RetryDelay(refusal)
+	deadline, _ := a.ctx.Deadline() // see unary.bounded
+	isCertain := !a.unclear && len(a.running) == 0
+	if isCertain && delay > time.Until(deadline) {
+		return rpc.Local(refusal)
+	}
+	a.round, a.pause = nil, time.After(delay)
+	return nil
+}
+
+// hasOwnTrace reports whether the caller has set a traceparent header for this call.
+func (u *unary) hasOwnTrace() bool {
+	info, ok := connect.CallInfoForClientContext(u.ctx)
+	return ok && info.RequestHeader().Get(tracecontext.Header) != ""
+}
+
+// inheritTrace continues the trace of the process's TRACEPARENT variable, unless the call has its own.
+func (u *unary) inheritTrace(headers *connect.Header) {
+	if inherited := agentsocket.Traceparent(u.spec.Procedure); inherited != "" && !u.hasOwnTrace() {
+		headers.Set(tracecontext.Header, inherited)
+	}
+}

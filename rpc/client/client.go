@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/login"
+	"github.com/muster-hpc/muster/rpc/requestid"
 )
 
 // Config says whom to ask and how long to wait. The zero value is what a command needs.
@@ -180,32 +181,6 @@ func build(direct Direct) *Client {
 	return c
 }
 
-// Jobs returns the job service; calls go to the leader where it is known.
-func (c *Client) Jobs() apiv1connect.JobServiceClient { return c.jobs }
-
-// Cluster returns the cluster service; calls go to the leader where it is known.
-func (c *Client) Cluster() apiv1connect.ClusterServiceClient { return c.cluster }
-
-// Checkpoints returns the service of the jobs' ledgers; calls go to the leader where it is known.
-func (c *Client) Checkpoints() apiv1connect.CheckpointServiceClient { return c.checkpoints }
-
-// Goodput returns the service that says where time went; calls go to the leader where it is known.
-func (c *Client) Goodput() apiv1connect.GoodputServiceClient { return c.goodput }
-
-// Accounts returns the service of accounts, shares and priorities; calls go to the leader where it is known.
-func (c *Client) Accounts() apiv1connect.AccountServiceClient { return c.accounts }
-
-// Reservations returns the service of reservations; calls go to the leader where it is known.
-func (c *Client) Reservations() apiv1connect.ReservationServiceClient { return c.reservations }
-
-// Configuration returns the service for cluster files.
-func (c *Client) Configuration() apiv1connect.ConfigurationServiceClient {
-	return apiv1connect.NewConfigurationServiceClient(connect.NewClient(c.balance))
-}
-
-// Plan returns the service that answers from the present plan; calls go to the leader where it is known.
-func (c *Client) Plan() apiv1connect.PlanServiceClient { return c.plan }
-
 // Agents returns the service for agents at one controller (host:port). Its calls are neither retried nor hedged, because
 // Syncs are numbered: the agent decides itself when it turns to another controller.
 func (c *Client) Agents(address string) nodev1connect.AgentServiceClient {
@@ -268,3 +243,7 @@ func timeoutOf(given time.Duration) (time.Duration, error) {
 	}
 	return d, nil
 }
+
+// NewRequestID returns a fresh idempotency key: a UUID of version 7, whose first 48 bits are the milliseconds since
+// 1970 and whose other bits are random. Mint it once for each thing a user asks for, and keep it over retries.
+func NewRequestID() string { return requestid.New() }

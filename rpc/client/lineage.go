@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect/v2"
-
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -83,7 +81,7 @@ func (p *Peers) AnnounceControllers(ctx context.Context, address string, request
 	transport := p.transport.Clone()
 	transport.DisableKeepAlives = true
 	defer transport.CloseIdleConnections()
-	service := nodev1connect.NewMembershipServiceClient(connect.NewClient(newWire(transport, "https://"+address)))
+	service := nodev1connect.NewMembershipServiceClient(agentAt(transport, address))
 	_, err := service.AnnounceControllers(ctx, request)
 	return err
 }

@@ -34,8 +34,7 @@ func OpenPeers(config *tls.Config) *Peers {
 
 // Lease asks the agent at an address (host:port) what is left of its lease.
 func (p *Peers) Lease(ctx context.Context, address string) (*nodev1.LeaseResponse, error) {
-	service := nodev1connect.NewPeerServiceClient(connect.NewClient(newWire(p.transport, "https://"+address)))
-	return service.Lease(ctx, &nodev1.LeaseRequest{})
+	return nodev1connect.NewPeerServiceClient(agentAt(p.transport, address)).Lease(ctx, &nodev1.LeaseRequest{})
 }
 
 // Greet returns nil if an agent of the cluster answers at an address: it shakes hands on a connection of its own, which a process that was
@@ -51,3 +50,18 @@ func (p *Peers) Greet(ctx context.Context, address string) error {
 
 // Close closes idle connections.
 func (p *Peers) Close() { p.transport.CloseIdleConnections() }
+
+// ReadGpuLoad asks the agent at an address (host:port) for its latest GPU samples. The certificate must be a controller's.
+func (p *Peers) ReadGpuLoad(ctx context.Context, address string) (*nodev1.ReadGpuLoadResponse, error) {
+	return nodev1connect.NewGpuLoadServiceClient(agentAt(p.transport, address)).ReadGpuLoad(ctx, &nodev1.ReadGpuLoadRequest{})
+}
+
+// ReadTaskLog has the agent at an address (host:port) read a job's output. The certificate must be a controller's.
+func (p *Peers) ReadTaskLog(ctx context.Context, address string, request *nodev1.ReadTaskLogRequest) (*nodev1.ReadTaskLogResponse, error) {
+	return nodev1connect.NewTaskLogServiceClient(agentAt(p.transport, address)).ReadTaskLog(ctx, request)
+}
+
+// agentAt returns a plain connection to the agent at an address (host:port).
+func agentAt(transport *http.Transport, address string) *connect.Client {
+	return connect.NewClient(newWire(transport, "https://"+address))
+}

@@ -11,7 +11,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/login"
 	"github.com/muster-hpc/muster/rpc/tokentext"
@@ -99,11 +98,6 @@ func refuseLogin(why string) error {
 // IsRemote reports whether the client uses a service token or an OIDC token instead of the local agent.
 func (c *Client) IsRemote() bool { return c.remote != nil }
 
-// Tokens returns the service of tokens and identities.
-func (c *Client) Tokens() apiv1connect.TokenServiceClient {
-	return apiv1connect.NewTokenServiceClient(connect.NewClient(c.balance))
-}
-
 // RefuseWithoutAgent returns the error for an action that talks to nodes, which a service token or an OIDC token cannot.
 func RefuseWithoutAgent(action, alternative string) error {
 	return rpc.Refuse(connect.CodeFailedPrecondition, "NEEDS_AGENT", action, action+" talks to compute nodes, which accept no service or OIDC token; "+
@@ -115,4 +109,19 @@ type noNodes struct{}
 
 func (noNodes) NewClientStream(context.Context, connect.Spec) (connect.ClientStream, error) {
 	return nil, RefuseWithoutAgent("this call", "ask a controller")
+}
+
+// Locate asks the local agent for the controllers' addresses and the cluster's CA, and waits for the agent as Open does. The result
+// has no token: a gateway adds that of each of its callers, and passes it to OpenRemote.
+func Locate(ctx context.Context, config Config) (Remote, error) {
+	timeout, err := timeoutOf(config.Timeout)
+	if err != nil {
+		return Remote{}, err
+	}
+	agent := &voucher{socket: config.socket(), timeout: timeout}
+	answer, err := agent.insist(ctx)
+	if err != nil {
+		return Remote{}, err
+	}
+	return Remote{Controllers: answer.Controllers, CAPEM: answer.CaPem}, nil
 }

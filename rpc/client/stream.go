@@ -3,13 +3,11 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 	"time"
 
 	"connectrpc.com/connect/v2"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -44,13 +42,9 @@ func (s *serverStream) Close() error {
 }
 
 func (s *serverStream) Send(msg any) error {
-	message, ok := msg.(proto.Message)
-	if !ok {
-		return fmt.Errorf("send a request: %T is not a protobuf message", msg)
-	}
-	data, err := proto.Marshal(message)
+	data, err := encodeRequest(msg)
 	if err != nil {
-		return fmt.Errorf("encode the request: %w", err)
+		return err
 	}
 	s.request = &frame{data: data}
 	return nil
@@ -115,12 +109,7 @@ func (s *serverStream) Receive(msg any) error {
 // open begins the stream at one controller and waits for its first message.
 func (s *serverStream) open(t *target, token string, msg any) error {
 	ctx, cancel := context.WithCancel(s.ctx)
-	ctx, info := connect.NewClientContext(ctx)
-	if outer, ok := connect.CallInfoForClientContext(s.ctx); ok {
-		for key, values := range outer.RequestHeader().All() {
-			info.RequestHeader().SetValues(key, values)
-		}
-	}
+	ctx, info := newTryContext(ctx)
 	authorize(info, token)
 	late := time.AfterFunc(firstMessageTimeout, cancel)
 	stream, err := t.client.CallServerStream(ctx, s.spec, s.request)

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect/v2"
-
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 )
@@ -64,7 +62,7 @@ func (c countedConn) Close() error {
 func (w *Witnesses) ClosedConnections() uint64 { return w.closed.Load() }
 
 func (w *Witnesses) at(address string) nodev1connect.WitnessServiceClient {
-	return nodev1connect.NewWitnessServiceClient(connect.NewClient(newWire(w.transport, "https://"+address)))
+	return nodev1connect.NewWitnessServiceClient(agentAt(w.transport, address))
 }
 
 // Extend asks the witness at an address (host:port) for an extension. The certificate must be a node's.

@@ -80,9 +80,7 @@ func (s *Server) addressesToGreet(view *fsm.View) []string {
 }
 
 func (s *Server) greet(ctx context.Context, address string) {
-	asking, cancel := context.WithTimeout(ctx, core.StatusTimeout)
-	defer cancel()
-	status, err := s.peers.At(address).Status(asking, &peerv1.StatusRequest{Caller: s.ownMember()})
+	status, err := s.peers.AskStatus(ctx, address, &peerv1.StatusRequest{Caller: s.ownMember()})
 	if err == nil {
 		s.followMember(ctx, status.GetMember())
 	}
@@ -112,9 +110,7 @@ func (s *Server) followMember(ctx context.Context, member *apiv1.Member) {
 
 // answersAs reports whether another process than the member answers with its id at an address.
 func (s *Server) answersAs(ctx context.Context, address string, member *apiv1.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
-	defer cancel()
-	status, err := s.peers.At(address).Status(ctx, &peerv1.StatusRequest{})
+	status, err := s.peers.AskStatus(ctx, address, &peerv1.StatusRequest{})
 	return err == nil && status.GetMember().GetId() == member.Id && status.Member.ApiAddress != member.ApiAddress
 }
 

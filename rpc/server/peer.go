@@ -16,7 +16,6 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
 	"github.com/muster-hpc/muster/rpc"
-	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
 
@@ -168,8 +167,13 @@ func (s *Server) changeMember(ctx context.Context, request *apiv1.ChangeMemberRe
 	default:
 		return nil, intake.Malformed("change", "unknown change of kind %T: upgrade this controller", change)
 	}
-	if err != nil {
-		return nil, s.memberError(err)
+	switch {
+	case errors.Is(err, replica.ErrUnknownMember):
+		return nil, rpc.Refuse(connect.CodeNotFound, "MEMBER_UNKNOWN", "", err.Error()+"; `muster cluster` lists the members with their ids")
+	case errors.Is(err, replica.ErrNotCaughtUp):
+		return nil, rpc.Refuse(connect.CodeFailedPrecondition, "NOT_CAUGHT_UP", "", err.Error()+"; try again once it has caught up")
+	case err != nil:
+		return nil, err
 	}
 	return &apiv1.ChangeMemberResponse{Members: s.core.Members(s.replica.View())}, nil
 }
@@ -181,26 +185,13 @@ func (s *Server) mayLead(ctx context.Context, id string) error {
 	if address == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
-	defer cancel()
-	status, err := s.peers.At(address).Status(ctx, &peerv1.StatusRequest{})
+	status, err := s.peers.AskStatus(ctx, address, &peerv1.StatusRequest{})
 	if err != nil || status.GetMember().GetId() != id || !status.DiskFull {
 		return nil
 	}
 	name := status.Member.GetName()
 	return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonMemberFull, "controller "+name, fmt.Sprintf(
 		"controller %s cannot become leader because its disk is full: free disk space there, or choose another controller", name))
-}
-
-// memberError turns what the replica says of members into refusals.
-func (s *Server) memberError(err error) error {
-	switch {
-	case errors.Is(err, replica.ErrUnknownMember):
-		return rpc.Refuse(connect.CodeNotFound, "MEMBER_UNKNOWN", "", err.Error()+"; `muster cluster` lists the members with their ids")
-	case errors.Is(err, replica.ErrNotCaughtUp):
-		return rpc.Refuse(connect.CodeFailedPrecondition, "NOT_CAUGHT_UP", "", err.Error()+"; try again once it has caught up")
-	}
-	return err
 }
 
 // forgetRemoved removes the announcements of controllers that are members no more: they would keep the feature level

@@ -81,9 +81,7 @@ func (p *Peers) Find(ctx context.Context, id string) PeerClient {
 		return p.At(address)
 	}
 	for _, seed := range p.Seeds {
-		ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
-		status, err := p.At(seed).Status(ctx, &peerv1.StatusRequest{})
-		cancel()
+		status, err := p.AskStatus(ctx, seed, &peerv1.StatusRequest{})
 		if err != nil || status.Member == nil {
 			continue
 		}
@@ -118,4 +116,11 @@ func (p *Peers) MovedTo(id string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.moved[id]
+}
+
+// AskStatus asks the controller at an address how it is, and waits at most StatusTimeout.
+func (p *Peers) AskStatus(ctx context.Context, address string, request *peerv1.StatusRequest) (*peerv1.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	return p.At(address).Status(ctx, request)
 }

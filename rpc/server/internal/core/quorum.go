@@ -94,8 +94,7 @@ func (c *Controller) ExplainLostQuorum(ctx context.Context) string {
 				led = led || status.LeaderId != ""
 				return
 			}
-			name := cmp.Or(names[server.ID], server.Address)
-			silent = append(silent, name)
+			silent = append(silent, cmp.Or(names[server.ID], server.Address))
 		})
 	}
 	group.Wait()

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
+	"github.com/muster-hpc/muster/rpc/server/internal/mail"
 	"github.com/muster-hpc/muster/rpc/server/internal/webhook"
 )
 
@@ -63,11 +64,8 @@ func (s webhookService) changeWebhook(ctx context.Context, command *logv1.Comman
 			"webhooks need feature level %d, and the cluster is at level %d: upgrade every controller and raise the level", level.Webhooks, view.Level()))
 	}
 	command.Op = &logv1.Command_ChangeWebhook{ChangeWebhook: change}
-	result, err := s.core.Propose(ctx, command, false)
-	if err != nil {
-		return nil, err
-	}
-	return result.Revision, rpc.FromDetail(result.Refusal)
+	result, err := s.core.Commit(ctx, command, false)
+	return result.GetRevision(), err
 }
 
 // ListWebhooks lists the webhooks without their secrets.
@@ -121,17 +119,27 @@ func openEndpoint(settings *apiv1.Webhook) (*webhook.Endpoint, error) {
 
 // DeliverWebhooks delivers events until ctx ends. The leader calls it for the duration of its term.
 func (s *Server) DeliverWebhooks(ctx context.Context, term uint64) {
-	webhook.Deliver(ctx, webhookCluster{Replica: s.replica, core: s.core, term: term}, s.log)
+	webhook.Deliver(ctx, leaderInTerm{Replica: s.replica, core: s.core, term: term}, s.log)
 }
 
-// webhookCluster is webhook.Cluster.
-type webhookCluster struct {
+// leaderInTerm is webhook.Cluster and mail.Cluster.
+type leaderInTerm struct {
 	Replica
 	core *core.Controller
 	term uint64
 }
 
-func (c webhookCluster) Acknowledge(ctx context.Context, report *logv1.AcknowledgeWebhook) error {
+func (c leaderInTerm) Acknowledge(ctx context.Context, report *logv1.AcknowledgeWebhook) error {
 	_, err := c.core.ApplyInTerm(ctx, c.term, &logv1.Command{Op: &logv1.Command_AcknowledgeWebhook{AcknowledgeWebhook: report}})
+	return err
+}
+
+// DeliverMail runs the site's mail program for the queued messages until ctx ends. The leader of the term calls it.
+func (s *Server) DeliverMail(ctx context.Context, term uint64) {
+	mail.Deliver(ctx, leaderInTerm{Replica: s.replica, core: s.core, term: term}, s.log)
+}
+
+func (c leaderInTerm) Report(ctx context.Context, report *logv1.ReportMail) error {
+	_, err := c.core.ApplyInTerm(ctx, c.term, &logv1.Command{Op: &logv1.Command_ReportMail{ReportMail: report}})
 	return err
 }
