@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -86,7 +87,7 @@ func Campaign() bool { return os.Getenv("MUSTER_CAMPAIGN") != "" }
 func Bin(t testing.TB) string {
 	t.Helper()
 	bin, err := filepath.Abs("../../bin")
-	must(t, err)
+	fatal.On(t, err)
 	// go test runs a test again when something changed that it looked at.
 	for _, program := range []string{"muster", "muster-controller", "muster-agent", "muster-supervisor", "muster-slurm", "muster-srun"} {
 		if _, err := os.Stat(filepath.Join(bin, program)); err != nil {
@@ -100,7 +101,7 @@ func Bin(t testing.TB) string {
 func Up(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "muster-e2e-")
-	must(t, err)
+	fatal.On(t, err)
 	c := &Cluster{Dir: dir, t: t, bin: Bin(t)}
 	t.Cleanup(c.down)
 	c.Dev(append([]string{"up"}, flags...)...)
@@ -260,7 +261,7 @@ func (c *Cluster) Process(name string) Process {
 func (c *Cluster) Client() *client.Client {
 	c.t.Helper()
 	api, err := client.Open(context.Background(), client.Config{Socket: c.Socket()})
-	must(c.t, err)
+	fatal.On(c.t, err)
 	c.t.Cleanup(api.Close)
 	return api
 }
@@ -268,10 +269,7 @@ func (c *Cluster) Client() *client.Client {
 // Eventually waits until what holds, looking every 20 ms, and fails the test after the bound.
 func (c *Cluster) Eventually(bound time.Duration, what string, holds func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(bound); ; time.Sleep(20 * time.Millisecond) {
-		if holds() {
-			return
-		}
+	for deadline := time.Now().Add(bound); !holds(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("after %v it still is not so that %s", bound, what)
 		}
@@ -295,10 +293,8 @@ func (c *Cluster) isPreparing(id string) bool {
 // WaitState waits until a job is in one of the states. RUNNING means that its attempt has started.
 func (c *Cluster) WaitState(bound time.Duration, id string, states ...string) {
 	c.t.Helper()
-	last := ""
-	deadline := time.Now().Add(bound)
-	for {
-		last, _ = c.JobState(id)
+	for deadline := time.Now().Add(bound); ; time.Sleep(50 * time.Millisecond) {
+		last, _ := c.JobState(id)
 		if last == "RUNNING" && c.isPreparing(id) {
 			last = "CONFIGURING"
 		}
@@ -310,7 +306,6 @@ func (c *Cluster) WaitState(bound time.Duration, id string, states ...string) {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("job %s is %s after %v, not %v", id, last, bound, states)
 		}
-		time.Sleep(50 * time.Millisecond)
 	}
 }
 
@@ -318,13 +313,6 @@ func (c *Cluster) WaitState(bound time.Duration, id string, states ...string) {
 func (c *Cluster) Script(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.Dir, name)
-	must(c.t, os.WriteFile(path, []byte(text), 0o755))
+	fatal.On(c.t, os.WriteFile(path, []byte(text), 0o755))
 	return path
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

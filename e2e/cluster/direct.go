@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -32,7 +33,7 @@ func (c *Cluster) Direct(address string) *client.Client {
 	c.t.Helper()
 	answer := c.Vouch()
 	roots, err := rpc.Roots(answer.CaPem)
-	must(c.t, err)
+	fatal.On(c.t, err)
 	api := client.OpenDirect(client.Direct{
 		Controllers: []string{address},
 		TLS:         rpc.CheckingTLS(roots, rpc.RoleController, ""),

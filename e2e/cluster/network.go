@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
 // insideVariable says that the test runs in a network of its own.
@@ -101,7 +103,7 @@ func inNetworks(t testing.TB) string {
 	t.Helper()
 	real, dir := Bin(t), t.TempDir()
 	for _, name := range []string{"muster", "muster-controller", "muster-supervisor", "slurm"} {
-		must(t, os.Symlink(filepath.Join(real, name), filepath.Join(dir, name)))
+		fatal.On(t, os.Symlink(filepath.Join(real, name), filepath.Join(dir, name)))
 	}
 	script := fmt.Sprintf(`#!/bin/sh
 previous=
@@ -116,7 +118,7 @@ number=${name#n}
 exec nsenter --net=/run/netns/muster-%d-$name %s/muster-agent "$@" \
 	--listen 0.0.0.0:$port --advertise %s$number:$port --task-address %s$number
 `, os.Getpid(), real, managementNet, trainingNet)
-	must(t, os.WriteFile(filepath.Join(dir, "muster-agent"), []byte(script), 0o755))
+	fatal.On(t, os.WriteFile(filepath.Join(dir, "muster-agent"), []byte(script), 0o755))
 	return dir
 }
 

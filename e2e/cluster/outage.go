@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	"github.com/muster-hpc/muster/node/run/standby"
 )
 
@@ -20,7 +21,7 @@ func (c *Cluster) Watchdog(node string) int {
 	}
 	defer file.Close()
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
-	must(c.t, unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock))
+	fatal.On(c.t, unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock))
 	if lock.Type == unix.F_UNLCK {
 		return 0
 	}
@@ -36,9 +37,7 @@ func (c *Cluster) Silence(node string) {
 		watchdog = c.Watchdog(node)
 		return watchdog != 0
 	})
-	if err := syscall.Kill(watchdog, syscall.SIGSTOP); err != nil { // a running agent would replace a dead one
-		c.t.Fatal(err)
-	}
+	fatal.On(c.t, syscall.Kill(watchdog, syscall.SIGSTOP)) // a running agent would replace a dead one
 	c.Dev("pause", node)
-	must(c.t, syscall.Kill(watchdog, syscall.SIGKILL))
+	fatal.On(c.t, syscall.Kill(watchdog, syscall.SIGKILL))
 }

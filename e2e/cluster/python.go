@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
 // Python returns the interpreter of a conda environment of .ci/frameworks. Without the environment the test is skipped; in CI it
@@ -27,15 +29,14 @@ func Python(t testing.TB, environment string, required bool) string {
 func Files(t testing.TB, pattern string) []string {
 	t.Helper()
 	pattern, err := filepath.Abs(pattern)
-	must(t, err)
+	fatal.On(t, err)
 	paths, err := filepath.Glob(pattern)
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("nothing matches %s: %v", pattern, err)
 	}
 	for _, path := range paths {
-		if _, err := os.Stat(path); err != nil {
-			t.Fatal(err)
-		}
+		_, err := os.Stat(path)
+		fatal.On(t, err)
 	}
 	return paths
 }

@@ -100,8 +100,6 @@ func (n *network) boot(h *Host) *namespaces {
 	return machine
 }
 
-func (n *network) close() { n.bridge.kill() }
-
 // startNamespaces runs setup in new namespaces. Their first process, a bash that reaps orphans, then waits for its input to close.
 func startNamespaces(t testing.TB, setup string) *namespaces {
 	t.Helper()

@@ -60,7 +60,7 @@ func (s *Site) close() {
 		h.Kill()
 	}
 	if s.network != nil {
-		s.network.close()
+		s.network.bridge.kill()
 	}
 	if s.t.Failed() {
 		s.t.Logf("the hosts' files and logs are kept in %s", s.Dir)

@@ -28,6 +28,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	"github.com/muster-hpc/muster/ops/imagespec"
 )
 
@@ -65,15 +66,15 @@ func Start(t testing.TB) *Registry {
 		t.Skip("needs docker-registry; .ci/install-containers installs it")
 	}
 	dir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "htpasswd"), []byte(User+":"+passwordHash+"\n"), 0o600))
-	check(t, os.WriteFile(filepath.Join(dir, "config.yml"), fmt.Appendf(nil, configuration, dir), 0o600))
+	fatal.On(t, os.WriteFile(filepath.Join(dir, "htpasswd"), []byte(User+":"+passwordHash+"\n"), 0o600))
+	fatal.On(t, os.WriteFile(filepath.Join(dir, "config.yml"), fmt.Appendf(nil, configuration, dir), 0o600))
 	log, err := os.Create(filepath.Join(dir, "log"))
-	check(t, err)
+	fatal.On(t, err)
 	defer log.Close()
 
 	server := exec.Command(program, "serve", filepath.Join(dir, "config.yml"))
 	server.Stdout, server.Stderr = log, log
-	check(t, server.Start())
+	fatal.On(t, server.Start())
 	r := &Registry{log: log.Name(), Stop: sync.OnceFunc(func() {
 		_ = server.Process.Kill()
 		_ = server.Wait()
@@ -93,7 +94,7 @@ func Start(t testing.TB) *Registry {
 func (r *Registry) Log(t testing.TB) string {
 	t.Helper()
 	text, err := os.ReadFile(r.log)
-	check(t, err)
+	fatal.On(t, err)
 	return string(text)
 }
 
@@ -106,23 +107,23 @@ func (r *Registry) Credentials(password string) string {
 func (r *Registry) Push(t testing.TB, repositoryAndTag, dir string, config imagespec.Config) string {
 	t.Helper()
 	archive, err := os.Create(filepath.Join(t.TempDir(), "layer.tar.gz"))
-	check(t, err)
+	fatal.On(t, err)
 	defer os.Remove(archive.Name())
-	check(t, errors.Join(writeLayer(archive, dir), archive.Close()))
+	fatal.On(t, errors.Join(writeLayer(archive, dir), archive.Close()))
 	layer, err := tarball.LayerFromFile(archive.Name())
-	check(t, err)
+	fatal.On(t, err)
 	image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
 		OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{Env: config.Env, Entrypoint: config.Entrypoint, Cmd: config.Cmd, WorkingDir: config.WorkingDir},
 	})
-	check(t, err)
+	fatal.On(t, err)
 	image, err = mutate.AppendLayers(image, layer)
-	check(t, err)
+	fatal.On(t, err)
 	tag, err := name.NewTag(r.Host + "/" + repositoryAndTag)
-	check(t, err)
-	check(t, remote.Write(tag, image, remote.WithAuth(&authn.Basic{Username: User, Password: Password})))
+	fatal.On(t, err)
+	fatal.On(t, remote.Write(tag, image, remote.WithAuth(&authn.Basic{Username: User, Password: Password})))
 	digest, err := image.Digest()
-	check(t, err)
+	fatal.On(t, err)
 	return digest.String()
 }
 
@@ -145,25 +146,18 @@ func BusyboxRoot(t testing.TB) string {
 	}
 	root := t.TempDir()
 	for _, dir := range []string{"", "bin", "etc", "tmp"} {
-		check(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
-		check(t, os.Chmod(filepath.Join(root, dir), 0o755))
+		fatal.On(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
+		fatal.On(t, os.Chmod(filepath.Join(root, dir), 0o755))
 	}
 	content, err := os.ReadFile(program)
-	check(t, err)
-	check(t, os.WriteFile(filepath.Join(root, "bin", "busybox"), content, 0o755))
+	fatal.On(t, err)
+	fatal.On(t, os.WriteFile(filepath.Join(root, "bin", "busybox"), content, 0o755))
 	commands, err := exec.Command(program, "--list").Output()
-	check(t, err)
+	fatal.On(t, err)
 	for command := range strings.FieldsSeq(string(commands)) {
 		if err := os.Symlink("busybox", filepath.Join(root, "bin", command)); !errors.Is(err, fs.ErrExist) {
-			check(t, err)
+			fatal.On(t, err)
 		}
 	}
 	return root
-}
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -60,7 +60,7 @@ func save(dir string, s settings, p progress) (string, error) {
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return "", fmt.Errorf("make the checkpoint directory: %w", err)
 	}
-	data := encode(p)
+	data := encodeFloats(slices.Concat(p.params, p.velocity))
 	sum := sha256.Sum256(data)
 	header := map[string]any{"__metadata__": s.metadata(p.step, hex.EncodeToString(sum[:]))}
 	offset := 0
@@ -192,20 +192,23 @@ func load(path string, s settings) (progress, error) {
 		return progress{}, fmt.Errorf("%s has %d bytes of numbers, expected %d", path, len(data), 2*4*count)
 	}
 	numbers := make([]float32, 2*count)
-	for i := range numbers {
-		numbers[i] = math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:]))
-	}
+	decodeFloats(numbers, data)
 	return progress{step: step, params: numbers[:count], velocity: numbers[count:]}, nil
 }
 
-func encode(p progress) []byte {
-	data := make([]byte, 0, 4*(len(p.params)+len(p.velocity)))
-	for _, v := range [][]float32{p.params, p.velocity} {
-		for _, x := range v {
-			data = binary.LittleEndian.AppendUint32(data, math.Float32bits(x))
-		}
+// encodeFloats returns numbers as files and messages hold them.
+func encodeFloats(numbers []float32) []byte {
+	data := make([]byte, 0, 4*len(numbers))
+	for _, x := range numbers {
+		data = binary.LittleEndian.AppendUint32(data, math.Float32bits(x))
 	}
 	return data
+}
+
+func decodeFloats(numbers []float32, data []byte) {
+	for i := range numbers {
+		numbers[i] = math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:]))
+	}
 }
 
 // prune removes all but the newest keep checkpoints, and temporary files of writers that died.

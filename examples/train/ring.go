@@ -2,12 +2,10 @@ package main
 
 import (
 	"bufio"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"strconv"
 	"time"
@@ -247,11 +245,7 @@ func (r *ring) send() {
 
 // exchange sends one piece to the next rank while it receives one of the given length from the rank before.
 func (r *ring) exchange(send, receive []float32) error {
-	message := make([]byte, 4*len(send))
-	for i, v := range send {
-		binary.LittleEndian.PutUint32(message[4*i:], math.Float32bits(v))
-	}
-	r.out <- message
+	r.out <- encodeFloats(send)
 	buffer := make([]byte, 4*len(receive))
 	_ = r.prev.SetReadDeadline(time.Now().Add(r.timeout))
 	_, readErr := io.ReadFull(r.reader, buffer)
@@ -261,9 +255,7 @@ func (r *ring) exchange(send, receive []float32) error {
 	if readErr != nil {
 		return fmt.Errorf("rank %d: receive from rank %d: %w", r.rank, r.previous(), readErr)
 	}
-	for i := range receive {
-		receive[i] = math.Float32frombits(binary.LittleEndian.Uint32(buffer[4*i:]))
-	}
+	decodeFloats(receive, buffer)
 	return nil
 }
 
@@ -300,9 +292,6 @@ func (r *ring) sum(v []float32) error {
 
 // share gives every process rank 0's v.
 func (r *ring) share(v []float32) error {
-	if r.world == 1 {
-		return nil
-	}
 	if r.rank != 0 {
 		clear(v)
 	}

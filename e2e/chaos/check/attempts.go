@@ -36,11 +36,7 @@ func checkOneAttempt(r history.Record) Result {
 			reported[key] = true
 			message := fmt.Sprintf("job %d: rank %d of attempt %d still ran on %s at %s, but attempt %d had started on %s at %s",
 				job.ID, e.Rank, e.Attempt, e.Node, clock(e.Time), newest.Attempt, newest.Node, clock(newest.Time))
-			if isExcused {
-				result.Exceptions = append(result.Exceptions, message+" (the whole host was paused, and its power fence failed)")
-			} else {
-				result.Violations = append(result.Violations, message)
-			}
+			result.addCase(message, isExcused, "the whole host was paused, and its power fence failed")
 		}
 	}
 	return result

@@ -76,6 +76,15 @@ func (r *Result) addViolation(format string, args ...any) {
 	r.Violations = append(r.Violations, fmt.Sprintf(format, args...))
 }
 
+// addCase records a violation, unless the guarantees exclude the case. Then the excuse says why.
+func (r *Result) addCase(message string, isExcused bool, excuse string) {
+	if isExcused {
+		r.Exceptions = append(r.Exceptions, message+" ("+excuse+")")
+	} else {
+		r.Violations = append(r.Violations, message)
+	}
+}
+
 // clock formats a time for comparison with the logs.
 func clock(t time.Time) string { return t.UTC().Format("15:04:05.000") }
 

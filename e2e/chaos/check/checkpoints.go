@@ -36,11 +36,8 @@ func checkNewestResume(r history.Record) Result {
 				if e.Step < save.Step {
 					message := fmt.Sprintf("job %d: rank %d of attempt %d resumed from step %d at %s, but attempt %d had saved step %d on %s at %s",
 						job.ID, e.Rank, e.Attempt, e.Step, clock(e.Time), save.Attempt, save.Step, save.Node, clock(save.Time))
-					if wasCutOff(r, save) && metPreviousRelease(r, save.Time, e.Time) {
-						result.Exceptions = append(result.Exceptions, message+" (the previous release misses the last saves of a cut-off node)")
-					} else {
-						result.Violations = append(result.Violations, message)
-					}
+					isExcused := wasCutOff(r, save) && metPreviousRelease(r, save.Time, e.Time)
+					result.addCase(message, isExcused, "the previous release misses the last saves of a cut-off node")
 				}
 			}
 		}

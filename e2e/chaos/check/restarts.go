@@ -90,11 +90,8 @@ func judgeFailedScript(r history.Record, job history.Job, attempt history.Attemp
 			ranksStarted++
 		}
 	}
-	if ranksStarted < len(attempt.Nodes) && isBeforeRaise(r, attempt.Start) {
-		result.Exceptions = append(result.Exceptions, message+" (a step was not launched, at the previous feature level)")
-	} else {
-		result.Violations = append(result.Violations, message)
-	}
+	isExcused := ranksStarted < len(attempt.Nodes) && isBeforeRaise(r, attempt.Start)
+	result.addCase(message, isExcused, "a step was not launched, at the previous feature level")
 }
 
 func mayPreempt(r history.Record, id uint32) bool {

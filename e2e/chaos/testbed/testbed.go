@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/e2e/chaos/history"
 	"github.com/muster-hpc/muster/e2e/chaos/sandbox"
 	"github.com/muster-hpc/muster/e2e/hosts"
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
 // Admin is the trusted login host of the workload and the operator. Only network faults reach it.
@@ -66,18 +67,18 @@ func Start(t testing.TB, cgroup sandbox.Cgroup, config Config) *Testbed {
 	site := hosts.InNamespaces(t)
 	site.AttachTest()
 	logFile, err := os.Create(filepath.Join(site.Dir, "faults.log"))
-	must(t, err)
+	fatal.On(t, err)
 	t.Cleanup(func() { logFile.Close() })
 	if config.Bin != "" {
 		site.Bin = filepath.Join(site.Dir, "bin-under-test")
-		must(t, copyPrograms(config.Bin, site.Bin))
+		fatal.On(t, copyPrograms(config.Bin, site.Bin))
 	}
 	b := &Testbed{Dir: site.Dir, Shared: site.Shared, Bin: site.Bin, t: t, log: io.MultiWriter(os.Stdout, logFile), hosts: map[string]*Host{}}
 	b.Logf("the hosts' files and logs are in %s", b.Dir)
 	for _, name := range slices.Concat(Controllers, Nodes, []string{Admin}) {
-		must(t, b.addHost(site.Host(name), cgroup))
+		fatal.On(t, b.addHost(site.Host(name), cgroup))
 	}
-	must(t, b.install(t.Context(), config))
+	fatal.On(t, b.install(t.Context(), config))
 	b.Logf("installed the controllers %v and the nodes %v", Controllers, Nodes)
 
 	ctx := t.Context() // ends before the cleanups run
@@ -114,7 +115,7 @@ func (b *Testbed) addHost(host *hosts.Host, parent sandbox.Cgroup) error {
 			return err
 		}
 	}
-	b.t.Cleanup(func() { must(b.t, h.PowerOff()) })
+	b.t.Cleanup(func() { fatal.On(b.t, h.PowerOff()) })
 	return h.boot()
 }
 
@@ -141,11 +142,4 @@ func copyPrograms(from, to string) error {
 		return fmt.Errorf("copy the programs of %s: %w: %s", from, err, output)
 	}
 	return nil
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
 // waitLimit bounds every wait. An API server needs 5 seconds of a processor to start, and shares it with other tests.
@@ -155,7 +157,7 @@ func (c *Cluster) CreateNamespace(t testing.TB, name string) {
 func (c *Cluster) ServiceAccountDir(t testing.TB, namespace, account string) string {
 	t.Helper()
 	certificates, err := os.ReadFile(c.CAFile)
-	must(t, err)
+	fatal.On(t, err)
 	dir := filepath.Join("accounts", namespace, account)
 	c.WriteFile(t, filepath.Join(dir, "token"), strings.TrimSpace(c.Kubectl(t, "create", "token", account, "--namespace", namespace)))
 	c.WriteFile(t, filepath.Join(dir, "ca.crt"), string(certificates))
@@ -167,8 +169,8 @@ func (c *Cluster) ServiceAccountDir(t testing.TB, namespace, account string) str
 func (c *Cluster) WriteFile(t testing.TB, name, text string) string {
 	t.Helper()
 	path := filepath.Join(c.Dir, name)
-	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
-	must(t, os.WriteFile(path, []byte(text), 0o600))
+	fatal.On(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	fatal.On(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -191,7 +193,7 @@ func Eventually(t testing.TB, what string, check func() error) {
 func makeDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "muster-kubernetes-")
-	must(t, err)
+	fatal.On(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the logs of Kubernetes are kept in %s", dir)
@@ -214,7 +216,7 @@ func freeAddresses(t testing.TB, count int) []netip.AddrPort {
 	var addresses []netip.AddrPort
 	for range count {
 		listener, err := net.Listen("tcp", host.String()+":0")
-		must(t, err)
+		fatal.On(t, err)
 		defer listener.Close()
 		addresses = append(addresses, netip.MustParseAddrPort(listener.Addr().String()))
 	}
@@ -224,15 +226,8 @@ func freeAddresses(t testing.TB, count int) []netip.AddrPort {
 func newSigningKey(t testing.TB) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	fatal.On(t, err)
 	der, err := x509.MarshalECPrivateKey(key)
-	must(t, err)
+	fatal.On(t, err)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}))
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

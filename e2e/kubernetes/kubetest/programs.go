@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 )
 
 // Program returns the path of a program that .ci/install-kubernetes installs, or skips the test.
@@ -80,10 +82,10 @@ func (c *Cluster) StartDaemon(t testing.TB, program string, args ...string) {
 	t.Helper()
 	cmd := c.Command(t, program, args...)
 	log, err := os.Create(filepath.Join(c.Dir, program+".log"))
-	must(t, err)
+	fatal.On(t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	must(t, cmd.Start())
+	fatal.On(t, cmd.Start())
 	stopping, exited := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(exited)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/e2e/internal/fatal"
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
@@ -27,7 +28,7 @@ type Release struct {
 func List(t testing.TB) []Release {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(suiteDir, "releases"))
-	must(t, err)
+	fatal.On(t, err)
 	var all []Release
 	for line := range strings.Lines(string(text)) {
 		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
@@ -54,7 +55,7 @@ func Previous(t testing.TB) Release {
 func (r Release) Build(t testing.TB) string {
 	t.Helper()
 	cache, err := filepath.Abs(filepath.Join(suiteDir, ".cache", r.Commit))
-	must(t, err)
+	fatal.On(t, err)
 	bin := filepath.Join(cache, "bin")
 	if _, err := os.Stat(filepath.Join(bin, "muster-slurm")); err == nil {
 		return bin
@@ -63,7 +64,7 @@ func (r Release) Build(t testing.TB) string {
 		t.Skipf("this checkout does not have commit %s of release %s: fetch the whole history to test upgrades from it", r.Commit, r.Name)
 	}
 	source := filepath.Join(cache, "source")
-	must(t, os.MkdirAll(source, 0o755))
+	fatal.On(t, os.MkdirAll(source, 0o755))
 	archive := exec.Command("git", "archive", "--format=tar", r.Commit)
 	archive.Dir = "../.."
 	var tar, stderr bytes.Buffer
@@ -81,14 +82,7 @@ func (r Release) Build(t testing.TB) string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("release %s does not build any more: %v\n%s", r.Name, err, out)
 	}
-	must(t, os.Rename(filepath.Join(source, "bin"), bin))
-	must(t, os.RemoveAll(source))
+	fatal.On(t, os.Rename(filepath.Join(source, "bin"), bin))
+	fatal.On(t, os.RemoveAll(source))
 	return bin
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
