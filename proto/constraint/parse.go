@@ -50,11 +50,7 @@ func Parse(text string) (*Constraint, error) {
 		return nil, fmt.Errorf("has %d bytes; at most %d are allowed", len(text), maxBytes)
 	}
 	p := &parser{text: text}
-	c, err := p.constraint()
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
+	return p.constraint()
 }
 
 type parser struct {
@@ -292,13 +288,16 @@ func (e *Expr) String() string {
 		if i > 0 {
 			b.WriteByte(e.joins[i-1])
 		}
-		if t.terms == nil {
-			b.WriteString(t.feature)
-		} else {
-			b.WriteString("(" + t.String() + ")")
-		}
+		b.WriteString(t.asOperand())
 	}
 	return b.String()
+}
+
+func (e *Expr) asOperand() string {
+	if e.terms == nil {
+		return e.feature
+	}
+	return "(" + e.String() + ")"
 }
 
 // String writes the constraint as Parse reads it.
@@ -310,21 +309,15 @@ func (c *Constraint) String() string {
 			parts[0] = "(" + parts[0] + ")"
 		}
 	}
-	operand := func(e *Expr) string {
-		if e.terms == nil {
-			return e.feature
-		}
-		return "(" + e.String() + ")"
-	}
 	var same []string
 	for _, e := range c.Same {
-		same = append(same, operand(e))
+		same = append(same, e.asOperand())
 	}
 	if same != nil {
 		parts = append(parts, "["+strings.Join(same, "|")+"]")
 	}
 	for _, n := range c.Counts {
-		parts = append(parts, fmt.Sprintf("%s*%d", operand(n.Of), n.Nodes))
+		parts = append(parts, fmt.Sprintf("%s*%d", n.Of.asOperand(), n.Nodes))
 	}
 	return strings.Join(parts, "&")
 }

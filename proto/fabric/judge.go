@@ -3,6 +3,7 @@ package fabric
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -77,11 +78,7 @@ func MostAtSwitches(areas []Area, switches int) int {
 			at[leaf] += a.Nodes
 		}
 	}
-	sizes := make([]int, 0, len(at))
-	for _, n := range at {
-		sizes = append(sizes, n)
-	}
-	slices.SortFunc(sizes, func(a, b int) int { return cmp.Compare(b, a) })
+	sizes := slices.SortedFunc(maps.Values(at), func(a, b int) int { return cmp.Compare(b, a) })
 	most := 0
 	for _, n := range sizes[:min(switches, len(sizes))] {
 		most += n

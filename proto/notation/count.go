@@ -42,34 +42,15 @@ func countItem(list, item string) (int, error) {
 		end := strings.IndexByte(rest, ']')
 		numbers := 0
 		for part := range strings.SplitSeq(rest[open+1:end], ",") {
-			n, err := countRange(list, strings.TrimSpace(part))
+			first, last, _, err := parseRange(list, strings.TrimSpace(part))
 			if err != nil {
 				return 0, err
 			}
-			if numbers += n; names*numbers > MaxNames {
+			if numbers += int(last-first) + 1; names*numbers > MaxNames {
 				return 0, &SyntaxError{List: list, Range: part, Why: fmt.Sprintf("more than %d names", MaxNames)}
 			}
 		}
 		names, rest = names*numbers, rest[end+1:]
 	}
 	return names, nil
-}
-
-// countRange counts the numbers of a part of a bracket: "7" or "001-003".
-func countRange(list, part string) (int, error) {
-	low, high, isRange := strings.Cut(part, "-")
-	if !isRange {
-		high = low
-	}
-	first, ok1 := number(low)
-	last, ok2 := number(high)
-	switch {
-	case !ok1 || !ok2:
-		return 0, &SyntaxError{List: list, Range: part, Why: "not a number or a range"}
-	case last < first:
-		return 0, &SyntaxError{List: list, Range: part, Why: "a range that runs backwards"}
-	case last-first >= MaxNames:
-		return 0, &SyntaxError{List: list, Range: part, Why: fmt.Sprintf("more than %d names", MaxNames)}
-	}
-	return int(last-first) + 1, nil
 }

@@ -110,6 +110,21 @@ func expandItem(names []string, list, item string) ([]string, error) {
 
 // expandRange appends prefix+number for a part of a bracket: "7" or "001-003".
 func expandRange(names []string, list, prefix, part string) ([]string, error) {
+	first, last, width, err := parseRange(list, part)
+	if err != nil {
+		return nil, err
+	}
+	if len(names)+int(last-first) >= MaxNames {
+		return nil, &SyntaxError{List: list, Range: part, Why: fmt.Sprintf("more than %d names", MaxNames)}
+	}
+	for n := first; n <= last; n++ {
+		names = append(names, fmt.Sprintf("%s%0*d", prefix, width, n))
+	}
+	return names, nil
+}
+
+// parseRange reads a part of a bracket. width is the number of digits that the first number is written with.
+func parseRange(list, part string) (first, last uint64, width int, err error) {
 	low, high, isRange := strings.Cut(part, "-")
 	if !isRange {
 		high = low
@@ -118,27 +133,19 @@ func expandRange(names []string, list, prefix, part string) ([]string, error) {
 	last, ok2 := number(high)
 	switch {
 	case !ok1 || !ok2:
-		return nil, &SyntaxError{List: list, Range: part, Why: "not a number or a range"}
+		err = &SyntaxError{List: list, Range: part, Why: "not a number or a range"}
 	case last < first:
-		return nil, &SyntaxError{List: list, Range: part, Why: "a range that runs backwards"}
-	case last-first >= MaxNames || len(names)+int(last-first) >= MaxNames:
-		return nil, &SyntaxError{List: list, Range: part, Why: fmt.Sprintf("more than %d names", MaxNames)}
+		err = &SyntaxError{List: list, Range: part, Why: "a range that runs backwards"}
+	case last-first >= MaxNames:
+		err = &SyntaxError{List: list, Range: part, Why: fmt.Sprintf("more than %d names", MaxNames)}
 	}
-	for n := first; n <= last; n++ {
-		names = append(names, fmt.Sprintf("%s%0*d", prefix, len(low), n))
-	}
-	return names, nil
+	return first, last, len(low), err
 }
 
 // number reads up to 18 decimal digits and nothing else.
 func number(s string) (uint64, bool) {
 	if s == "" || len(s) > 18 {
 		return 0, false
-	}
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return 0, false
-		}
 	}
 	n, err := strconv.ParseUint(s, 10, 64)
 	return n, err == nil

@@ -93,12 +93,10 @@ func (t Topology) ScoreOf(set, free []int) Score {
 	inSet := make([]bool, len(t))
 	for k, i := range set {
 		inSet[i] = true
+		alone := true
 		for _, j := range set[:k] {
 			s.Hops += t.Hops(i, j)
 			s.Links -= t.links(i, j)
-		}
-		alone := true
-		for _, j := range set[:k] {
 			alone = alone && !t.sameNUMA(i, j)
 		}
 		if alone {
