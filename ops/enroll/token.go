@@ -86,12 +86,9 @@ func ParseToken(text string) (Token, error) {
 	if len(parts) != 3 {
 		return Token{}, errDamagedToken
 	}
-	role, err := ParseRole(parts[1])
-	if err != nil {
-		return Token{}, errDamagedToken
-	}
+	role, roleErr := ParseRole(parts[1])
 	data, err := base64.RawURLEncoding.DecodeString(parts[2])
-	if err != nil || len(data) < crc32.Size {
+	if roleErr != nil || err != nil || len(data) < crc32.Size {
 		return Token{}, errDamagedToken
 	}
 	data, checksum := data[:len(data)-crc32.Size], data[len(data)-crc32.Size:]

@@ -87,7 +87,7 @@ func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	}
 	p := sp.Recovery
 	for _, r := range p.GetRules() {
-		text += fmt.Sprintf("; %s: %s", className(r.Failure), actionName(r.Action))
+		text += fmt.Sprintf("; %s: %s", className(r.Failure), optionWord(r.Action.String(), "RECOVERY_ACTION_"))
 		if r.Tries > 0 {
 			text += fmt.Sprintf(" (%d times)", r.Tries)
 		}
@@ -143,11 +143,6 @@ func Request(q *apiv1.ResourceRequest) string {
 
 // className spells a failure class as --on-failure does.
 func className(class apiv1.FailureClass) string { return optionWord(class.String(), "FAILURE_CLASS_") }
-
-// actionName spells a recovery action as --on-failure does.
-func actionName(action apiv1.RecoveryAction) string {
-	return optionWord(action.String(), "RECOVERY_ACTION_")
-}
 
 func optionWord(enumName, prefix string) string {
 	word := strings.TrimPrefix(enumName, prefix)

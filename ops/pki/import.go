@@ -16,24 +16,20 @@ const minRSABits = 2048
 //
 // The chain is dropped: the cluster trusts the CA that matches the key, not other CAs under the same root.
 func ImportCA(certPEM, keyPEM []byte) (*CA, error) {
-	certs, err := ParseCertificates(certPEM)
+	ca, err := ParseCA(certPEM, keyPEM)
+	if errors.Is(err, ErrKeyMismatch) {
+		certs, _ := ParseCertificates(certPEM) // ParseCA has read them
+		return nil, fmt.Errorf("%w: give the private key of %q, or add the key's own certificate", err, certs[0].Subject)
+	}
 	if err != nil {
 		return nil, err
 	}
-	key, err := parseKey(keyPEM)
-	if err != nil {
+	if err := checkCanSign(ca.cert, time.Now()); err != nil {
 		return nil, err
 	}
-	cert := findCertificateOfKey(certs, key)
-	if cert == nil {
-		return nil, fmt.Errorf("%w: give the private key of %q, or add the key's own certificate", ErrKeyMismatch, certs[0].Subject)
-	}
-	if err := checkCanSign(cert, time.Now()); err != nil {
-		return nil, err
-	}
-	ca := &CA{cert: cert, key: key, certPEM: EncodeCertificates(cert)}
+	ca.certPEM = EncodeCertificates(ca.cert)
 	if err := ca.tryIssuing(); err != nil {
-		return nil, fmt.Errorf("the CA %q cannot issue certificates for TLS servers and clients: %w", cert.Subject, err)
+		return nil, fmt.Errorf("the CA %q cannot issue certificates for TLS servers and clients: %w", ca.cert.Subject, err)
 	}
 	return ca, nil
 }

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -177,11 +178,7 @@ func (w *worker) addMemory(nodes []lifecycle.Node) []lifecycle.Node {
 }
 
 func forgetPastPhases(memory map[phase]lifecycle.Outcome, present map[uint32]phase) {
-	for remembered := range memory {
-		if present[remembered.node] != remembered {
-			delete(memory, remembered)
-		}
-	}
+	maps.DeleteFunc(memory, func(p phase, _ lifecycle.Outcome) bool { return present[p.node] != p })
 }
 
 // propose commits a command and reports whether that worked. A refused command is not repeated before its back-off has

@@ -48,14 +48,8 @@ func (c *Cluster) startAccounting(ctx context.Context, port int) error {
 		return fmt.Errorf("create the accounting database: %w\n%s", err, output)
 	}
 	server := slices.Concat([]string{programs["mariadbd"]}, options, []string{"--user=root", "--skip-networking", "--socket=" + databaseSocket(dir)})
-	if err := c.daemons.start("db", server...); err != nil {
+	if err := c.startServer(ctx, "unix", databaseSocket(dir), "db", server...); err != nil {
 		return err
 	}
-	if err := awaitListener(ctx, "unix", databaseSocket(dir)); err != nil {
-		return err
-	}
-	if err := c.daemons.start(accountingHost, programs["slurmdbd"], "-D"); err != nil {
-		return err
-	}
-	return awaitListener(ctx, "tcp", net.JoinHostPort(accountingAddress, strconv.Itoa(port)))
+	return c.startServer(ctx, "tcp", net.JoinHostPort(accountingAddress, strconv.Itoa(port)), accountingHost, programs["slurmdbd"], "-D")
 }

@@ -79,12 +79,9 @@ func (c *Cluster) Stop() error { return c.daemons.stop() }
 func (c *Cluster) startDaemons(ctx context.Context, ports ports) error {
 	dir, programs := c.config.Dir, c.config.Programs
 	socket := filepath.Join(dir, "munge.sock")
-	err := c.daemons.start("munge", programs["munged"], "--foreground", "--force", "--socket="+socket,
+	err := c.startServer(ctx, "unix", socket, "munge", programs["munged"], "--foreground", "--force", "--socket="+socket,
 		"--key-file="+dir+"/munge.key", "--pid-file="+dir+"/munge.pid", "--seed-file="+dir+"/munge.seed")
 	if err != nil {
-		return err
-	}
-	if err := awaitListener(ctx, "unix", socket); err != nil {
 		return err
 	}
 	if c.config.Accounting {
@@ -92,11 +89,9 @@ func (c *Cluster) startDaemons(ctx context.Context, ports ports) error {
 			return err
 		}
 	}
-	if err := c.daemons.start(controllerHost, programs["slurmctld"], "-D"); err != nil {
-		return err
-	}
 	// A slurmd that finds no controller waits for seconds before it tries again.
-	if err := awaitListener(ctx, "tcp", net.JoinHostPort(controllerAddress, strconv.Itoa(ports.controller))); err != nil {
+	address := net.JoinHostPort(controllerAddress, strconv.Itoa(ports.controller))
+	if err := c.startServer(ctx, "tcp", address, controllerHost, programs["slurmctld"], "-D"); err != nil {
 		return err
 	}
 	for node := 1; node <= c.config.Nodes; node++ {
@@ -112,7 +107,11 @@ func (c *Cluster) startDaemons(ctx context.Context, ports ports) error {
 	})
 }
 
-func awaitListener(ctx context.Context, network, address string) error {
+// startServer starts a daemon, and waits until it listens at an address.
+func (c *Cluster) startServer(ctx context.Context, network, address, host string, argv ...string) error {
+	if err := c.daemons.start(host, argv...); err != nil {
+		return err
+	}
 	return awaitCondition(ctx, func() bool {
 		connection, err := net.Dial(network, address)
 		return err == nil && connection.Close() == nil

@@ -2,6 +2,7 @@ package store
 
 import (
 	"crypto/sha256"
+	"database/sql"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -40,4 +41,22 @@ func verifyBlob(sha string, data []byte) error {
 		return fmt.Errorf("%w: blob %s does not match its hash", ErrDamaged, sha)
 	}
 	return nil
+}
+
+// eachRecord calls visit for the verified encoding in each row, as eachRow does, and reports whether visit wants more. visit must not
+// keep the bytes.
+func eachRecord(rows *sql.Rows, visit func(encoded []byte) (bool, error)) (more bool, err error) {
+	var stored sql.RawBytes
+	more = true
+	err = eachRow(rows, func() (bool, error) {
+		if err := rows.Scan(&stored); err != nil {
+			return false, err
+		}
+		encoded, err := verifyChecksum(stored)
+		if err == nil {
+			more, err = visit(encoded)
+		}
+		return more, err
+	})
+	return more, err
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -76,15 +77,10 @@ func (s *Store) ScanAudit(ctx context.Context, before uint64, since, until time.
 	if err != nil {
 		return s.classify(err)
 	}
-	return s.classify(eachRow(rows, func() (bool, error) {
-		var stored sql.RawBytes
-		if err := rows.Scan(&stored); err != nil {
-			return false, err
-		}
+	_, err = eachRecord(rows, func(encoded []byte) (bool, error) {
 		record := &apiv1.AuditRecord{}
-		if err := decodeRecord(stored, record); err != nil {
-			return false, err
-		}
-		return visit(record), nil
-	}))
+		err := proto.Unmarshal(encoded, record)
+		return err == nil && visit(record), err
+	})
+	return s.classify(err)
 }

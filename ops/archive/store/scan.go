@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -101,20 +103,11 @@ func (s *Store) visitJobs(ctx context.Context, index string, where conditions, v
 	if err != nil {
 		return false, err
 	}
-	more = true
-	err = eachRow(rows, func() (bool, error) {
-		var stored sql.RawBytes
-		if err := rows.Scan(&stored); err != nil {
-			return false, err
-		}
+	return eachRecord(rows, func(encoded []byte) (bool, error) {
 		record := &logv1.ArchivedJob{}
-		if err := decodeRecord(stored, record); err != nil {
-			return false, err
-		}
-		more = visit(record)
-		return more, nil
+		err := proto.Unmarshal(encoded, record)
+		return err == nil && visit(record), err
 	})
-	return more, err
 }
 
 func (q Query) period() (sinceNs, beforeNs int64) {

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"database/sql"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/usage"
@@ -45,21 +44,8 @@ func (s *Store) visitUsage(ctx context.Context, block int64, start, end time.Tim
 		return false, err
 	}
 	var job usage.Job
-	var stored sql.RawBytes
-	more = true
-	err = eachRow(rows, func() (bool, error) {
-		if err := rows.Scan(&stored); err != nil {
-			return false, err
-		}
-		encoded, err := verifyChecksum(stored)
-		if err != nil {
-			return false, err
-		}
-		if err := job.Decode(encoded); err != nil {
-			return false, err
-		}
-		more = visit(job)
-		return more, nil
+	return eachRecord(rows, func(encoded []byte) (bool, error) {
+		err := job.Decode(encoded)
+		return err == nil && visit(job), err
 	})
-	return more, err
 }

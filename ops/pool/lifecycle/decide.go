@@ -49,13 +49,9 @@ func (d *decision) hasCome(at time.Time) bool {
 }
 
 func (d *decision) nodesIn(state apiv1.PowerState) []Node {
-	return filter(d.Nodes, func(n Node) bool { return n.Power.GetState() == state })
-}
-
-func filter(nodes []Node, keep func(Node) bool) []Node {
 	var kept []Node
-	for _, node := range nodes {
-		if keep(node) {
+	for _, node := range d.Nodes {
+		if node.Power.GetState() == state {
 			kept = append(kept, node)
 		}
 	}

@@ -20,20 +20,12 @@ type Family struct {
 	Name, Help string
 }
 
+var units = map[string]string{"seconds": "s", "bytes": "By", "watts": "W", "celsius": "Cel"}
+
 // unit returns the UCUM unit that the name ends with.
 func (f Family) unit() string {
 	name := strings.TrimSuffix(f.Name, "_total")
-	switch name[strings.LastIndexByte(name, '_')+1:] {
-	case "seconds":
-		return "s"
-	case "bytes":
-		return "By"
-	case "watts":
-		return "W"
-	case "celsius":
-		return "Cel"
-	}
-	return ""
+	return units[name[strings.LastIndexByte(name, '_')+1:]]
 }
 
 // Source adds present values to a batch. It may run concurrently with itself, and must take no lock that the daemon's work needs.

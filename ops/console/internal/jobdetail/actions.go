@@ -13,7 +13,6 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 )
 
 // elementsField carries the array indexes that the confirmation named, because a pending array's record changes as elements start.
@@ -31,8 +30,7 @@ type action struct {
 	consequence func(*record) string
 	// stopsJob marks a change that ends a running attempt.
 	stopsJob bool
-	// send returns the API's refusals.
-	send func(*page.Request, *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error)
+	send     page.JobChange
 }
 
 func actions() []action {
@@ -42,18 +40,18 @@ func actions() []action {
 			consequence: func(*record) string {
 				return "The job stays pending and does not start until it is released. Nodes that are kept for it are freed."
 			},
-			send: update(func(u *apiv1.UpdateJobRequest) { u.Change = &apiv1.UpdateJobRequest_Hold{Hold: true} }),
+			send: page.HoldJobs(true),
 		},
 		{
 			verb: "release", applies: mayRelease,
 			consequence: func(*record) string { return "The job competes for nodes again, and may start at once." },
-			send:        update(func(u *apiv1.UpdateJobRequest) { u.Change = &apiv1.UpdateJobRequest_Hold{Hold: false} }),
+			send:        page.HoldJobs(false),
 		},
 		{
 			verb: "requeue", applies: mayRequeue, consequence: describeRequeue, stopsJob: true,
-			send: update(func(u *apiv1.UpdateJobRequest) { u.Change = &apiv1.UpdateJobRequest_Requeue{Requeue: true} }),
+			send: page.UpdateJobs(&apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Requeue{Requeue: true}}),
 		},
-		{verb: "cancel", applies: func(j *record, _ page.Viewer) bool { return !j.hasEnded() }, consequence: describeCancel, stopsJob: true, send: cancel},
+		{verb: "cancel", applies: func(j *record, _ page.Viewer) bool { return !j.hasEnded() }, consequence: describeCancel, stopsJob: true, send: page.CancelJobs},
 	}
 }
 
@@ -80,20 +78,6 @@ func describeCancel(j *record) string {
 	}
 	return fmt.Sprintf("The job's tasks on %s get SIGTERM, and SIGKILL after the grace period. The job is not restarted.",
 		ui.Count(j.Job.Status.NumNodes, "node")) + dependents
-}
-
-func update(setChange func(*apiv1.UpdateJobRequest)) func(*page.Request, *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error) {
-	return func(r *page.Request, jobs *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error) {
-		request := &apiv1.UpdateJobRequest{RequestId: r.RequestID(), JobIds: jobs.JobIds, Elements: jobs.Elements}
-		setChange(request)
-		answer, err := apiv1connect.NewJobServiceClient(r.API).UpdateJob(r.Context(), request)
-		return answer.GetRefusals(), err
-	}
-}
-
-func cancel(r *page.Request, jobs *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error) {
-	answer, err := apiv1connect.NewJobServiceClient(r.API).CancelJobs(r.Context(), &apiv1.CancelJobsRequest{RequestId: r.RequestID(), Filter: jobs})
-	return answer.GetRefusals(), err
 }
 
 // mayManage includes every coordinator, because only the API knows the accounts below those that name the viewer.

@@ -39,7 +39,7 @@ func (v *view) stepRow(step *apiv1.Step) g.Node {
 	}
 	ran := ui.None
 	if step.StartTime != nil {
-		ran = ui.Duration(v.endOrNow(step.EndTime).Sub(step.StartTime.AsTime()))
+		ran = ui.Duration(v.clock.OrNow(step.EndTime).Sub(step.StartTime.AsTime()))
 	}
 	return h.Tr(h.Td(ui.Link(v.outputLink(step, 0, false), stepWord(step.Id))), ui.TextCell(step.Spec.GetName()),
 		h.Td(ui.Badge(tone, ui.EnumWords(step.State.String(), "STEP_STATE_"))), ui.TextCell(ui.Number(step.NumTasks)), ui.TextCell(step.NodeList),

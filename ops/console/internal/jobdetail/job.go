@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
@@ -133,12 +132,5 @@ func (v *view) runTime(attempt *apiv1.Attempt) time.Duration {
 	if attempt.StartTime == nil {
 		return 0
 	}
-	return suspension.Ran(attempt, v.endOrNow(attempt.EndTime))
-}
-
-func (v *view) endOrNow(end *timestamppb.Timestamp) time.Time {
-	if end == nil {
-		return v.clock.Now
-	}
-	return end.AsTime()
+	return suspension.Ran(attempt, v.clock.OrNow(attempt.EndTime))
 }

@@ -65,7 +65,7 @@ func (v *view) timeline() g.Node {
 
 // wholeRun begins with the first placement, because a long wait in the queue would leave no space for the rest.
 func (v *view) wholeRun() ui.Axis {
-	return ui.Axis{From: v.Attempts[0].PlaceTime.AsTime(), To: v.endOrNow(v.Job.Status.EndTime), Zone: v.clock.Zone}
+	return ui.Axis{From: v.Attempts[0].PlaceTime.AsTime(), To: v.clock.OrNow(v.Job.Status.EndTime), Zone: v.clock.Zone}
 }
 
 func (v *view) axis() ui.Axis {
@@ -77,7 +77,7 @@ func (v *view) axis() ui.Axis {
 		if zoom != fmt.Sprint(attempt.Number) {
 			continue
 		}
-		from, to := attempt.PlaceTime.AsTime(), v.endOrNow(attempt.EndTime)
+		from, to := attempt.PlaceTime.AsTime(), v.clock.OrNow(attempt.EndTime)
 		margin := to.Sub(from) / 20
 		axis.From, axis.To = from.Add(-margin), to.Add(margin)
 	}
@@ -114,7 +114,7 @@ func rectangle(axis ui.Axis, from, to time.Time, top, height int, children ...g.
 func (v *view) attemptBars(axis ui.Axis) g.Group {
 	var bars g.Group
 	for _, attempt := range v.Attempts {
-		from, to := attempt.PlaceTime.AsTime(), v.endOrNow(attempt.EndTime)
+		from, to := attempt.PlaceTime.AsTime(), v.clock.OrNow(attempt.EndTime)
 		if !overlaps(axis, from, to) {
 			continue
 		}
@@ -222,7 +222,7 @@ func (v *view) failureMarks(axis ui.Axis) g.Node {
 	var events []event
 	for _, attempt := range v.Attempts {
 		if jobreport.Failed(attempt) {
-			at := v.endOrNow(cmp.Or(attempt.FaultTime, attempt.EndTime))
+			at := v.clock.OrNow(cmp.Or(attempt.FaultTime, attempt.EndTime))
 			text := fmt.Sprintf("Attempt %d at %s. %s: %s", attempt.Number, v.clock.Format(at), failureName(attempt.Failure), attempt.EndSentence)
 			events = append(events, event{at, text})
 		}

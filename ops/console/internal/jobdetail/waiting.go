@@ -41,18 +41,18 @@ func (v *view) waiting() g.Node {
 		return nil
 	}
 	status := v.Job.Status
-	reason := cmp.Or(status.Sentence, "the scheduler has not considered the job yet")
-	if status.Sentence == "" && status.Reason != apiv1.WaitReason_WAIT_REASON_UNSPECIFIED {
+	reason := status.Sentence
+	if reason == "" && status.Reason != apiv1.WaitReason_WAIT_REASON_UNSPECIFIED {
 		reason = ui.ReasonName(status.Reason)
 	}
 	if status.Held != 0 {
-		return ui.Section(title, h.ID("waiting"), h.P(h.Strong(g.Text(sentence(describeHold(status))))),
+		return ui.Section(title, h.ID("waiting"), h.P(h.Strong(g.Text(sentence(cmp.Or(reason, "held"))))),
 			h.P(g.Text("A held job has no place in the queue until it is released.")), ui.Facts(ui.Fact("Submitted", v.clock.Ago(status.SubmitTime))))
 	}
 	request := &queryv1.GetJobExplanationRequest{JobId: v.Job.Id}
 	shared, err := queryv1connect.NewExplanationServiceClient(v.request.API).GetJobExplanation(v.request.Context(), request)
 	answer := shared.GetExplanation()
-	headline := h.P(h.Strong(g.Text(sentence(cmp.Or(answer.GetSentence(), reason)))))
+	headline := h.P(h.Strong(g.Text(sentence(cmp.Or(answer.GetSentence(), reason, "the scheduler has not considered the job yet")))))
 	if err != nil {
 		return ui.Section(title, h.ID("waiting"), headline, ui.Muted("The scheduler's plan cannot be read now: "+page.Message(err)))
 	}
@@ -71,16 +71,6 @@ func (v *view) waiting() g.Node {
 			ui.Fact("Submitted", v.clock.Ago(status.SubmitTime))),
 		g.If(len(answer.Remedies) > 0, ui.Table(columns("It would start sooner with", "Option", "Start"), g.Map(answer.Remedies, v.remedyRow))),
 		v.missingNodes(answer.Groups))
-}
-
-func describeHold(status *apiv1.JobStatus) string {
-	switch {
-	case status.Sentence != "":
-		return status.Sentence
-	case status.Reason != apiv1.WaitReason_WAIT_REASON_UNSPECIFIED:
-		return ui.ReasonName(status.Reason)
-	}
-	return "held"
 }
 
 func (v *view) missingNodes(groups []*apiv1.MissingNodes) g.Node {

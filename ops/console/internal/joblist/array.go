@@ -12,7 +12,6 @@ import (
 	"github.com/muster-hpc/muster/ops/console/internal/page"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/muster/query/v1/queryv1connect"
 )
@@ -31,38 +30,23 @@ type arrayAction struct {
 	applies     func(arrayState) bool
 	consequence string
 	stopsJobs   bool
-	// send returns the API's refusals.
-	send func(r *page.Request, array uint32) ([]*apiv1.ErrorDetail, error)
+	send        page.JobChange
 }
 
 var arrayActions = []arrayAction{
 	{
-		verb: "hold", applies: func(s arrayState) bool { return s.pending > s.held }, send: setArrayHold(true),
+		verb: "hold", applies: func(s arrayState) bool { return s.pending > s.held }, send: page.HoldJobs(true),
 		consequence: "No pending element starts until it is released. Running elements continue.",
 	},
 	{
-		verb: "release", applies: func(s arrayState) bool { return s.releasable > 0 }, send: setArrayHold(false),
+		verb: "release", applies: func(s arrayState) bool { return s.releasable > 0 }, send: page.HoldJobs(false),
 		consequence: "The held elements compete for nodes again, and may start at once.",
 	},
 	{
-		verb: "cancel", applies: func(s arrayState) bool { return s.pending+s.started > 0 }, send: cancelArray, stopsJobs: true,
+		verb: "cancel", applies: func(s arrayState) bool { return s.pending+s.started > 0 }, send: page.CancelJobs, stopsJobs: true,
 		consequence: "Pending elements leave the queue. Running elements get SIGTERM, and SIGKILL after the grace period; their work since " +
 			"the last checkpoint is lost. Jobs that wait for the array's success will never start.",
 	},
-}
-
-func setArrayHold(hold bool) func(*page.Request, uint32) ([]*apiv1.ErrorDetail, error) {
-	return func(r *page.Request, array uint32) ([]*apiv1.ErrorDetail, error) {
-		request := &apiv1.UpdateJobRequest{RequestId: r.RequestID(), JobIds: []uint32{array}, Change: &apiv1.UpdateJobRequest_Hold{Hold: hold}}
-		answer, err := apiv1connect.NewJobServiceClient(r.API).UpdateJob(r.Context(), request)
-		return answer.GetRefusals(), err
-	}
-}
-
-func cancelArray(r *page.Request, array uint32) ([]*apiv1.ErrorDetail, error) {
-	request := &apiv1.CancelJobsRequest{RequestId: r.RequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{array}}}
-	answer, err := apiv1connect.NewJobServiceClient(r.API).CancelJobs(r.Context(), request)
-	return answer.GetRefusals(), err
 }
 
 // loadArrayState ignores the list's filters, as the actions do. Only the API knows which accounts a coordinator manages.
@@ -143,7 +127,7 @@ func (a arrayAction) perform(r *page.Request) (page.Response, error) {
 	if err != nil {
 		return page.Response{}, err
 	}
-	refusals, err := a.send(r, array)
+	refusals, err := a.send(r, &apiv1.JobFilter{JobIds: []uint32{array}})
 	if err != nil {
 		return page.Response{}, err
 	}

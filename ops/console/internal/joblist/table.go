@@ -163,9 +163,5 @@ func (l listing) elapsedCell(row *queryv1.JobRow) g.Node {
 	if row.StartTime == nil {
 		return ui.NumberCell(ui.None)
 	}
-	end := l.clock.Now
-	if row.EndTime != nil {
-		end = row.EndTime.AsTime()
-	}
-	return ui.NumberCell(ui.Duration(end.Sub(row.StartTime.AsTime())))
+	return ui.NumberCell(ui.Duration(l.clock.OrNow(row.EndTime).Sub(row.StartTime.AsTime())))
 }

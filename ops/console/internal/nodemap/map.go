@@ -86,10 +86,6 @@ func (m nodeMap) renderSection(s section) g.Node {
 	return h.Div(h.Class("node-section"), g.If(s.title != "", h.H3(title)), h.Div(h.Class("node-groups"), g.Map(s.groups, renderGroup)))
 }
 
-func nameGroup(group *queryv1.NodeGroup) string {
-	return cmp.Or(group.Block, group.NodeList)
-}
-
 // renderNames draws each matching node of a group as a link.
 func (m nodeMap) renderNames(group *queryv1.NodeGroup) g.Node {
 	names, err := notation.Expand(group.NodeList)
@@ -135,7 +131,7 @@ func (m nodeMap) renderCells(group *queryv1.NodeGroup) g.Node {
 	if m.palette.framesGroups {
 		class = classifyGroup(group)
 	}
-	name := nameGroup(group)
+	name := cmp.Or(group.Block, group.NodeList)
 	return h.A(h.Class(class), h.Href(m.linkTo(group.NodeList)), h.Title(name+". "+strings.Join(counts, ", ")),
 		g.If(len(m.Groups) > maxTabStops, h.TabIndex("-1")), h.Span(g.Text(name)),
 		h.SVG(h.Width(strconv.Itoa(columns*pixels)), h.Height(strconv.Itoa(rows*pixels)),

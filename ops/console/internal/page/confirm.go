@@ -5,6 +5,8 @@ import (
 	h "maragu.dev/gomponents/html"
 
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc/requestid"
 )
 
@@ -43,3 +45,26 @@ func (r *Request) Confirm(c Confirmation) Response {
 
 // RequestID returns the request id of a form that Confirm made.
 func (r *Request) RequestID() string { return r.FormValue(requestIDField) }
+
+// JobChange sends a confirmed change of some jobs, and returns the API's refusals.
+type JobChange func(*Request, *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error)
+
+// UpdateJobs returns the change that a request without jobs describes.
+func UpdateJobs(change *apiv1.UpdateJobRequest) JobChange {
+	return func(r *Request, jobs *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error) {
+		request := &apiv1.UpdateJobRequest{RequestId: r.RequestID(), JobIds: jobs.JobIds, Elements: jobs.Elements, Change: change.Change}
+		answer, err := apiv1connect.NewJobServiceClient(r.API).UpdateJob(r.Context(), request)
+		return answer.GetRefusals(), err
+	}
+}
+
+// HoldJobs returns the change that holds or releases jobs.
+func HoldJobs(hold bool) JobChange {
+	return UpdateJobs(&apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Hold{Hold: hold}})
+}
+
+// CancelJobs is a JobChange.
+func CancelJobs(r *Request, jobs *apiv1.JobFilter) ([]*apiv1.ErrorDetail, error) {
+	answer, err := apiv1connect.NewJobServiceClient(r.API).CancelJobs(r.Context(), &apiv1.CancelJobsRequest{RequestId: r.RequestID(), Filter: jobs})
+	return answer.GetRefusals(), err
+}

@@ -96,6 +96,14 @@ type Clock struct {
 	Zone *time.Location
 }
 
+// OrNow returns the end of something, or the present if that is not set.
+func (c Clock) OrNow(end *timestamppb.Timestamp) time.Time {
+	if end == nil {
+		return c.Now
+	}
+	return end.AsTime()
+}
+
 // Format returns the time of day for today, adds the date for other days, and the year for other years.
 func (c Clock) Format(t time.Time) string {
 	t = t.In(c.Zone)
