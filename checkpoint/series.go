@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"strconv"
@@ -139,12 +140,9 @@ func maskStep(name string, known uint64, own bool) (masked string, step uint64, 
 		if err != nil || (label == saveNumber && hasBareNumber(label.ReplaceAllString(name, "${1}"+stepMark))) {
 			return "", 0, false
 		}
-		if known != 0 && (own || step == known) {
-			return maskMeasurements(label.ReplaceAllString(name, "${1}"+stepMark)), known, true
-		}
 		countsSteps := own || label == stepNumber || len(all[0][0]) == len(name)
-		if known == 0 && countsSteps {
-			return maskMeasurements(label.ReplaceAllString(name, "${1}"+stepMark)), step, true
+		if known != 0 && (own || step == known) || known == 0 && countsSteps {
+			return maskMeasurements(label.ReplaceAllString(name, "${1}"+stepMark)), cmp.Or(known, step), true
 		}
 	}
 	if known == 0 && !own {

@@ -6,13 +6,9 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/confine"
@@ -36,6 +32,8 @@ import (
 	"github.com/muster-hpc/muster/node/witness"
 	"github.com/muster-hpc/muster/ops/jobtrace"
 	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // Controllers is how the agent calls the control plane. Implementations are safe for concurrent use.
@@ -403,4 +401,4 @@ func (a *Agent) fault(point string) {
 }
 
 // SocketPath is where the agent issues tokens to local users.
-func (a *Agent) SocketPath() string { return filepath.Join(a.cfg.Dir, "agent.sock") }
+func (a *Agent) SocketPath() string { return SocketIn(a.cfg.Dir) }

@@ -77,10 +77,7 @@ func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	s.stages.mark(stageOrdered)
 	s.orderedAt = a.boot()
 	at.steps[s.id] = s
-	timeout := defaultPrepareTimeout
-	if ms := a.control.settings.GetPrepareTimeoutMs(); ms > 0 {
-		timeout = time.Duration(ms) * time.Millisecond
-	}
+	timeout := cmp.Or(time.Duration(a.control.settings.GetPrepareTimeoutMs())*time.Millisecond, defaultPrepareTimeout)
 	prepareCtx, cancel := context.WithTimeout(ctx, timeout+a.fetchTime(order))
 	s.stop = cancel
 	a.wg.Go(func() {

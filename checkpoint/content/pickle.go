@@ -70,6 +70,9 @@ type pickle struct {
 // Keys of the records that say where a tensor lies.
 var recordKeys = map[string]bool{"relative_path": true, "offset": true, "length": true}
 
+// operandBytes is the size of the number that follows an instruction which step knows.
+var operandBytes = [256]int{0x80: 1, 0x95: 8, 'q': 1, 'r': 4, 'h': 1, 'j': 4, 0x8c: 1, 'X': 4, 0x8d: 8, 'K': 1, 'M': 2, 'J': 4}
+
 func (p *pickle) push(v value) {
 	copy(p.last[:], p.last[1:])
 	p.last[5] = v
@@ -187,38 +190,22 @@ func (p *pickle) step() (stop bool, err error) {
 	switch byte(op) {
 	case '.':
 		return true, nil
-	case 0x80: // protocol
-		_, err = p.take(1)
-	case 0x95: // frame
-		_, err = p.take(8)
+	case 0x80, 0x95: // protocol, frame
+		_, err = p.take(operandBytes[op])
 	case 0x94: // remember what was pushed
 		p.remember(p.next)
-	case 'q':
-		n, err = p.take(1)
+	case 'q', 'r':
+		n, err = p.take(operandBytes[op])
 		p.remember(n)
-	case 'r':
-		n, err = p.take(4)
-		p.remember(n)
-	case 'h':
-		n, err = p.take(1)
+	case 'h', 'j':
+		n, err = p.take(operandBytes[op])
 		p.push(p.memory[n])
-	case 'j':
-		n, err = p.take(4)
-		p.push(p.memory[n])
-	case 0x8c:
-		if n, err = p.take(1); err == nil {
-			err = p.text(n)
-		}
-	case 'X':
-		if n, err = p.take(4); err == nil {
-			err = p.text(n)
-		}
-	case 0x8d:
-		if n, err = p.take(8); err == nil {
+	case 0x8c, 'X', 0x8d:
+		if n, err = p.take(operandBytes[op]); err == nil {
 			err = p.text(n)
 		}
 	case 'K', 'M', 'J':
-		n, err = p.take(map[uint64]int{'K': 1, 'M': 2, 'J': 4}[op])
+		n, err = p.take(operandBytes[op])
 		p.push(value{number: n, kind: number})
 	case 0x8a: // an integer of any length
 		err = p.long()

@@ -25,10 +25,10 @@ func (c *candidate) megatronDist(prefix string) *doubt {
 	var about struct {
 		Backend string `json:"sharded_backend"`
 	}
+	if c.find(prefix+"metadata.json") == nil {
+		return torn("%smetadata.json is missing: the save did not finish", prefix)
+	}
 	if d := c.parse(prefix+"metadata.json", &about); d != nil {
-		if c.find(prefix+"metadata.json") == nil {
-			return torn("%smetadata.json is missing: the save did not finish", prefix)
-		}
 		return d
 	}
 	if d := c.older(prefix+"metadata.json", c.matching(prefix, shardFile)); d != nil {
@@ -299,13 +299,7 @@ func (c *candidate) hasUnpartitionedOptimizer(prefix string, model file) bool {
 	if experts := c.matching(prefix, expertOptimizerPart); len(experts) > 0 {
 		holder = experts[0]
 	}
-	lacks := false
-	_ = c.inFile(holder, func(r readerAt) error { // whether it is whole is asked elsewhere
-		a, err := content.OpenArchive(r, holder.size)
-		lacks = err == nil && a.Lacks("param_groups")
-		return err
-	})
-	return !lacks
+	return !c.lacks(holder, "param_groups")
 }
 
 // grid is which parts are there, by data-parallel and model-parallel rank.

@@ -62,16 +62,6 @@ func (l *look) singleLayout(name string) *layout {
 	return nil
 }
 
-// lacksOptimizer tells whether torch.save saved a model and nothing of an optimizer. All of PyTorch have groups of parameters.
-func (c *candidate) lacksOptimizer(f file) (lacks bool) {
-	_ = c.inFile(f, func(r readerAt) error { // whether it is whole is asked elsewhere
-		a, err := content.OpenArchive(r, f.size)
-		lacks = err == nil && a.Lacks("param_groups", "optimizer_state")
-		return err
-	})
-	return lacks
-}
-
 // file judges a checkpoint that is one file. Its step is in the contents, if Lightning wrote it, or in the name.
 func (c *candidate) file() *doubt {
 	f := c.files[0]
@@ -82,7 +72,7 @@ func (c *candidate) file() *doubt {
 		head, _ := c.structure(f, 64<<10)
 		c.step, c.stepKnown = content.NumberAfter(head, "global_step")
 	}
-	if (c.layout.format == torchSave || c.layout.format == lightning) && c.lacksOptimizer(f) {
+	if (c.layout.format == torchSave || c.layout.format == lightning) && c.lacks(f, "param_groups", "optimizer_state") {
 		return unsure("it has no optimizer state, so it may be an initial model; if training resumes from it, confirm it from the training code " +
 			"with muster checkpoint commit")
 	}

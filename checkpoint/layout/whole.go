@@ -145,6 +145,16 @@ func (c *candidate) structure(f file, n int64) (head, end []byte) {
 	return head, end
 }
 
+// lacks reports whether f is an archive of torch.save whose structure certainly has none of the words.
+func (c *candidate) lacks(f file, words ...string) (lacks bool) {
+	_ = c.inFile(f, func(r readerAt) error { // whether it is whole is asked elsewhere
+		a, err := content.OpenArchive(r, f.size)
+		lacks = err == nil && a.Lacks(words...)
+		return err
+	})
+	return lacks
+}
+
 // indexed checks that every file that an index names is there.
 func (c *candidate) indexed(index string) *doubt {
 	var i struct {

@@ -29,10 +29,10 @@ const (
 var installed atomic.Bool
 
 // stuck are children that did not end when they were killed, because the kernel waits for a file system: by the directory.
-var stuck struct {
+var stuck = struct {
 	sync.Mutex
 	since map[string]time.Time
-}
+}{since: map[string]time.Time{}}
 
 // run lets a child carry out an order, as the request's user.
 func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answer, error) {
@@ -76,9 +76,6 @@ func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answe
 func abandon(where string, ended <-chan error) {
 	stuck.Lock()
 	defer stuck.Unlock()
-	if stuck.since == nil {
-		stuck.since = map[string]time.Time{}
-	}
 	stuck.since[where] = time.Now()
 	go func() {
 		<-ended

@@ -48,9 +48,7 @@ func GPUs(r GPURequest) (each [][]int, verbose bool, _ error) {
 			}
 		}
 	case none:
-		for i := range each {
-			each[i] = r.GPUs
-		}
+		each = slices.Repeat([][]int{r.GPUs}, r.Tasks)
 	case "closest":
 		for i := range each {
 			each[i] = r.closest(i)

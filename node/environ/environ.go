@@ -2,6 +2,7 @@ package environ
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -287,7 +288,7 @@ func (r Request) step(v *vars) {
 	v.setNumber("SLURM_NPROCS", tasks)
 	v.setNumber("SLURM_NODEID", uint64(r.Step.GetNodeIndex()))
 	v.set("SLURM_GTIDS", joinNumbers(r.Step.GetRanks()))
-	v.set("SLURM_UMASK", "0"+leftPad(strconv.FormatUint(uint64(spec.GetUmask()), 8), 3))
+	v.set("SLURM_UMASK", fmt.Sprintf("0%03o", spec.GetUmask()))
 }
 
 // asked sets variables that exist only where the option was given.
@@ -367,8 +368,4 @@ func joinNumbers[T int | uint32](numbers []T) string {
 		b.WriteString(strconv.FormatInt(int64(n), 10))
 	}
 	return b.String()
-}
-
-func leftPad(s string, width int) string {
-	return strings.Repeat("0", max(0, width-len(s))) + s
 }

@@ -79,14 +79,12 @@ func (c *children) start(args ...string) (*child, error) {
 		return nil, fmt.Errorf("start the GPU probe: %w", err)
 	}
 	defer theirs[1].Close()
-	said, err := p.stderr.pipe()
-	if err != nil {
+	if theirs[2], err = p.stderr.pipe(); err != nil {
 		p.stdin.Close()
 		p.stdout.Close()
 		return nil, fmt.Errorf("start the GPU probe: %w", err)
 	}
-	theirs[2] = said
-	defer said.Close()
+	defer theirs[2].Close()
 	process, err := os.StartProcess(c.program, append([]string{c.program}, args...), &os.ProcAttr{
 		Files: theirs[:], Env: environment(), Sys: &syscall.SysProcAttr{Setpgid: true},
 	})

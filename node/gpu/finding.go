@@ -1,6 +1,9 @@
 package gpu
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Verdict is how a device is, as far as one finding says.
 type Verdict int
@@ -107,11 +110,8 @@ type Finding struct {
 func VerdictOn(findings []Finding, device uint32) Verdict {
 	worst := OK
 	for _, f := range findings {
-		concerned := f.UUID == "" && len(f.Devices) == 0 && f.Severity > SeverityInfo
-		for _, d := range f.Devices {
-			concerned = concerned || d == device
-		}
-		if concerned {
+		concernsAll := f.UUID == "" && len(f.Devices) == 0 && f.Severity > SeverityInfo
+		if concernsAll || slices.Contains(f.Devices, device) {
 			worst = max(worst, f.Verdict)
 		}
 	}

@@ -66,10 +66,7 @@ type judge struct {
 
 func (j *judge) sort() {
 	slices.SortStableFunc(j.findings, func(a, b Finding) int {
-		if c := int(b.Severity) - int(a.Severity); c != 0 {
-			return c
-		}
-		return cmp.Or(slices.Compare(a.Devices, b.Devices), strings.Compare(a.UUID+a.Code, b.UUID+b.Code))
+		return cmp.Or(cmp.Compare(b.Severity, a.Severity), slices.Compare(a.Devices, b.Devices), strings.Compare(a.UUID+a.Code, b.UUID+b.Code))
 	})
 }
 
@@ -186,31 +183,27 @@ func (j *judge) reading(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
 }
 
 func (j *judge) memory(d *nodev1.GpuDevice, r *nodev1.GpuReading) {
-	hardware := func(f Finding) {
-		f.Owner = OwnerHardware
-		j.on(d, f)
-	}
 	if r.GetRemapFailed() {
-		hardware(Finding{
-			Verdict: Failed, Severity: SeverityFailed, Code: CodeRemapFailed,
+		j.on(d, Finding{
+			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeRemapFailed,
 			Reason: "a faulty memory row could not be remapped", Clears: "replace the board: its spare rows are used up",
 		})
 	}
 	if r.GetSramThresholdExceeded() {
-		hardware(Finding{
-			Verdict: Failed, Severity: SeverityFailed, Code: CodeOnChipErrors,
+		j.on(d, Finding{
+			Verdict: Failed, Severity: SeverityFailed, Owner: OwnerHardware, Code: CodeOnChipErrors,
 			Reason: "errors of its on-chip memory passed the vendor's threshold", Clears: "replace the board",
 		})
 	}
 	if r.GetRemapPending() {
-		hardware(Finding{
-			Verdict: Degraded, Severity: SeverityDegraded, Code: CodeRemapPending,
+		j.on(d, Finding{
+			Verdict: Degraded, Severity: SeverityDegraded, Owner: OwnerHardware, Code: CodeRemapPending,
 			Reason: "a row remapping is pending until the next reset", Clears: clearsRemap,
 		})
 	}
 	if n := r.GetEccUncorrected(); n > 0 {
-		hardware(Finding{
-			Verdict: Degraded, Severity: SeverityDegraded, Code: CodeMemoryErrors,
+		j.on(d, Finding{
+			Verdict: Degraded, Severity: SeverityDegraded, Owner: OwnerHardware, Code: CodeMemoryErrors,
 			Reason: fmt.Sprintf("%d uncorrected memory errors since it was reset", n), Clears: "reset the GPU when it is idle",
 		})
 	}

@@ -161,30 +161,23 @@ func (m *Monitor) ended(p *child, err error) *nodev1.GpuUnknown {
 	how := p.end(patience)
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &nodev1.GpuUnknown{
-			Code:     nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_TIMEOUT,
-			Sentence: fmt.Sprintf("unknown: the GPU probe did not answer within %v and was killed (%s)", m.cfg.Timeout, how),
-		}
+		return unknownf(nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_TIMEOUT, "the GPU probe did not answer within %v and was killed (%s)", m.cfg.Timeout, how)
 	case errors.Is(err, io.EOF):
-		return &nodev1.GpuUnknown{
-			Code:     nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE,
-			Sentence: fmt.Sprintf("unknown: the GPU probe exited unexpectedly (%s)", how),
-		}
-	default:
-		return &nodev1.GpuUnknown{
-			Code: nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE, Sentence: fmt.Sprintf("unknown: the GPU probe was killed (%s): %v", how, err),
-		}
+		return unknownf(nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE, "the GPU probe exited unexpectedly (%s)", how)
 	}
+	return unknownf(nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_BAD_PROBE, "the GPU probe was killed (%s): %v", how, err)
 }
 
 // unstarted says why there is no probe.
 func unstarted(err error) *nodev1.GpuUnknown {
 	if errors.Is(err, errStuck) {
-		return &nodev1.GpuUnknown{Code: nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_STUCK, Sentence: "unknown: " + err.Error()}
+		return unknownf(nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_STUCK, "%v", err)
 	}
-	return &nodev1.GpuUnknown{
-		Code: nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NO_PROBE, Sentence: fmt.Sprintf("unknown: %v; install muster-gpu beside the agent", err),
-	}
+	return unknownf(nodev1.GpuUnknownCode_GPU_UNKNOWN_CODE_NO_PROBE, "%v; install muster-gpu beside the agent", err)
+}
+
+func unknownf(code nodev1.GpuUnknownCode, format string, args ...any) *nodev1.GpuUnknown {
+	return &nodev1.GpuUnknown{Code: code, Sentence: "unknown: " + fmt.Sprintf(format, args...)}
 }
 
 // take takes in one event.

@@ -76,10 +76,7 @@ func OfType(inv *nodev1.GpuInventory, kind string) []uint64 {
 		if d.Lost || kind != "" && !strings.EqualFold(d.Type, kind) {
 			continue
 		}
-		for len(mask) <= int(n)/64 {
-			mask = append(mask, 0)
-		}
-		mask[n/64] |= 1 << (n % 64)
+		mask = set(mask, n)
 	}
 	return mask
 }

@@ -254,10 +254,7 @@ func (c *Checks) alone(ctx context.Context) {
 
 // check runs a check and takes in what it found. It reports whether the context ended it.
 func (c *Checks) check(ctx context.Context, h *apiv1.HealthCheck, word string, more []string) (cut bool) {
-	timeout := defaultTimeout
-	if h.TimeoutS > 0 {
-		timeout = time.Duration(h.TimeoutS) * time.Second
-	}
+	timeout := cmp.Or(time.Duration(h.TimeoutS)*time.Second, defaultTimeout)
 	env := append(c.environment(), "MUSTER_CHECK="+h.Name, "MUSTER_CHECK_TIME="+word)
 	r := c.run.run(ctx, h.Name, h.Command, append(env, more...), timeout)
 	switch {
@@ -267,10 +264,7 @@ func (c *Checks) check(ctx context.Context, h *apiv1.HealthCheck, word string, m
 		c.unknown(h.Name, r.why)
 		return false
 	}
-	severity := h.Severity
-	if severity == apiv1.ConditionSeverity_CONDITION_SEVERITY_UNSPECIFIED {
-		severity = apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED
-	}
+	severity := cmp.Or(h.Severity, apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED)
 	found := Parse(r.code, r.output, time.Now(), Defaults{
 		Owner: h.Name, Code: codeFailed, Severity: severity, EndsWork: h.EndsWork, GPU: c.cfg.GPU,
 		Clears: "the next successful run of the check",

@@ -247,23 +247,13 @@ func Reason(lines []string) string {
 
 // Line makes any text one printable line of bounded length: white space becomes one blank, and what can't be shown is left out.
 func Line(s string) string {
-	var b strings.Builder
-	for _, word := range strings.Fields(strings.ToValidUTF8(s, "")) {
-		word = strings.Map(func(r rune) rune {
-			if unicode.IsPrint(r) {
-				return r
-			}
-			return -1
-		}, word)
-		if word == "" {
-			continue
+	printable := strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) || unicode.IsSpace(r) {
+			return r
 		}
-		if b.Len() > 0 {
-			b.WriteByte(' ')
-		}
-		b.WriteString(word)
-	}
-	text := b.String()
+		return -1
+	}, strings.ToValidUTF8(s, ""))
+	text := strings.Join(strings.Fields(printable), " ")
 	if len(text) > maxReason {
 		cut := maxReason - len("…")
 		for cut > 0 && !utf8.RuneStart(text[cut]) {

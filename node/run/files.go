@@ -124,17 +124,13 @@ const (
 // WriteResult puts a final state on disk: when it returns nil the state survives the end of any process. After a crash of the
 // machine the result is complete or absent. Its name need not be durable: the agent's journal is, before the end is reported.
 func WriteResult(dir string, state *supervisorv1.StepState) error {
-	return writeMessage(filepath.Join(dir, ResultFile), state)
+	return writeMessage(filepath.Join(dir, ResultFile), state, writeComplete)
 }
 
 // writePlan puts the plan where the supervisor finds it; it survives the agent, but not a crash of the machine.
 func writePlan(dir string, plan *supervisorv1.StepPlan) error {
-	path := filepath.Join(dir, PlanFile)
-	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(plan)
-	if err != nil {
-		return fmt.Errorf("encoding %s: %w", path, err)
-	}
-	return os.WriteFile(path, b, 0o600) // Nobody reads it before the supervisor starts, and nothing runs without the whole of it.
+	// Nobody reads it before the supervisor starts, and nothing runs without the whole of it.
+	return writeMessage(filepath.Join(dir, PlanFile), plan, func(path string, b []byte) error { return os.WriteFile(path, b, 0o600) })
 }
 
 func readMessage(path string, m proto.Message) error {
@@ -148,12 +144,12 @@ func readMessage(path string, m proto.Message) error {
 	return nil
 }
 
-func writeMessage(path string, m proto.Message) error {
+func writeMessage(path string, m proto.Message, write func(path string, b []byte) error) error {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encoding %s: %w", path, err)
 	}
-	return writeComplete(path, b)
+	return write(path, b)
 }
 
 // temporary is the name under which a file is written before it takes its place.

@@ -142,15 +142,13 @@ func (h *Handle) Signal(ctx context.Context, ordinal, signal uint32, tree bool) 
 // A step that was not started ends without one.
 func (h *Handle) Terminate(ctx context.Context, grace time.Duration, sentence string) (*supervisorv1.StepState, error) {
 	ms := uint32((max(grace, 0) + time.Millisecond - 1) / time.Millisecond)
-	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Terminate{
-		Terminate: &supervisorv1.Terminate{GraceMs: ms, Sentence: sentence}}})
+	return h.End(ctx, &supervisorv1.Terminate{GraceMs: ms, Sentence: sentence})
 }
 
 // SetTimeLimit replaces the time limit, measured from the start of the tasks; 0 means none. UNSUPPORTED by supervisors
 // older than this verb.
 func (h *Handle) SetTimeLimit(ctx context.Context, limit time.Duration) (*supervisorv1.StepState, error) {
-	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Limit{
-		Limit: &supervisorv1.Limit{TimeLimitMs: uint64(max(limit, 0) / time.Millisecond)}}})
+	return h.SetTiming(ctx, limit, nil)
 }
 
 // SetTiming is SetTimeLimit with the signals before the limit that move with it. Supervisors older than version 2 take the limit alone.
@@ -253,25 +251,22 @@ func (h *Handle) call(ctx context.Context, r *supervisorv1.Request) (*supervisor
 		}
 		return nil, fmt.Errorf("%w: %w", ErrClosed, err)
 	}
+	var e *supervisorv1.Event
 	select {
-	case e := <-answer:
-		if e.GetError() != "" {
-			return e.GetState(), &Refused{Reason: e.GetError()}
-		}
-		return e.GetState(), nil
+	case e = <-answer:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-h.readerDone:
-	}
-	select { // The answer may have been the last thing that came.
-	case e := <-answer:
-		if e.GetError() != "" {
-			return e.GetState(), &Refused{Reason: e.GetError()}
+		select { // The answer may have been the last thing that came.
+		case e = <-answer:
+		default:
+			return nil, fmt.Errorf("%w: %w", ErrClosed, h.Err())
 		}
-		return e.GetState(), nil
-	default:
-		return nil, fmt.Errorf("%w: %w", ErrClosed, h.Err())
 	}
+	if e.GetError() != "" {
+		return e.GetState(), &Refused{Reason: e.GetError()}
+	}
+	return e.GetState(), nil
 }
 
 // read receives until the connection ends.

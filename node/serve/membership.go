@@ -6,7 +6,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -22,12 +21,6 @@ type restoreWitness interface {
 
 // membershipService is the MembershipService.
 type membershipService struct{ host controllerFollower }
-
-func registerMembership(server *connect.Server, host Host) {
-	if follower, ok := host.(controllerFollower); ok {
-		nodev1connect.RegisterMembershipServiceHandler(server, membershipService{follower})
-	}
-}
 
 // AnnounceControllers gives the agent addresses to try.
 func (s membershipService) AnnounceControllers(_ context.Context, request *nodev1.AnnounceControllersRequest) (*nodev1.AnnounceControllersResponse, error) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"connectrpc.com/connect/v2"
-	"golang.org/x/sys/unix"
 
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -26,9 +25,9 @@ type progressService struct{ host Host }
 
 // Heartbeat tells progress. The kernel says whose process calls.
 func (s progressService) Heartbeat(ctx context.Context, req *nodev1.HeartbeatRequest) (*nodev1.HeartbeatResponse, error) {
-	cred, ok := ctx.Value(credentialsKey{}).(*unix.Ucred)
-	if !ok {
-		return nil, rpc.Refuse(connect.CodeUnauthenticated, rpc.ReasonUnauthenticated, "", "could not get the caller's credentials from the kernel")
+	cred, err := callerOf(ctx)
+	if err != nil {
+		return nil, err
 	}
 	notice, err := s.host.Heartbeat(cred.Uid, req)
 	job := fmt.Sprintf("job %d", req.GetJobId())

@@ -123,8 +123,12 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 	if witness, ok := host.(Witness); ok {
 		nodev1connect.RegisterWitnessServiceHandler(server, witness.WitnessService())
 	}
-	registerMembership(server, host)
-	registerGPULoad(server, host)
+	if follower, ok := host.(controllerFollower); ok {
+		nodev1connect.RegisterMembershipServiceHandler(server, membershipService{follower})
+	}
+	if sampler, ok := host.(gpuSampler); ok {
+		nodev1connect.RegisterGpuLoadServiceHandler(server, gpuLoadService{sampler})
+	}
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes), rpc.BoundedDecoding())
 	return rpc.CollectUnknownFields(mux)

@@ -29,7 +29,9 @@ func RenewingLocalHandler(host Host, node string, signer Signer, log *slog.Logge
 	server := connect.NewServer()
 	nodev1connect.RegisterVouchServiceHandler(server, &vouchService{host, newTokenIssuer(node, signer, log)})
 	nodev1connect.RegisterProgressServiceHandler(server, progressService{host})
-	registerLoginService(server, host, node)
+	if jobs, ok := host.(userJobLister); ok {
+		nodev1connect.RegisterLoginServiceHandler(server, loginService{jobs: jobs, node: node})
+	}
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxPiece))
 	return mux

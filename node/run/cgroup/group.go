@@ -42,12 +42,11 @@ type Group struct {
 
 // Task makes the group of a task in that of its step, or finds it.
 func (g *Group) Task(rank uint32) (*Group, error) {
-	t := &Group{h: g.h, kind: kindTask, dirs: maps.Clone(g.dirs)}
+	t := g.FindTask(rank)
 	for controller, dir := range g.dirs {
 		if g.h.version == V1 && !g.counts(dir) {
 			continue
 		}
-		t.dirs[controller] = filepath.Join(dir, fmt.Sprintf("task_%d", rank))
 		if err := makeDir(t.dirs[controller]); err != nil {
 			return nil, err
 		}

@@ -175,9 +175,7 @@ func delegate(dir string) error {
 		if !slices.Contains(has, controller) || slices.Contains(on, controller) {
 			continue
 		}
-		if err := write(dir, "cgroup.subtree_control", "+"+controller); err != nil && !gone(err) {
-			continue
-		} else if err != nil {
+		if err := write(dir, "cgroup.subtree_control", "+"+controller); gone(err) {
 			return err
 		}
 	}

@@ -404,18 +404,15 @@ func (c *client) read() error {
 	for {
 		var asked command
 		var err error
+		handle := c.handle1
 		if c.version == 2 {
+			handle = c.handle2
 			asked, err = readMessage(c.r)
 		} else {
 			asked, err = readLine(c.r)
 		}
-		if err != nil {
-			return err
-		}
-		if c.version == 2 {
-			err = c.handle2(asked)
-		} else {
-			err = c.handle1(asked)
+		if err == nil {
+			err = handle(asked)
 		}
 		if err != nil {
 			return err

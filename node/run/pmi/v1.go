@@ -60,7 +60,7 @@ func (c *client) handle1(asked command) error {
 		return reply("cmd=finalize_ack rc=0")
 	case "abort":
 		code, err := strconv.Atoi(asked.field("exitcode"))
-		if err != nil || code == 0 {
+		if err != nil {
 			code = 1
 		}
 		s.abort(c.rank, exitCode(code), "")

@@ -141,28 +141,17 @@ func (s *supervisor) settleAside(i int) {
 	}
 	t.aside, s.changed = nil, true
 	switch problem := p.problem(s.plan.GetTaskProgramTimeoutMs()); {
-	case problem != "" && p.before && s.ending:
+	case p.before && s.ending: // nothing is executed any more
 		t.end(&apiv1.TaskExit{Signal: uint32(unix.SIGTERM), EndedBySupervisor: true})
 	case problem != "":
 		s.unsurrounded(i, p, errors.New(problem))
-	case p.before && s.ending: // nothing is executed any more
-		t.end(&apiv1.TaskExit{Signal: uint32(unix.SIGTERM), EndedBySupervisor: true})
 	case p.before:
 		t.obey(p.output)
-		s.launching(i)
+		s.beginTasks([]int{i})
 	}
 	s.follow(i)
 	s.executedAll()
 	s.judge()
-}
-
-// launching starts the next of what belongs to a task after the start of the others.
-func (s *supervisor) launching(i int) {
-	unprotect(s.log)
-	defer protect(s.log)
-	if stage := s.begin(i); stage != nil {
-		s.settleStages([]*staged{stage})
-	}
 }
 
 // problem says how a program failed; empty if it did not.

@@ -7,13 +7,15 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/muster-hpc/muster/node/run"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/node/run"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 const (
@@ -128,12 +130,7 @@ func (s *server) add(nc net.Conn) {
 func (s *server) remove(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range s.conns {
-		if s.conns[i] == c {
-			s.conns = append(s.conns[:i], s.conns[i+1:]...)
-			return
-		}
-	}
+	s.conns = slices.DeleteFunc(s.conns, func(other *conn) bool { return other == c })
 }
 
 // tell gives the newest state to everybody who watches.

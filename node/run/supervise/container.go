@@ -109,10 +109,7 @@ func (s *supervisor) startKeeper(number int, c *container) (*staged, error) {
 	e := execution{
 		program: c.plan.GetProgram(), args: []string{c.plan.GetProgram(), "run"},
 		env:   []string{"PATH=" + os.Getenv("PATH"), "GOMAXPROCS=1", cookieVariable + "=" + s.plan.GetCookie()},
-		stdin: int(request.Fd()), stdout: fds[1], stderr: s.ready.tasks[first].stderr,
-	}
-	if terminal := s.ready.tasks[first].terminal; terminal != nil { // Its slave is the task's alone.
-		e.stderr = terminal.out
+		stdin: int(request.Fd()), stdout: fds[1], stderr: s.ready.tasks[first].messages(),
 	}
 	keeperStage, pid, err := s.fork(s.tasks[first], first, e)
 	c.keeper.pid = pid

@@ -15,16 +15,18 @@ import (
 
 // handle carries out a request. Refusals begin with a code; see run.Refused.
 func (s *supervisor) handle(r request) {
-	preparing := s.phase == supervisorv1.Phase_PHASE_UNSPECIFIED
+	switch r.Verb.(type) {
+	case *supervisorv1.Request_Start, *supervisorv1.Request_Resize, *supervisorv1.Request_Input, *supervisorv1.Request_Dismiss:
+		if s.phase == supervisorv1.Phase_PHASE_UNSPECIFIED { // These wait until the preparation is over.
+			s.deferred = append(s.deferred, r)
+			return
+		}
+	}
 	refusal := ""
 	switch verb := r.Verb.(type) {
 	case *supervisorv1.Request_Watch:
 		r.from.watch()
 	case *supervisorv1.Request_Start:
-		if preparing {
-			s.deferred = append(s.deferred, r)
-			return
-		}
 		s.mpi.meet(verb.Start.GetPmiRoot())
 		refusal = s.start(verb.Start)
 	case *supervisorv1.Request_Extend:
@@ -45,25 +47,13 @@ func (s *supervisor) handle(r request) {
 			s.resume()
 		}
 	case *supervisorv1.Request_Resize:
-		if preparing {
-			s.deferred = append(s.deferred, r)
-			return
-		}
 		refusal = s.resize(verb.Resize.GetSize())
 	case *supervisorv1.Request_Input:
-		if preparing {
-			s.deferred = append(s.deferred, r)
-			return
-		}
 		answered := false
 		if answered, refusal = s.input.accept(r); !answered && refusal == "" {
 			return // It comes back when the pipes took it.
 		}
 	case *supervisorv1.Request_Dismiss:
-		if preparing {
-			s.deferred = append(s.deferred, r)
-			return
-		}
 		if s.dismissed = s.final(); !s.dismissed {
 			refusal = "STATE: the step has not ended, or its result is not on disk yet"
 		}
@@ -234,11 +224,7 @@ func (s *supervisor) print(i int, line string) {
 	if s.ready == nil || s.over() {
 		return
 	}
-	stderr := s.ready.tasks[i].stderr
-	if t := s.ready.tasks[i].terminal; t != nil { // its slave is the task's alone
-		stderr = t.out
-	}
-	if !s.notice.write(stderr, line) {
+	if !s.notice.write(s.ready.tasks[i].messages(), line) {
 		s.log.Warn("dropped a message for the user: the step's output is blocked", "line", line)
 	}
 }

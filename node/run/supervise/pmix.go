@@ -74,11 +74,7 @@ func (m *manager) launchPMIx(ctx context.Context, control, clients int) error {
 
 // forkPMIx starts muster-pmix as one more process of the node's first task: with its user, cgroup and standard error.
 func (s *supervisor) forkPMIx(path string, control, clients int) error {
-	first, ready := s.tasks[0], s.ready.tasks[0]
-	output := ready.stderr
-	if ready.terminal != nil {
-		output = ready.terminal.out
-	}
+	first, output := s.tasks[0], s.ready.tasks[0].messages()
 	var env []string
 	for _, variable := range first.env {
 		if name, _, _ := strings.Cut(variable, "="); name == pmix.LibraryVariable || name == cookieVariable {

@@ -53,6 +53,14 @@ type preparedTask struct {
 	manager int
 }
 
+// messages returns the descriptor at which others write to the task's user. A terminal's slave is the task's alone.
+func (t preparedTask) messages() int {
+	if t.terminal != nil {
+		return t.terminal.out
+	}
+	return t.stderr
+}
+
 // close closes everything; a nil receiver has nothing.
 func (p *prepared) close() {
 	if p == nil {

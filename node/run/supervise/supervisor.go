@@ -297,10 +297,7 @@ func (s *supervisor) tickOrphan(now bootTime) {
 		return
 	}
 	switch {
-	case s.server.connected():
-		// Connections that close do not wake the loop: look again.
-		s.orphanAt = now.add(s.times.Orphan)
-	case s.orphanAt == 0:
+	case s.server.connected(), s.orphanAt == 0: // Connections that close do not wake the loop: look again.
 		s.orphanAt = now.add(s.times.Orphan)
 	case s.orphanAt.reached(now):
 		s.fail(&fault{sentence: fmt.Sprintf("No agent started the step within %v.", s.times.Orphan)})

@@ -10,10 +10,12 @@ import (
 	"syscall"
 	"unsafe"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/muster-hpc/muster/node/run"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"golang.org/x/sys/unix"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // task is one task of the plan and what became of it.
@@ -186,17 +188,11 @@ func newBinding() *binding {
 // declared resources may exceed the real ones.
 func (b *binding) bind(mask []uint64) bool {
 	var set unix.CPUSet
-	for word, bits := range mask {
-		for bit := range 64 {
-			if bits&(1<<bit) == 0 {
-				continue
-			}
-			cpu := 64*word + bit
-			if !b.known || !b.whole.IsSet(cpu) {
-				return false
-			}
-			set.Set(cpu)
+	for _, cpu := range notation.Mask(mask).Devices() {
+		if !b.known || !b.whole.IsSet(cpu) {
+			return false
 		}
+		set.Set(cpu)
 	}
 	return unix.SchedSetaffinity(0, &set) == nil
 }
