@@ -19,8 +19,11 @@ import (
 // Detect returns what the machine has: CPUs, sockets, host memory, operating system and boot time. Names, addresses,
 // accelerators and the memory reserve (MemoryReserveMB) are left to the caller.
 func Detect() (*apiv1.NodeSpec, error) {
-	spec := &apiv1.NodeSpec{
-		Architecture: machine(), OperatingSystem: kernel(),
+	spec := &apiv1.NodeSpec{Architecture: runtime.GOARCH, OperatingSystem: runtime.GOOS}
+	var u unix.Utsname
+	if unix.Uname(&u) == nil {
+		spec.Architecture = unix.ByteSliceToString(u.Machine[:])
+		spec.OperatingSystem = unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:])
 	}
 	memory, err := hostMemoryMB("/proc", "/sys")
 	if err != nil {
@@ -35,22 +38,6 @@ func Detect() (*apiv1.NodeSpec, error) {
 		spec.BootTime = timestamppb.New(time.Now().Add(-time.Duration(info.Uptime) * time.Second).Truncate(time.Second))
 	}
 	return spec, nil
-}
-
-func machine() string {
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return runtime.GOARCH
-	}
-	return unix.ByteSliceToString(u.Machine[:])
-}
-
-func kernel() string {
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return runtime.GOOS
-	}
-	return unix.ByteSliceToString(u.Sysname[:]) + " " + unix.ByteSliceToString(u.Release[:])
 }
 
 // topologyOf is where the CPUs of a node are: as the machine says if they are its own, otherwise as the declaration has them.

@@ -124,29 +124,13 @@ func (a *Agent) Changed() <-chan struct{} {
 
 // Input writes a piece to the stdin of a step's tasks here, once they run, and returns how much of the stream was
 // taken. It waits while their pipes are full. ErrNoStep, ErrStepOver, or the context's error.
-func (a *Agent) Input(ctx context.Context, job, attempt, step uint32, offset uint64, data []byte, end bool) (uint64, error) {
-	for {
-		a.mu.Lock()
-		s := a.find(job, attempt, step)
-		if s == nil {
-			a.mu.Unlock()
-			return 0, ErrNoStep
-		}
-		handle, phase, changed := s.handle, s.phase, a.changed
-		a.mu.Unlock()
-		if phase.over() {
-			return 0, ErrStepOver
-		}
-		if handle != nil && phase == PhaseRunning {
-			taken, err := handle.Input(ctx, offset, data, end)
-			if !errors.Is(err, run.ErrClosed) {
-				return taken, err
-			}
-		}
-		if !wake.SleepOrWake(ctx, attachRetry, changed) { // also a new connection, which is no change
-			return 0, fmt.Errorf("write to the step's stdin: %w", ctx.Err())
-		}
-	}
+func (a *Agent) Input(ctx context.Context, job, attempt, step uint32, offset uint64, data []byte, end bool) (taken uint64, err error) {
+	isRunning := func(phase Phase) bool { return phase == PhaseRunning }
+	err = a.callSupervisor(ctx, job, attempt, step, "write to the step's stdin", isRunning, func(handle *run.Handle) (err error) {
+		taken, err = handle.Input(ctx, offset, data, end)
+		return err
+	})
+	return taken, err
 }
 
 // ErrNoTerminal means that the step's supervisor knows no terminals: it is older than they are.
@@ -155,6 +139,18 @@ var ErrNoTerminal = errors.New("the step has no terminal")
 // ResizeTerminal tells the size of the user's terminal to a step, once its supervisor is there. Without a terminal of its own the step is not
 // concerned. ErrNoStep, ErrStepOver, ErrNoTerminal, or the context's error.
 func (a *Agent) ResizeTerminal(ctx context.Context, job, attempt, step, rows, columns uint32) error {
+	isPrepared := func(phase Phase) bool { return phase != PhasePreparing }
+	err := a.callSupervisor(ctx, job, attempt, step, "resize the step's terminal", isPrepared, func(handle *run.Handle) error {
+		return handle.Resize(ctx, rows, columns)
+	})
+	if refused(err) {
+		return fmt.Errorf("%w: %w", ErrNoTerminal, err)
+	}
+	return err
+}
+
+// callSupervisor makes a call once the step is ready for it, and again whenever the connection ends before the answer.
+func (a *Agent) callSupervisor(ctx context.Context, job, attempt, step uint32, what string, isReady func(Phase) bool, call func(*run.Handle) error) error {
 	for {
 		a.mu.Lock()
 		s := a.find(job, attempt, step)
@@ -167,17 +163,13 @@ func (a *Agent) ResizeTerminal(ctx context.Context, job, attempt, step, rows, co
 		if phase.over() {
 			return ErrStepOver
 		}
-		if handle != nil && phase != PhasePreparing {
-			err := handle.Resize(ctx, rows, columns)
-			switch {
-			case refused(err):
-				return fmt.Errorf("%w: %w", ErrNoTerminal, err)
-			case !errors.Is(err, run.ErrClosed):
+		if handle != nil && isReady(phase) {
+			if err := call(handle); !errors.Is(err, run.ErrClosed) {
 				return err
 			}
 		}
 		if !wake.SleepOrWake(ctx, attachRetry, changed) { // also a new connection, which is no change
-			return fmt.Errorf("resize the step's terminal: %w", ctx.Err())
+			return fmt.Errorf("%s: %w", what, ctx.Err())
 		}
 	}
 }

@@ -12,14 +12,9 @@ import (
 
 // workLoop reconciles whenever something may have changed.
 func (a *Agent) workLoop(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-a.work:
-			a.reconcile(ctx)
-			a.reconciled.Notify()
-		}
+	for a.work.Wait(ctx) {
+		a.reconcile(ctx)
+		a.reconciled.Notify()
 	}
 }
 

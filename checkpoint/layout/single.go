@@ -72,6 +72,7 @@ func (c *candidate) file() *doubt {
 		head, _ := c.structure(f, 64<<10)
 		c.step, c.stepKnown = content.NumberAfter(head, "global_step")
 	}
+	// All optimizers of PyTorch have groups of parameters.
 	if (c.layout.format == torchSave || c.layout.format == lightning) && c.lacks(f, "param_groups", "optimizer_state") {
 		return unsure("it has no optimizer state, so it may be an initial model; if training resumes from it, confirm it from the training code " +
 			"with muster checkpoint commit")

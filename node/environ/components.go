@@ -25,11 +25,7 @@ func (r Request) components(v *vars) {
 		for _, name := range []string{"SLURM_JOB_ACCOUNT", "SLURM_JOB_ID", "SLURM_JOB_NAME", "SLURM_JOB_PARTITION", "SLURM_JOB_QOS"} {
 			v.setIf(name+suffix, v.get(name))
 		}
-		number := func(name string, n uint64) {
-			if n > 0 {
-				v.setNumber(name+suffix, n)
-			}
-		}
+		number := func(name string, n uint64) { v.setPositive(name+suffix, n) }
 		v.set("SLURM_JOB_NODELIST"+suffix, c.GetNodeList())
 		v.set("SLURM_JOB_CPUS_PER_NODE"+suffix, c.GetCpusPerNode())
 		v.set("SLURM_TASKS_PER_NODE"+suffix, c.GetTasksPerNode())

@@ -146,9 +146,7 @@ func unsetInheritedBinding(v *vars) {
 func Late(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) []string {
 	v := newVars(nil)
 	status := order.GetJob().GetStatus()
-	if n := status.GetRestarts(); n > 0 {
-		v.setNumber("SLURM_RESTART_COUNT", uint64(n))
-	}
+	v.setPositive("SLURM_RESTART_COUNT", uint64(status.GetRestarts()))
 	if from := order.GetResume(); from != nil {
 		v.set("MUSTER_CHECKPOINT_PATH", from.GetPath())
 		v.setNumber("MUSTER_CHECKPOINT_STEP", from.GetStep())
@@ -293,11 +291,6 @@ func (r Request) step(v *vars) {
 
 // asked sets variables that exist only where the option was given.
 func asked(v *vars, res *apiv1.ResourceRequest) {
-	number := func(name string, n uint32) {
-		if n > 0 {
-			v.setNumber(name, uint64(n))
-		}
-	}
 	gpus := func(name string, n uint32) {
 		if n == 0 {
 			return
@@ -308,11 +301,11 @@ func asked(v *vars, res *apiv1.ResourceRequest) {
 		}
 		v.set(name, count)
 	}
-	number("SLURM_CPUS_PER_TASK", res.GetCpusPerTask())
+	v.setPositive("SLURM_CPUS_PER_TASK", uint64(res.GetCpusPerTask()))
 	if res.GetOneThreadPerCore() {
-		number("SLURM_THREADS_PER_CORE", 1)
+		v.setNumber("SLURM_THREADS_PER_CORE", 1)
 	}
-	number("SLURM_NTASKS_PER_NODE", res.GetNtasksPerNode())
+	v.setPositive("SLURM_NTASKS_PER_NODE", uint64(res.GetNtasksPerNode()))
 	if res.GetGpusOption() == "gpus-per-node" {
 		gpus("SLURM_GPUS_PER_NODE", res.GetGpusPerNode())
 	}

@@ -3,6 +3,7 @@ package environ
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,36 +44,27 @@ func OutputsFile(all []Published) []byte {
 // there only if all published the same value: which one was meant nobody can say. The file has everything.
 func OutputValues(all []Published) []string {
 	values, differ := map[string]string{}, map[string]bool{}
-	var names []string
 	for _, p := range all {
 		var members map[string]json.RawMessage
 		if json.Unmarshal(p.JSON, &members) != nil {
 			continue // Never stored.
 		}
 		for key, raw := range members { // In any order: a variable has its value only if there is just one.
-			name, value, simple := outputVariable+variableName(key), "", false
-			if value, simple = simpleValue(raw); !simple {
-				differ[name] = true
-				continue
-			}
-			if before, known := values[name]; !known {
-				names = append(names, name)
-			} else if before != value {
-				differ[name] = true
-			}
+			name := outputVariable + variableName(key)
+			value, simple := simpleValue(raw)
+			before, known := values[name]
+			differ[name] = differ[name] || !simple || known && before != value
 			values[name] = value
 		}
 	}
-	slices.Sort(names)
 	var variables []string
 	size := 0
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
 		v := name + "=" + values[name]
-		if size += len(v) + 1; differ[name] || size > maxOutputValues {
-			size -= len(v) + 1
-			continue
+		if !differ[name] && size+len(v)+1 <= maxOutputValues {
+			size += len(v) + 1
+			variables = append(variables, v)
 		}
-		variables = append(variables, v)
 	}
 	return variables
 }

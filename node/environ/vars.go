@@ -37,6 +37,12 @@ func (v *vars) set(name, value string) {
 
 func (v *vars) setNumber(name string, value uint64) { v.set(name, strconv.FormatUint(value, 10)) }
 
+func (v *vars) setPositive(name string, value uint64) {
+	if value > 0 {
+		v.setNumber(name, value)
+	}
+}
+
 // setIf sets a variable unless the value is empty.
 func (v *vars) setIf(name, value string) {
 	if value != "" {

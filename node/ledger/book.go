@@ -46,7 +46,7 @@ type book struct {
 	lookedAlone bool
 	// found is the last scan, other jobs' checkpoints included. kept is what retention did not remove though the controllers named it.
 	found []*apiv1.Checkpoint
-	kept  map[string]refusal
+	kept  map[string]bool // by path; true until a look finds a change
 }
 
 // sight is a checkpoint as it was seen, and since when it has been so.

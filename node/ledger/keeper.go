@@ -175,10 +175,7 @@ func (k *Keeper) Tend(ctx context.Context, a Attempt) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	b := k.books[a.Name]
-	if b == nil {
-		b = k.open(a)
-	}
+	b := k.open(a)
 	b.now = a
 	if b.over {
 		return
@@ -194,8 +191,11 @@ func (k *Keeper) Tend(ctx context.Context, a Attempt) {
 	b.news.Notify()
 }
 
-// open makes the book of an attempt. k.mu is held.
+// open returns the book of an attempt, and makes it if need be. k.mu is held.
 func (k *Keeper) open(a Attempt) *book {
+	if b := k.books[a.Name]; b != nil {
+		return b
+	}
 	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}}
 	b.known = k.load(a)
 	k.books[a.Name] = b
@@ -228,10 +228,7 @@ func (k *Keeper) Last(ctx context.Context, a Attempt) bool {
 		return ctx.Err() == nil
 	}
 	k.mu.Lock()
-	b := k.books[a.Name]
-	if b == nil {
-		b = k.open(a)
-	}
+	b := k.open(a)
 	b.over = true
 	stop, gone := b.stop, b.gone
 	k.mu.Unlock()

@@ -19,7 +19,7 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 		return // what is there now is not known yet
 	}
 	old := b.removable(a)
-	if !slices.ContainsFunc(old, func(c *apiv1.Checkpoint) bool { return !b.kept[c.GetPath()].isCurrent }) {
+	if !slices.ContainsFunc(old, func(c *apiv1.Checkpoint) bool { return !b.kept[c.GetPath()] }) {
 		return
 	}
 	reasons, err := b.remove(ctx, a, old)
@@ -31,14 +31,14 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 		return
 	}
 	before := b.kept
-	b.kept = map[string]refusal{}
+	b.kept = map[string]bool{}
 	var gone []*apiv1.Checkpoint
 	for _, c := range old {
 		if why := reasons[c.GetPath()]; why != "" {
 			if _, isLogged := before[c.GetPath()]; !isLogged {
 				b.k.cfg.Log.Info("an old checkpoint is kept", "job", a.job(), "path", c.GetPath(), "why", why)
 			}
-			b.kept[c.GetPath()] = refusal{isCurrent: true}
+			b.kept[c.GetPath()] = true
 			continue
 		}
 		b.k.cfg.Log.Info("an old checkpoint was removed", "job", a.job(), "path", c.GetPath(), "step", c.GetStep())
@@ -48,16 +48,10 @@ func (b *book) prune(ctx context.Context, a Attempt) {
 	_ = b.tell(ctx, a, gone) // it fails only when ctx has ended; the next look reports what is gone
 }
 
-// refusal is the finding that a checkpoint which the controllers named must be kept.
-type refusal struct {
-	// isCurrent is set until a look finds a change.
-	isCurrent bool
-}
-
 // reconsiderKept makes the next prune look at the files again.
 func (b *book) reconsiderKept() {
 	for p := range b.kept {
-		b.kept[p] = refusal{}
+		b.kept[p] = false
 	}
 }
 

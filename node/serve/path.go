@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -112,20 +113,16 @@ func (w *walker) enter(name string) error {
 		return fmt.Errorf("%s: %w", at, err)
 	}
 	var st unix.Stat_t
-	if err := unix.Fstat(fd, &st); err != nil {
-		_ = unix.Close(fd)
-		return fmt.Errorf("%s: %w", at, err)
-	}
-	switch st.Mode & unix.S_IFMT {
-	case unix.S_IFDIR:
+	err = unix.Fstat(fd, &st)
+	if err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR {
 		w.stack, w.names = append(w.stack, fd), append(w.names, name)
 		return nil
-	case unix.S_IFLNK:
-		defer func() { _ = unix.Close(fd) }()
+	}
+	defer unix.Close(fd)
+	if err == nil && st.Mode&unix.S_IFMT == unix.S_IFLNK {
 		return w.link(fd, at, st.Uid)
 	}
-	_ = unix.Close(fd)
-	return fmt.Errorf("%s: %w", at, unix.ENOTDIR)
+	return fmt.Errorf("%s: %w", at, cmp.Or[error](err, unix.ENOTDIR))
 }
 
 // errForeignLink means that a link on the way belongs to another user.

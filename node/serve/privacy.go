@@ -19,17 +19,17 @@ func (s *nodeService) nameOwner(owner *apiv1.JobOwner) string {
 	return owner.GetUser()
 }
 
-// visibleStatus leaves out the jobs that private_jobs hides from the caller. An agent knows no accounts, so coordinators see only
+// Status leaves out the jobs that private_jobs hides from the caller. An agent knows no accounts, so coordinators see only
 // their own jobs here.
-func (s *nodeService) visibleStatus(ctx context.Context) *nodev1.StatusResponse {
+func (s *nodeService) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
 	status := s.host.Status()
 	isUser := rpc.PrincipalOf(ctx).GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER
 	if !s.host.Settings().GetPrivateJobs() || !isUser || s.callerIsOperator(ctx) {
-		return status
+		return status, nil
 	}
 	status = proto.CloneOf(status)
 	status.Actual = slices.DeleteFunc(status.Actual, func(attempt *nodev1.ActualAttempt) bool { return !s.callerOwnsAttempt(ctx, attempt) })
-	return status
+	return status, nil
 }
 
 func (s *nodeService) callerIsOperator(ctx context.Context) bool {

@@ -143,11 +143,6 @@ type nodeService struct {
 	launchers *launchers
 }
 
-// Status describes the agent.
-func (s *nodeService) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
-	return s.visibleStatus(ctx), nil
-}
-
 // WriteInput writes to stdin; it returns when the tasks' pipes have taken it.
 func (s *nodeService) WriteInput(ctx context.Context, req *nodev1.WriteInputRequest) (*nodev1.WriteInputResponse, error) {
 	if len(req.GetData()) > maxPiece {

@@ -133,10 +133,7 @@ func (c *Cache) resolve(ctx context.Context, request Request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if result.Resolved == nil {
-		return "", errBadAnswer
-	}
-	if digest := result.Resolved.Digest; digest != "" && !imageref.IsDigest(digest) {
+	if r := result.Resolved; r == nil || r.Digest != "" && !imageref.IsDigest(r.Digest) {
 		return "", errBadAnswer
 	}
 	return result.Resolved.Digest, nil

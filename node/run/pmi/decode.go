@@ -122,7 +122,7 @@ func readMessage(r io.Reader) (command, error) {
 		}
 		n = 10*n + int(d-'0')
 	}
-	if len(digits) == 0 || n == 0 || n > maxMessage {
+	if n == 0 || n > maxMessage {
 		return command{}, malformedf("a message of %q bytes; 1 to %d are allowed", head, maxMessage)
 	}
 	body := make([]byte, n)
