@@ -2,6 +2,7 @@ package environ
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -145,9 +146,7 @@ func unsetInheritedBinding(v *vars) {
 func Late(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) []string {
 	v := newVars(nil)
 	status := order.GetJob().GetStatus()
-	if n := status.GetRestarts(); n > 0 {
-		v.setNumber("SLURM_RESTART_COUNT", uint64(n))
-	}
+	v.setPositive("SLURM_RESTART_COUNT", uint64(status.GetRestarts()))
 	if from := order.GetResume(); from != nil {
 		v.set("MUSTER_CHECKPOINT_PATH", from.GetPath())
 		v.setNumber("MUSTER_CHECKPOINT_STEP", from.GetStep())
@@ -287,16 +286,11 @@ func (r Request) step(v *vars) {
 	v.setNumber("SLURM_NPROCS", tasks)
 	v.setNumber("SLURM_NODEID", uint64(r.Step.GetNodeIndex()))
 	v.set("SLURM_GTIDS", joinNumbers(r.Step.GetRanks()))
-	v.set("SLURM_UMASK", "0"+leftPad(strconv.FormatUint(uint64(spec.GetUmask()), 8), 3))
+	v.set("SLURM_UMASK", fmt.Sprintf("0%03o", spec.GetUmask()))
 }
 
 // asked sets variables that exist only where the option was given.
 func asked(v *vars, res *apiv1.ResourceRequest) {
-	number := func(name string, n uint32) {
-		if n > 0 {
-			v.setNumber(name, uint64(n))
-		}
-	}
 	gpus := func(name string, n uint32) {
 		if n == 0 {
 			return
@@ -307,11 +301,11 @@ func asked(v *vars, res *apiv1.ResourceRequest) {
 		}
 		v.set(name, count)
 	}
-	number("SLURM_CPUS_PER_TASK", res.GetCpusPerTask())
+	v.setPositive("SLURM_CPUS_PER_TASK", uint64(res.GetCpusPerTask()))
 	if res.GetOneThreadPerCore() {
-		number("SLURM_THREADS_PER_CORE", 1)
+		v.setNumber("SLURM_THREADS_PER_CORE", 1)
 	}
-	number("SLURM_NTASKS_PER_NODE", res.GetNtasksPerNode())
+	v.setPositive("SLURM_NTASKS_PER_NODE", uint64(res.GetNtasksPerNode()))
 	if res.GetGpusOption() == "gpus-per-node" {
 		gpus("SLURM_GPUS_PER_NODE", res.GetGpusPerNode())
 	}
@@ -367,8 +361,4 @@ func joinNumbers[T int | uint32](numbers []T) string {
 		b.WriteString(strconv.FormatInt(int64(n), 10))
 	}
 	return b.String()
-}
-
-func leftPad(s string, width int) string {
-	return strings.Repeat("0", max(0, width-len(s))) + s
 }

@@ -123,8 +123,12 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 	if witness, ok := host.(Witness); ok {
 		nodev1connect.RegisterWitnessServiceHandler(server, witness.WitnessService())
 	}
-	registerMembership(server, host)
-	registerGPULoad(server, host)
+	if follower, ok := host.(controllerFollower); ok {
+		nodev1connect.RegisterMembershipServiceHandler(server, membershipService{follower})
+	}
+	if sampler, ok := host.(gpuSampler); ok {
+		nodev1connect.RegisterGpuLoadServiceHandler(server, gpuLoadService{sampler})
+	}
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes), rpc.BoundedDecoding())
 	return rpc.CollectUnknownFields(mux)
@@ -137,11 +141,6 @@ type nodeService struct {
 	lookups *rpc.Slots // questions to the controllers about operators
 
 	launchers *launchers
-}
-
-// Status describes the agent.
-func (s *nodeService) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
-	return s.visibleStatus(ctx), nil
 }
 
 // WriteInput writes to stdin; it returns when the tasks' pipes have taken it.
