@@ -170,6 +170,11 @@ const (
 	Witnesses = 9
 	// ControlPlaneFailures records outages of the control plane, and charges neither a node nor a job for an attempt that one ended.
 	ControlPlaneFailures = 9
+	// InfrastructureFaults records faults of the cluster with an attempt, and does not count a failure that they explain as user-code.
+	// A step of which Muster killed a task does not complete.
+	InfrastructureFaults = 9
+	// RestoreWarnings records with a job what a restore could not keep of it.
+	RestoreWarnings = 9
 	// Obstacles stores the limit or reservation that a pending job waits for as codes.
 	Obstacles = 9
 )

@@ -339,6 +339,11 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.log.v1.Tick.outage":                 ControlPlaneFailures,
 	"muster.api.v1.FAILURE_CLASS_CONTROL_PLANE": ControlPlaneFailures,
 
+	"muster.log.v1.TaskReport.infrastructure_fault":   InfrastructureFaults,
+	"muster.log.v1.EndStep.not_prepared":              InfrastructureFaults,
+	"muster.api.v1.Attempt.infrastructure_faults":     InfrastructureFaults,
+	"muster.api.v1.JobStatus.restore_warning_message": RestoreWarnings,
+
 	"muster.log.v1.JobReason.obstacle": Obstacles,
 	"muster.api.v1.JobStatus.obstacle": Obstacles,
 }))
