@@ -168,6 +168,14 @@ const (
 const (
 	// Witnesses gives each node a few witnesses, which extend its fencing deadline while it has no lease.
 	Witnesses = 9
+	// PowerCuts charges no node for work that it lost while the cluster was down, and queues a job again that had not started on a node
+	// that was rebooted or lost.
+	PowerCuts = 9
+	// OwnDrains lets root on an untrusted node drain that node and end that drain.
+	OwnDrains = 9
+	// UnusableDirectories drains a node whose agent cannot use its directory whatever the hourly cap on automatic drains, and queues a job
+	// again whose script could not be executed there.
+	UnusableDirectories = 9
 	// ControlPlaneFailures records outages of the control plane, and charges neither a node nor a job for an attempt that one ended.
 	ControlPlaneFailures = 9
 	// Obstacles stores the limit or reservation that a pending job waits for as codes.

@@ -336,6 +336,11 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.Settings.reboot_timeout_s":       8,
 	"muster.log.v1.JoinNode.reboot_failure_message": 8,
 
+	"muster.log.v1.JoinNode.silent_since_outage":   PowerCuts,
+	"muster.log.v1.LoseNode.silent_since_outage":   PowerCuts,
+	"muster.log.v1.EndAttempt.silent_since_outage": PowerCuts,
+	"muster.log.v1.StepEnded.script_unusable":      UnusableDirectories,
+
 	"muster.log.v1.Tick.outage":                 ControlPlaneFailures,
 	"muster.api.v1.FAILURE_CLASS_CONTROL_PLANE": ControlPlaneFailures,
 
