@@ -168,6 +168,8 @@ const (
 const (
 	// Witnesses gives each node a few witnesses, which extend its fencing deadline while it has no lease.
 	Witnesses = 9
+	// OidcClaims lets OIDC names have a domain, and restricts tokens by their claims.
+	OidcClaims = 9
 	// ControlPlaneFailures records outages of the control plane, and charges neither a node nor a job for an attempt that one ended.
 	ControlPlaneFailures = 9
 	// Obstacles stores the limit or reservation that a pending job waits for as codes.

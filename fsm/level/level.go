@@ -278,6 +278,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.Settings.oidc":                      Identities,
 	"muster.api.v1.Settings.max_user_token_lifetime_s": Identities,
 
+	"muster.api.v1.OidcSettings.username_domain": OidcClaims,
+	"muster.api.v1.OidcSettings.required_claims": OidcClaims,
+
 	"muster.api.v1.Configuration.node_pools":     NodePools,
 	"muster.log.v1.Configure.keep_node_pools":    NodePools,
 	"muster.api.v1.Node.power":                   NodePools,
