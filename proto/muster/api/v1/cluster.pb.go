@@ -147,19 +147,23 @@ const (
 	DrainCause_DRAIN_CAUSE_HARDWARE DrainCause = 1
 	// It waits for a reboot as soon as possible: see Node.reboot.
 	DrainCause_DRAIN_CAUSE_REBOOT DrainCause = 2
+	// Root on the node, which is not trusted, has drained it, and may resume it (feature level 9).
+	DrainCause_DRAIN_CAUSE_SITE_SCRIPT DrainCause = 410
 )
 
 // Enum value maps for DrainCause.
 var (
 	DrainCause_name = map[int32]string{
-		0: "DRAIN_CAUSE_UNSPECIFIED",
-		1: "DRAIN_CAUSE_HARDWARE",
-		2: "DRAIN_CAUSE_REBOOT",
+		0:   "DRAIN_CAUSE_UNSPECIFIED",
+		1:   "DRAIN_CAUSE_HARDWARE",
+		2:   "DRAIN_CAUSE_REBOOT",
+		410: "DRAIN_CAUSE_SITE_SCRIPT",
 	}
 	DrainCause_value = map[string]int32{
 		"DRAIN_CAUSE_UNSPECIFIED": 0,
 		"DRAIN_CAUSE_HARDWARE":    1,
 		"DRAIN_CAUSE_REBOOT":      2,
+		"DRAIN_CAUSE_SITE_SCRIPT": 410,
 	}
 )
 
@@ -5422,12 +5426,13 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x1eCONDITION_SEVERITY_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17CONDITION_SEVERITY_INFO\x10\x01\x12\x1f\n" +
 	"\x1bCONDITION_SEVERITY_DEGRADED\x10\x02\x12\x1d\n" +
-	"\x19CONDITION_SEVERITY_FAILED\x10\x03*[\n" +
+	"\x19CONDITION_SEVERITY_FAILED\x10\x03*y\n" +
 	"\n" +
 	"DrainCause\x12\x1b\n" +
 	"\x17DRAIN_CAUSE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14DRAIN_CAUSE_HARDWARE\x10\x01\x12\x16\n" +
-	"\x12DRAIN_CAUSE_REBOOT\x10\x02*|\n" +
+	"\x12DRAIN_CAUSE_REBOOT\x10\x02\x12\x1c\n" +
+	"\x17DRAIN_CAUSE_SITE_SCRIPT\x10\x9a\x03*|\n" +
 	"\vRebootState\x12\x1c\n" +
 	"\x18REBOOT_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REBOOT_STATE_REQUESTED\x10\x01\x12\x17\n" +

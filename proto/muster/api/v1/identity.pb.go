@@ -161,9 +161,13 @@ type OidcSettings struct {
 	// Highest role of an OIDC caller; default user. Operators and admins whose own role is higher are refused.
 	MaxRole Role `protobuf:"varint,5,opt,name=max_role,json=maxRole,proto3,enum=muster.api.v1.Role" json:"max_role,omitempty"`
 	// Lowest uid that a token may map to; default 1,000. Uid 0 is always refused.
-	MinUid        uint32 `protobuf:"varint,6,opt,name=min_uid,json=minUid,proto3" json:"min_uid,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MinUid uint32 `protobuf:"varint,6,opt,name=min_uid,json=minUid,proto3" json:"min_uid,omitempty"`
+	// If set, username_claim must have the form LOGIN@DOMAIN with this domain, and LOGIN is the login name. Feature level 9.
+	UsernameDomain string `protobuf:"bytes,460,opt,name=username_domain,json=usernameDomain,proto3" json:"username_domain,omitempty"`
+	// A token must meet all of these. Feature level 9.
+	RequiredClaims []*OidcRequiredClaim `protobuf:"bytes,461,rep,name=required_claims,json=requiredClaims,proto3" json:"required_claims,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *OidcSettings) Reset() {
@@ -239,33 +243,45 @@ func (x *OidcSettings) GetMinUid() uint32 {
 	return 0
 }
 
-// ConsoleGrant marks a token as a link or a login of the web console. The API's port accepts neither as a bearer token.
-type ConsoleGrant struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Until when the link can be redeemed; unset for a login.
-	LinkExpireTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=link_expire_time,json=linkExpireTime,proto3" json:"link_expire_time,omitempty"`
-	// The "sub" claim of the OIDC token that created it; empty for other credentials.
-	OidcSubject string `protobuf:"bytes,2,opt,name=oidc_subject,json=oidcSubject,proto3" json:"oidc_subject,omitempty"`
-	// With oidc_subject: SHA-256 of the issuer, audience and claim that were in force.
-	OidcSettingsSha256 []byte `protobuf:"bytes,3,opt,name=oidc_settings_sha256,json=oidcSettingsSha256,proto3" json:"oidc_settings_sha256,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+func (x *OidcSettings) GetUsernameDomain() string {
+	if x != nil {
+		return x.UsernameDomain
+	}
+	return ""
 }
 
-func (x *ConsoleGrant) Reset() {
-	*x = ConsoleGrant{}
+func (x *OidcSettings) GetRequiredClaims() []*OidcRequiredClaim {
+	if x != nil {
+		return x.RequiredClaims
+	}
+	return nil
+}
+
+// OidcRequiredClaim restricts the tokens of an issuer that also serves others, such as GitHub Actions or Google.
+type OidcRequiredClaim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of a top-level claim, such as "repository_owner_id", "hd" or "groups".
+	Claim string `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The claim must be one of these, or a list that has one of them. Numbers and booleans are compared as JSON text.
+	Values        []string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OidcRequiredClaim) Reset() {
+	*x = OidcRequiredClaim{}
 	mi := &file_muster_api_v1_identity_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *ConsoleGrant) String() string {
+func (x *OidcRequiredClaim) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*ConsoleGrant) ProtoMessage() {}
+func (*OidcRequiredClaim) ProtoMessage() {}
 
-func (x *ConsoleGrant) ProtoReflect() protoreflect.Message {
+func (x *OidcRequiredClaim) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
 	mi := &file_muster_api_v1_identity_proto_msgTypes[1]
 	if x != nil {
@@ -278,9 +294,67 @@ func (x *ConsoleGrant) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
+// Deprecated: Use OidcRequiredClaim.ProtoReflect.Descriptor instead.
+func (*OidcRequiredClaim) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *OidcRequiredClaim) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *OidcRequiredClaim) GetValues() []string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+// ConsoleGrant marks a token as a link or a login of the web console. The API's port accepts neither as a bearer token.
+type ConsoleGrant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Until when the link can be redeemed; unset for a login.
+	LinkExpireTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=link_expire_time,json=linkExpireTime,proto3" json:"link_expire_time,omitempty"`
+	// The "sub" claim of the OIDC token that created it; empty for other credentials.
+	OidcSubject string `protobuf:"bytes,2,opt,name=oidc_subject,json=oidcSubject,proto3" json:"oidc_subject,omitempty"`
+	// With oidc_subject: SHA-256 of the issuer, audience, claims and domain that were in force.
+	OidcSettingsSha256 []byte `protobuf:"bytes,3,opt,name=oidc_settings_sha256,json=oidcSettingsSha256,proto3" json:"oidc_settings_sha256,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *ConsoleGrant) Reset() {
+	*x = ConsoleGrant{}
+	mi := &file_muster_api_v1_identity_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsoleGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsoleGrant) ProtoMessage() {}
+
+func (x *ConsoleGrant) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_identity_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
 // Deprecated: Use ConsoleGrant.ProtoReflect.Descriptor instead.
 func (*ConsoleGrant) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{1}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ConsoleGrant) GetLinkExpireTime() *timestamppb.Timestamp {
@@ -353,7 +427,7 @@ type ServiceToken struct {
 
 func (x *ServiceToken) Reset() {
 	*x = ServiceToken{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[2]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +440,7 @@ func (*ServiceToken) ProtoMessage() {}
 
 func (x *ServiceToken) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[2]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +453,7 @@ func (x *ServiceToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceToken.ProtoReflect.Descriptor instead.
 func (*ServiceToken) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ServiceToken) GetId() string {
@@ -546,7 +620,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[3]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +633,7 @@ func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[3]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +646,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -641,7 +715,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[4]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +728,7 @@ func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[4]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,7 +741,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateTokenResponse) GetToken() *ServiceToken {
@@ -713,7 +787,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[5]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +800,7 @@ func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[5]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +813,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListTokensRequest) GetRead() *ReadOptions {
@@ -778,7 +852,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[6]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +865,7 @@ func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[6]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +878,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListTokensResponse) GetTokens() []*ServiceToken {
@@ -841,7 +915,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[7]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +928,7 @@ func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[7]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +941,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -895,7 +969,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[8]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +982,7 @@ func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[8]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +995,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RevokeTokenResponse) GetRevision() *Revision {
@@ -944,7 +1018,7 @@ type ReinstateTokensRequest struct {
 
 func (x *ReinstateTokensRequest) Reset() {
 	*x = ReinstateTokensRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[9]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1031,7 @@ func (*ReinstateTokensRequest) ProtoMessage() {}
 
 func (x *ReinstateTokensRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[9]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1044,7 @@ func (x *ReinstateTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateTokensRequest.ProtoReflect.Descriptor instead.
 func (*ReinstateTokensRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReinstateTokensRequest) GetRequestId() string {
@@ -998,7 +1072,7 @@ type ReinstateTokensResponse struct {
 
 func (x *ReinstateTokensResponse) Reset() {
 	*x = ReinstateTokensResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[10]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1011,7 +1085,7 @@ func (*ReinstateTokensResponse) ProtoMessage() {}
 
 func (x *ReinstateTokensResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[10]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1024,7 +1098,7 @@ func (x *ReinstateTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateTokensResponse.ProtoReflect.Descriptor instead.
 func (*ReinstateTokensResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReinstateTokensResponse) GetRevision() *Revision {
@@ -1043,7 +1117,7 @@ type GetCallerRequest struct {
 
 func (x *GetCallerRequest) Reset() {
 	*x = GetCallerRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[11]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1130,7 @@ func (*GetCallerRequest) ProtoMessage() {}
 
 func (x *GetCallerRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[11]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1143,7 @@ func (x *GetCallerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallerRequest.ProtoReflect.Descriptor instead.
 func (*GetCallerRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{12}
 }
 
 // GetCallerResponse describes the caller, whatever the kind of credential.
@@ -1091,7 +1165,7 @@ type GetCallerResponse struct {
 
 func (x *GetCallerResponse) Reset() {
 	*x = GetCallerResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[12]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1178,7 @@ func (*GetCallerResponse) ProtoMessage() {}
 
 func (x *GetCallerResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[12]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1191,7 @@ func (x *GetCallerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCallerResponse.ProtoReflect.Descriptor instead.
 func (*GetCallerResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetCallerResponse) GetPrincipal() *Principal {
@@ -1166,7 +1240,7 @@ type ResolveUsersRequest struct {
 
 func (x *ResolveUsersRequest) Reset() {
 	*x = ResolveUsersRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[13]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +1253,7 @@ func (*ResolveUsersRequest) ProtoMessage() {}
 
 func (x *ResolveUsersRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[13]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +1266,7 @@ func (x *ResolveUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveUsersRequest.ProtoReflect.Descriptor instead.
 func (*ResolveUsersRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResolveUsersRequest) GetNames() []string {
@@ -1213,7 +1287,7 @@ type ResolveUsersResponse struct {
 
 func (x *ResolveUsersResponse) Reset() {
 	*x = ResolveUsersResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[14]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1300,7 @@ func (*ResolveUsersResponse) ProtoMessage() {}
 
 func (x *ResolveUsersResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[14]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1313,7 @@ func (x *ResolveUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveUsersResponse.ProtoReflect.Descriptor instead.
 func (*ResolveUsersResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ResolveUsersResponse) GetUids() []uint32 {
@@ -1265,7 +1339,7 @@ type CreateConsoleLinkRequest struct {
 
 func (x *CreateConsoleLinkRequest) Reset() {
 	*x = CreateConsoleLinkRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[15]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1352,7 @@ func (*CreateConsoleLinkRequest) ProtoMessage() {}
 
 func (x *CreateConsoleLinkRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[15]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1365,7 @@ func (x *CreateConsoleLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConsoleLinkRequest.ProtoReflect.Descriptor instead.
 func (*CreateConsoleLinkRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateConsoleLinkRequest) GetRequestId() string {
@@ -1326,7 +1400,7 @@ type CreateConsoleLinkResponse struct {
 
 func (x *CreateConsoleLinkResponse) Reset() {
 	*x = CreateConsoleLinkResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[16]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1413,7 @@ func (*CreateConsoleLinkResponse) ProtoMessage() {}
 
 func (x *CreateConsoleLinkResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[16]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1426,7 @@ func (x *CreateConsoleLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConsoleLinkResponse.ProtoReflect.Descriptor instead.
 func (*CreateConsoleLinkResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CreateConsoleLinkResponse) GetLink() *ServiceToken {
@@ -1377,7 +1451,7 @@ type RedeemConsoleLinkRequest struct {
 
 func (x *RedeemConsoleLinkRequest) Reset() {
 	*x = RedeemConsoleLinkRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[17]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1464,7 @@ func (*RedeemConsoleLinkRequest) ProtoMessage() {}
 
 func (x *RedeemConsoleLinkRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[17]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1477,7 @@ func (x *RedeemConsoleLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedeemConsoleLinkRequest.ProtoReflect.Descriptor instead.
 func (*RedeemConsoleLinkRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RedeemConsoleLinkRequest) GetRequestId() string {
@@ -1438,7 +1512,7 @@ type RedeemConsoleLinkResponse struct {
 
 func (x *RedeemConsoleLinkResponse) Reset() {
 	*x = RedeemConsoleLinkResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[18]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1525,7 @@ func (*RedeemConsoleLinkResponse) ProtoMessage() {}
 
 func (x *RedeemConsoleLinkResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[18]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1538,7 @@ func (x *RedeemConsoleLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedeemConsoleLinkResponse.ProtoReflect.Descriptor instead.
 func (*RedeemConsoleLinkResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RedeemConsoleLinkResponse) GetLogin() *ServiceToken {
@@ -1485,7 +1559,7 @@ type EndConsoleLoginRequest struct {
 
 func (x *EndConsoleLoginRequest) Reset() {
 	*x = EndConsoleLoginRequest{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[19]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1572,7 @@ func (*EndConsoleLoginRequest) ProtoMessage() {}
 
 func (x *EndConsoleLoginRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[19]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1585,7 @@ func (x *EndConsoleLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndConsoleLoginRequest.ProtoReflect.Descriptor instead.
 func (*EndConsoleLoginRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndConsoleLoginRequest) GetRequestId() string {
@@ -1530,7 +1604,7 @@ type EndConsoleLoginResponse struct {
 
 func (x *EndConsoleLoginResponse) Reset() {
 	*x = EndConsoleLoginResponse{}
-	mi := &file_muster_api_v1_identity_proto_msgTypes[20]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1617,7 @@ func (*EndConsoleLoginResponse) ProtoMessage() {}
 
 func (x *EndConsoleLoginResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_identity_proto_msgTypes[20]
+	mi := &file_muster_api_v1_identity_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,21 +1630,26 @@ func (x *EndConsoleLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndConsoleLoginResponse.ProtoReflect.Descriptor instead.
 func (*EndConsoleLoginResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_identity_proto_rawDescGZIP(), []int{21}
 }
 
 var File_muster_api_v1_identity_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_identity_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmuster/api/v1/identity.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xc9\x01\n" +
+	"\x1cmuster/api/v1/identity.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xbf\x02\n" +
 	"\fOidcSettings\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1a\n" +
 	"\baudience\x18\x02 \x01(\tR\baudience\x12%\n" +
 	"\x0eusername_claim\x18\x03 \x01(\tR\rusernameClaim\x12\x15\n" +
 	"\x06ca_pem\x18\x04 \x01(\tR\x05caPem\x12.\n" +
 	"\bmax_role\x18\x05 \x01(\x0e2\x13.muster.api.v1.RoleR\amaxRole\x12\x17\n" +
-	"\amin_uid\x18\x06 \x01(\rR\x06minUid\"\xa9\x01\n" +
+	"\amin_uid\x18\x06 \x01(\rR\x06minUid\x12(\n" +
+	"\x0fusername_domain\x18\xcc\x03 \x01(\tR\x0eusernameDomain\x12J\n" +
+	"\x0frequired_claims\x18\xcd\x03 \x03(\v2 .muster.api.v1.OidcRequiredClaimR\x0erequiredClaims\"A\n" +
+	"\x11OidcRequiredClaim\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\tR\x05claim\x12\x16\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"\xa9\x01\n" +
 	"\fConsoleGrant\x12D\n" +
 	"\x10link_expire_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x0elinkExpireTime\x12!\n" +
 	"\foidc_subject\x18\x02 \x01(\tR\voidcSubject\x120\n" +
@@ -1704,85 +1783,87 @@ func file_muster_api_v1_identity_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_identity_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_muster_api_v1_identity_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_muster_api_v1_identity_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_muster_api_v1_identity_proto_goTypes = []any{
 	(TokenState)(0),                   // 0: muster.api.v1.TokenState
 	(CredentialOrigin)(0),             // 1: muster.api.v1.CredentialOrigin
 	(*OidcSettings)(nil),              // 2: muster.api.v1.OidcSettings
-	(*ConsoleGrant)(nil),              // 3: muster.api.v1.ConsoleGrant
-	(*ServiceToken)(nil),              // 4: muster.api.v1.ServiceToken
-	(*CreateTokenRequest)(nil),        // 5: muster.api.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),       // 6: muster.api.v1.CreateTokenResponse
-	(*ListTokensRequest)(nil),         // 7: muster.api.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),        // 8: muster.api.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),        // 9: muster.api.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),       // 10: muster.api.v1.RevokeTokenResponse
-	(*ReinstateTokensRequest)(nil),    // 11: muster.api.v1.ReinstateTokensRequest
-	(*ReinstateTokensResponse)(nil),   // 12: muster.api.v1.ReinstateTokensResponse
-	(*GetCallerRequest)(nil),          // 13: muster.api.v1.GetCallerRequest
-	(*GetCallerResponse)(nil),         // 14: muster.api.v1.GetCallerResponse
-	(*ResolveUsersRequest)(nil),       // 15: muster.api.v1.ResolveUsersRequest
-	(*ResolveUsersResponse)(nil),      // 16: muster.api.v1.ResolveUsersResponse
-	(*CreateConsoleLinkRequest)(nil),  // 17: muster.api.v1.CreateConsoleLinkRequest
-	(*CreateConsoleLinkResponse)(nil), // 18: muster.api.v1.CreateConsoleLinkResponse
-	(*RedeemConsoleLinkRequest)(nil),  // 19: muster.api.v1.RedeemConsoleLinkRequest
-	(*RedeemConsoleLinkResponse)(nil), // 20: muster.api.v1.RedeemConsoleLinkResponse
-	(*EndConsoleLoginRequest)(nil),    // 21: muster.api.v1.EndConsoleLoginRequest
-	(*EndConsoleLoginResponse)(nil),   // 22: muster.api.v1.EndConsoleLoginResponse
-	(Role)(0),                         // 23: muster.api.v1.Role
-	(*timestamppb.Timestamp)(nil),     // 24: google.protobuf.Timestamp
-	(*ReadOptions)(nil),               // 25: muster.api.v1.ReadOptions
-	(*Page)(nil),                      // 26: muster.api.v1.Page
-	(*ReadInfo)(nil),                  // 27: muster.api.v1.ReadInfo
-	(*Revision)(nil),                  // 28: muster.api.v1.Revision
-	(*Principal)(nil),                 // 29: muster.api.v1.Principal
+	(*OidcRequiredClaim)(nil),         // 3: muster.api.v1.OidcRequiredClaim
+	(*ConsoleGrant)(nil),              // 4: muster.api.v1.ConsoleGrant
+	(*ServiceToken)(nil),              // 5: muster.api.v1.ServiceToken
+	(*CreateTokenRequest)(nil),        // 6: muster.api.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),       // 7: muster.api.v1.CreateTokenResponse
+	(*ListTokensRequest)(nil),         // 8: muster.api.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),        // 9: muster.api.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),        // 10: muster.api.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),       // 11: muster.api.v1.RevokeTokenResponse
+	(*ReinstateTokensRequest)(nil),    // 12: muster.api.v1.ReinstateTokensRequest
+	(*ReinstateTokensResponse)(nil),   // 13: muster.api.v1.ReinstateTokensResponse
+	(*GetCallerRequest)(nil),          // 14: muster.api.v1.GetCallerRequest
+	(*GetCallerResponse)(nil),         // 15: muster.api.v1.GetCallerResponse
+	(*ResolveUsersRequest)(nil),       // 16: muster.api.v1.ResolveUsersRequest
+	(*ResolveUsersResponse)(nil),      // 17: muster.api.v1.ResolveUsersResponse
+	(*CreateConsoleLinkRequest)(nil),  // 18: muster.api.v1.CreateConsoleLinkRequest
+	(*CreateConsoleLinkResponse)(nil), // 19: muster.api.v1.CreateConsoleLinkResponse
+	(*RedeemConsoleLinkRequest)(nil),  // 20: muster.api.v1.RedeemConsoleLinkRequest
+	(*RedeemConsoleLinkResponse)(nil), // 21: muster.api.v1.RedeemConsoleLinkResponse
+	(*EndConsoleLoginRequest)(nil),    // 22: muster.api.v1.EndConsoleLoginRequest
+	(*EndConsoleLoginResponse)(nil),   // 23: muster.api.v1.EndConsoleLoginResponse
+	(Role)(0),                         // 24: muster.api.v1.Role
+	(*timestamppb.Timestamp)(nil),     // 25: google.protobuf.Timestamp
+	(*ReadOptions)(nil),               // 26: muster.api.v1.ReadOptions
+	(*Page)(nil),                      // 27: muster.api.v1.Page
+	(*ReadInfo)(nil),                  // 28: muster.api.v1.ReadInfo
+	(*Revision)(nil),                  // 29: muster.api.v1.Revision
+	(*Principal)(nil),                 // 30: muster.api.v1.Principal
 }
 var file_muster_api_v1_identity_proto_depIdxs = []int32{
-	23, // 0: muster.api.v1.OidcSettings.max_role:type_name -> muster.api.v1.Role
-	24, // 1: muster.api.v1.ConsoleGrant.link_expire_time:type_name -> google.protobuf.Timestamp
-	23, // 2: muster.api.v1.ServiceToken.role:type_name -> muster.api.v1.Role
-	24, // 3: muster.api.v1.ServiceToken.create_time:type_name -> google.protobuf.Timestamp
-	24, // 4: muster.api.v1.ServiceToken.expire_time:type_name -> google.protobuf.Timestamp
-	24, // 5: muster.api.v1.ServiceToken.revoke_time:type_name -> google.protobuf.Timestamp
-	0,  // 6: muster.api.v1.ServiceToken.state:type_name -> muster.api.v1.TokenState
-	1,  // 7: muster.api.v1.ServiceToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	3,  // 8: muster.api.v1.ServiceToken.console:type_name -> muster.api.v1.ConsoleGrant
-	23, // 9: muster.api.v1.CreateTokenRequest.role:type_name -> muster.api.v1.Role
-	4,  // 10: muster.api.v1.CreateTokenResponse.token:type_name -> muster.api.v1.ServiceToken
-	25, // 11: muster.api.v1.ListTokensRequest.read:type_name -> muster.api.v1.ReadOptions
-	26, // 12: muster.api.v1.ListTokensRequest.page:type_name -> muster.api.v1.Page
-	4,  // 13: muster.api.v1.ListTokensResponse.tokens:type_name -> muster.api.v1.ServiceToken
-	27, // 14: muster.api.v1.ListTokensResponse.info:type_name -> muster.api.v1.ReadInfo
-	28, // 15: muster.api.v1.RevokeTokenResponse.revision:type_name -> muster.api.v1.Revision
-	28, // 16: muster.api.v1.ReinstateTokensResponse.revision:type_name -> muster.api.v1.Revision
-	29, // 17: muster.api.v1.GetCallerResponse.principal:type_name -> muster.api.v1.Principal
-	23, // 18: muster.api.v1.GetCallerResponse.role:type_name -> muster.api.v1.Role
-	24, // 19: muster.api.v1.GetCallerResponse.expire_time:type_name -> google.protobuf.Timestamp
-	4,  // 20: muster.api.v1.CreateConsoleLinkResponse.link:type_name -> muster.api.v1.ServiceToken
-	4,  // 21: muster.api.v1.RedeemConsoleLinkResponse.login:type_name -> muster.api.v1.ServiceToken
-	5,  // 22: muster.api.v1.TokenService.CreateToken:input_type -> muster.api.v1.CreateTokenRequest
-	7,  // 23: muster.api.v1.TokenService.ListTokens:input_type -> muster.api.v1.ListTokensRequest
-	9,  // 24: muster.api.v1.TokenService.RevokeToken:input_type -> muster.api.v1.RevokeTokenRequest
-	11, // 25: muster.api.v1.TokenService.ReinstateTokens:input_type -> muster.api.v1.ReinstateTokensRequest
-	13, // 26: muster.api.v1.TokenService.GetCaller:input_type -> muster.api.v1.GetCallerRequest
-	15, // 27: muster.api.v1.TokenService.ResolveUsers:input_type -> muster.api.v1.ResolveUsersRequest
-	17, // 28: muster.api.v1.ConsoleService.CreateConsoleLink:input_type -> muster.api.v1.CreateConsoleLinkRequest
-	19, // 29: muster.api.v1.ConsoleService.RedeemConsoleLink:input_type -> muster.api.v1.RedeemConsoleLinkRequest
-	21, // 30: muster.api.v1.ConsoleService.EndConsoleLogin:input_type -> muster.api.v1.EndConsoleLoginRequest
-	6,  // 31: muster.api.v1.TokenService.CreateToken:output_type -> muster.api.v1.CreateTokenResponse
-	8,  // 32: muster.api.v1.TokenService.ListTokens:output_type -> muster.api.v1.ListTokensResponse
-	10, // 33: muster.api.v1.TokenService.RevokeToken:output_type -> muster.api.v1.RevokeTokenResponse
-	12, // 34: muster.api.v1.TokenService.ReinstateTokens:output_type -> muster.api.v1.ReinstateTokensResponse
-	14, // 35: muster.api.v1.TokenService.GetCaller:output_type -> muster.api.v1.GetCallerResponse
-	16, // 36: muster.api.v1.TokenService.ResolveUsers:output_type -> muster.api.v1.ResolveUsersResponse
-	18, // 37: muster.api.v1.ConsoleService.CreateConsoleLink:output_type -> muster.api.v1.CreateConsoleLinkResponse
-	20, // 38: muster.api.v1.ConsoleService.RedeemConsoleLink:output_type -> muster.api.v1.RedeemConsoleLinkResponse
-	22, // 39: muster.api.v1.ConsoleService.EndConsoleLogin:output_type -> muster.api.v1.EndConsoleLoginResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	24, // 0: muster.api.v1.OidcSettings.max_role:type_name -> muster.api.v1.Role
+	3,  // 1: muster.api.v1.OidcSettings.required_claims:type_name -> muster.api.v1.OidcRequiredClaim
+	25, // 2: muster.api.v1.ConsoleGrant.link_expire_time:type_name -> google.protobuf.Timestamp
+	24, // 3: muster.api.v1.ServiceToken.role:type_name -> muster.api.v1.Role
+	25, // 4: muster.api.v1.ServiceToken.create_time:type_name -> google.protobuf.Timestamp
+	25, // 5: muster.api.v1.ServiceToken.expire_time:type_name -> google.protobuf.Timestamp
+	25, // 6: muster.api.v1.ServiceToken.revoke_time:type_name -> google.protobuf.Timestamp
+	0,  // 7: muster.api.v1.ServiceToken.state:type_name -> muster.api.v1.TokenState
+	1,  // 8: muster.api.v1.ServiceToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	4,  // 9: muster.api.v1.ServiceToken.console:type_name -> muster.api.v1.ConsoleGrant
+	24, // 10: muster.api.v1.CreateTokenRequest.role:type_name -> muster.api.v1.Role
+	5,  // 11: muster.api.v1.CreateTokenResponse.token:type_name -> muster.api.v1.ServiceToken
+	26, // 12: muster.api.v1.ListTokensRequest.read:type_name -> muster.api.v1.ReadOptions
+	27, // 13: muster.api.v1.ListTokensRequest.page:type_name -> muster.api.v1.Page
+	5,  // 14: muster.api.v1.ListTokensResponse.tokens:type_name -> muster.api.v1.ServiceToken
+	28, // 15: muster.api.v1.ListTokensResponse.info:type_name -> muster.api.v1.ReadInfo
+	29, // 16: muster.api.v1.RevokeTokenResponse.revision:type_name -> muster.api.v1.Revision
+	29, // 17: muster.api.v1.ReinstateTokensResponse.revision:type_name -> muster.api.v1.Revision
+	30, // 18: muster.api.v1.GetCallerResponse.principal:type_name -> muster.api.v1.Principal
+	24, // 19: muster.api.v1.GetCallerResponse.role:type_name -> muster.api.v1.Role
+	25, // 20: muster.api.v1.GetCallerResponse.expire_time:type_name -> google.protobuf.Timestamp
+	5,  // 21: muster.api.v1.CreateConsoleLinkResponse.link:type_name -> muster.api.v1.ServiceToken
+	5,  // 22: muster.api.v1.RedeemConsoleLinkResponse.login:type_name -> muster.api.v1.ServiceToken
+	6,  // 23: muster.api.v1.TokenService.CreateToken:input_type -> muster.api.v1.CreateTokenRequest
+	8,  // 24: muster.api.v1.TokenService.ListTokens:input_type -> muster.api.v1.ListTokensRequest
+	10, // 25: muster.api.v1.TokenService.RevokeToken:input_type -> muster.api.v1.RevokeTokenRequest
+	12, // 26: muster.api.v1.TokenService.ReinstateTokens:input_type -> muster.api.v1.ReinstateTokensRequest
+	14, // 27: muster.api.v1.TokenService.GetCaller:input_type -> muster.api.v1.GetCallerRequest
+	16, // 28: muster.api.v1.TokenService.ResolveUsers:input_type -> muster.api.v1.ResolveUsersRequest
+	18, // 29: muster.api.v1.ConsoleService.CreateConsoleLink:input_type -> muster.api.v1.CreateConsoleLinkRequest
+	20, // 30: muster.api.v1.ConsoleService.RedeemConsoleLink:input_type -> muster.api.v1.RedeemConsoleLinkRequest
+	22, // 31: muster.api.v1.ConsoleService.EndConsoleLogin:input_type -> muster.api.v1.EndConsoleLoginRequest
+	7,  // 32: muster.api.v1.TokenService.CreateToken:output_type -> muster.api.v1.CreateTokenResponse
+	9,  // 33: muster.api.v1.TokenService.ListTokens:output_type -> muster.api.v1.ListTokensResponse
+	11, // 34: muster.api.v1.TokenService.RevokeToken:output_type -> muster.api.v1.RevokeTokenResponse
+	13, // 35: muster.api.v1.TokenService.ReinstateTokens:output_type -> muster.api.v1.ReinstateTokensResponse
+	15, // 36: muster.api.v1.TokenService.GetCaller:output_type -> muster.api.v1.GetCallerResponse
+	17, // 37: muster.api.v1.TokenService.ResolveUsers:output_type -> muster.api.v1.ResolveUsersResponse
+	19, // 38: muster.api.v1.ConsoleService.CreateConsoleLink:output_type -> muster.api.v1.CreateConsoleLinkResponse
+	21, // 39: muster.api.v1.ConsoleService.RedeemConsoleLink:output_type -> muster.api.v1.RedeemConsoleLinkResponse
+	23, // 40: muster.api.v1.ConsoleService.EndConsoleLogin:output_type -> muster.api.v1.EndConsoleLoginResponse
+	32, // [32:41] is the sub-list for method output_type
+	23, // [23:32] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_identity_proto_init) }
@@ -1797,7 +1878,7 @@ func file_muster_api_v1_identity_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_identity_proto_rawDesc), len(file_muster_api_v1_identity_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -962,6 +962,77 @@ func (AttemptState) EnumDescriptor() ([]byte, []int) {
 	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
+// InfrastructureFaultKind says which part of the cluster failed.
+type InfrastructureFaultKind int32
+
+const (
+	// Not set.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_UNSPECIFIED InfrastructureFaultKind = 0
+	// A node lost the tasks of a step, for example with their supervisor.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_TASKS_LOST InfrastructureFaultKind = 1
+	// A node did not prepare a step.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_NOT_PREPARED InfrastructureFaultKind = 2
+	// A node closed the input of a step early, because it had lost contact with srun.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_INPUT_CUT InfrastructureFaultKind = 3
+	// One node of the job got no answer from another.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_PEER_SILENT InfrastructureFaultKind = 4
+	// One node of the job was refused a connection to another.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_PEER_REFUSED InfrastructureFaultKind = 5
+	// A command in the job gave up because no controller answered.
+	InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_NO_CONTROLLER InfrastructureFaultKind = 6
+)
+
+// Enum value maps for InfrastructureFaultKind.
+var (
+	InfrastructureFaultKind_name = map[int32]string{
+		0: "INFRASTRUCTURE_FAULT_KIND_UNSPECIFIED",
+		1: "INFRASTRUCTURE_FAULT_KIND_TASKS_LOST",
+		2: "INFRASTRUCTURE_FAULT_KIND_NOT_PREPARED",
+		3: "INFRASTRUCTURE_FAULT_KIND_INPUT_CUT",
+		4: "INFRASTRUCTURE_FAULT_KIND_PEER_SILENT",
+		5: "INFRASTRUCTURE_FAULT_KIND_PEER_REFUSED",
+		6: "INFRASTRUCTURE_FAULT_KIND_NO_CONTROLLER",
+	}
+	InfrastructureFaultKind_value = map[string]int32{
+		"INFRASTRUCTURE_FAULT_KIND_UNSPECIFIED":   0,
+		"INFRASTRUCTURE_FAULT_KIND_TASKS_LOST":    1,
+		"INFRASTRUCTURE_FAULT_KIND_NOT_PREPARED":  2,
+		"INFRASTRUCTURE_FAULT_KIND_INPUT_CUT":     3,
+		"INFRASTRUCTURE_FAULT_KIND_PEER_SILENT":   4,
+		"INFRASTRUCTURE_FAULT_KIND_PEER_REFUSED":  5,
+		"INFRASTRUCTURE_FAULT_KIND_NO_CONTROLLER": 6,
+	}
+)
+
+func (x InfrastructureFaultKind) Enum() *InfrastructureFaultKind {
+	p := new(InfrastructureFaultKind)
+	*p = x
+	return p
+}
+
+func (x InfrastructureFaultKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (InfrastructureFaultKind) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[12].Descriptor()
+}
+
+func (InfrastructureFaultKind) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[12]
+}
+
+func (x InfrastructureFaultKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use InfrastructureFaultKind.Descriptor instead.
+func (InfrastructureFaultKind) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+}
+
 // StepState is the state of a step. COMPLETED and all later values are final.
 type StepState int32
 
@@ -1024,12 +1095,12 @@ func (x StepState) String() string {
 
 func (StepState) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[12].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[13].Descriptor()
 }
 
 func (StepState) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[12]
+	return &file_muster_api_v1_job_proto_enumTypes[13]
 }
 
 func (x StepState) Number() protoreflect.EnumNumber {
@@ -1038,7 +1109,7 @@ func (x StepState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StepState.Descriptor instead.
 func (StepState) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 // RestoreHold says what is known of a job that was held after a restore.
@@ -1079,12 +1150,12 @@ func (x RestoreHold) String() string {
 
 func (RestoreHold) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[13].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
 }
 
 func (RestoreHold) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[13]
+	return &file_muster_api_v1_job_proto_enumTypes[14]
 }
 
 func (x RestoreHold) Number() protoreflect.EnumNumber {
@@ -1093,7 +1164,7 @@ func (x RestoreHold) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestoreHold.Descriptor instead.
 func (RestoreHold) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 // Kind says whose limit it is.
@@ -1112,25 +1183,29 @@ const (
 	Obstacle_KIND_ACCOUNT_LIMIT Obstacle_Kind = 4
 	// The limit on a single job.
 	Obstacle_KIND_JOB_LIMIT Obstacle_Kind = 5
+	// No limit: Muster holds the job because the scheduler has failed on it.
+	Obstacle_KIND_SCHEDULER_FAULT Obstacle_Kind = 440
 )
 
 // Enum value maps for Obstacle_Kind.
 var (
 	Obstacle_Kind_name = map[int32]string{
-		0: "KIND_UNSPECIFIED",
-		1: "KIND_RESERVATION",
-		2: "KIND_TOTAL_LIMIT",
-		3: "KIND_USER_LIMIT",
-		4: "KIND_ACCOUNT_LIMIT",
-		5: "KIND_JOB_LIMIT",
+		0:   "KIND_UNSPECIFIED",
+		1:   "KIND_RESERVATION",
+		2:   "KIND_TOTAL_LIMIT",
+		3:   "KIND_USER_LIMIT",
+		4:   "KIND_ACCOUNT_LIMIT",
+		5:   "KIND_JOB_LIMIT",
+		440: "KIND_SCHEDULER_FAULT",
 	}
 	Obstacle_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED":   0,
-		"KIND_RESERVATION":   1,
-		"KIND_TOTAL_LIMIT":   2,
-		"KIND_USER_LIMIT":    3,
-		"KIND_ACCOUNT_LIMIT": 4,
-		"KIND_JOB_LIMIT":     5,
+		"KIND_UNSPECIFIED":     0,
+		"KIND_RESERVATION":     1,
+		"KIND_TOTAL_LIMIT":     2,
+		"KIND_USER_LIMIT":      3,
+		"KIND_ACCOUNT_LIMIT":   4,
+		"KIND_JOB_LIMIT":       5,
+		"KIND_SCHEDULER_FAULT": 440,
 	}
 )
 
@@ -1146,12 +1221,12 @@ func (x Obstacle_Kind) String() string {
 
 func (Obstacle_Kind) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[14].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
 }
 
 func (Obstacle_Kind) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[14]
+	return &file_muster_api_v1_job_proto_enumTypes[15]
 }
 
 func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
@@ -1225,12 +1300,12 @@ func (x Obstacle_Resource) String() string {
 
 func (Obstacle_Resource) Descriptor() protoreflect.EnumDescriptor {
 	lazyproto.Load()
-	return file_muster_api_v1_job_proto_enumTypes[15].Descriptor()
+	return file_muster_api_v1_job_proto_enumTypes[16].Descriptor()
 }
 
 func (Obstacle_Resource) Type() protoreflect.EnumType {
 	lazyproto.Load()
-	return &file_muster_api_v1_job_proto_enumTypes[15]
+	return &file_muster_api_v1_job_proto_enumTypes[16]
 }
 
 func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
@@ -3680,6 +3755,8 @@ type JobStatus struct {
 	Preemption *PreemptionTimes `protobuf:"bytes,55,opt,name=preemption,proto3" json:"preemption,omitempty"`
 	// Why it was held after a restore; unspecified once it is released.
 	RestoreHold RestoreHold `protobuf:"varint,110,opt,name=restore_hold,json=restoreHold,proto3,enum=muster.api.v1.RestoreHold" json:"restore_hold,omitempty"`
+	// What a restore could not keep of the job, and what to do about it; empty if nothing (feature level 9).
+	RestoreWarningMessage string `protobuf:"bytes,420,opt,name=restore_warning_message,json=restoreWarningMessage,proto3" json:"restore_warning_message,omitempty"`
 	// Images that the job has used, in order of first use; at most 64. Later steps and attempts run the same content (feature level 8).
 	Images []*PinnedImage `protobuf:"bytes,320,rep,name=images,proto3" json:"images,omitempty"`
 	// Default image and mounts of the partition when the job was placed; unset if it had none. Once the job has pinned an image or
@@ -4028,6 +4105,13 @@ func (x *JobStatus) GetRestoreHold() RestoreHold {
 		return x.RestoreHold
 	}
 	return RestoreHold_RESTORE_HOLD_UNSPECIFIED
+}
+
+func (x *JobStatus) GetRestoreWarningMessage() string {
+	if x != nil {
+		return x.RestoreWarningMessage
+	}
+	return ""
 }
 
 func (x *JobStatus) GetImages() []*PinnedImage {
@@ -4773,9 +4857,11 @@ type Attempt struct {
 	// When it last published outputs: one revision for each incarnation, oldest first (feature level 8).
 	Publications []*Revision `protobuf:"bytes,33,rep,name=publications,proto3" json:"publications,omitempty"`
 	// Its first node has heard of a publication that a restore has lost, so it cannot complete the job (feature level 8).
-	OutputsLost   bool `protobuf:"varint,34,opt,name=outputs_lost,json=outputsLost,proto3" json:"outputs_lost,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OutputsLost bool `protobuf:"varint,34,opt,name=outputs_lost,json=outputsLost,proto3" json:"outputs_lost,omitempty"`
+	// Faults of the cluster that happened while it ran: the latest of each kind, oldest first (feature level 9).
+	InfrastructureFaults []*InfrastructureFault `protobuf:"bytes,420,rep,name=infrastructure_faults,json=infrastructureFaults,proto3" json:"infrastructure_faults,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -5047,6 +5133,97 @@ func (x *Attempt) GetOutputsLost() bool {
 	return false
 }
 
+func (x *Attempt) GetInfrastructureFaults() []*InfrastructureFault {
+	if x != nil {
+		return x.InfrastructureFaults
+	}
+	return nil
+}
+
+// InfrastructureFault is evidence that the cluster has failed a running attempt. If the job's program fails soon afterwards, the
+// failure is not USER_CODE (feature level 9).
+type InfrastructureFault struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What failed.
+	Kind InfrastructureFaultKind `protobuf:"varint,1,opt,name=kind,proto3,enum=muster.api.v1.InfrastructureFaultKind" json:"kind,omitempty"`
+	// What happened and where.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// When the controllers learned of it. Unset in a report.
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// The step that it has made fail; unset if that is not known.
+	StepId *uint32 `protobuf:"varint,4,opt,name=step_id,json=stepId,proto3,oneof" json:"step_id,omitempty"`
+	// With PEER_REFUSED: name of the node that refused.
+	Peer          string `protobuf:"bytes,5,opt,name=peer,proto3" json:"peer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InfrastructureFault) Reset() {
+	*x = InfrastructureFault{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InfrastructureFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InfrastructureFault) ProtoMessage() {}
+
+func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
+func (*InfrastructureFault) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
+	if x != nil {
+		return x.Kind
+	}
+	return InfrastructureFaultKind_INFRASTRUCTURE_FAULT_KIND_UNSPECIFIED
+}
+
+func (x *InfrastructureFault) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *InfrastructureFault) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *InfrastructureFault) GetStepId() uint32 {
+	if x != nil && x.StepId != nil {
+		return *x.StepId
+	}
+	return 0
+}
+
+func (x *InfrastructureFault) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
 // UnpreparedNode is a node that failed to prepare an attempt. The failure counts against the node.
 type UnpreparedNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5064,7 +5241,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5077,7 +5254,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5090,7 +5267,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -5145,7 +5322,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5158,7 +5335,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5171,7 +5348,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -5239,7 +5416,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5252,7 +5429,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5265,7 +5442,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -5318,7 +5495,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5508,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5521,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -5416,7 +5593,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5429,7 +5606,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5442,7 +5619,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -5477,7 +5654,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5667,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5680,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -5563,7 +5740,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5753,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5766,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -5670,7 +5847,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5683,7 +5860,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5696,7 +5873,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -5733,7 +5910,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5746,7 +5923,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5759,7 +5936,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -5807,7 +5984,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5820,7 +5997,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5833,7 +6010,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -5957,7 +6134,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5970,7 +6147,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5983,7 +6160,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -6365,7 +6542,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6378,7 +6555,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6391,7 +6568,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -6421,7 +6598,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +6611,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +6624,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -6477,7 +6654,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6490,7 +6667,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6503,7 +6680,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -6533,7 +6710,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6546,7 +6723,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6559,7 +6736,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -6589,7 +6766,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6602,7 +6779,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6615,7 +6792,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -6651,7 +6828,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6841,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +6854,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -6747,7 +6924,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6760,7 +6937,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6773,7 +6950,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -6874,7 +7051,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6887,7 +7064,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6900,7 +7077,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -6962,7 +7139,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6975,7 +7152,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6988,7 +7165,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -7033,7 +7210,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7223,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7236,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -7096,7 +7273,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7109,7 +7286,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7122,7 +7299,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -7204,7 +7381,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +7394,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +7407,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StepSpec) GetName() string {
@@ -7375,7 +7552,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7565,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7578,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -7520,7 +7697,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7533,7 +7710,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7546,7 +7723,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -7766,7 +7943,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7779,7 +7956,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7792,7 +7969,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -7852,7 +8029,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7865,7 +8042,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7878,7 +8055,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -7927,7 +8104,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7940,7 +8117,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7953,7 +8130,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -8022,7 +8199,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8035,7 +8212,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8048,7 +8225,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -8097,7 +8274,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8110,7 +8287,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8123,7 +8300,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -8165,7 +8342,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8178,7 +8355,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8191,7 +8368,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -8218,7 +8395,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8231,7 +8408,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8244,7 +8421,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -8290,7 +8467,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8303,7 +8480,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8316,7 +8493,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -8358,7 +8535,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8371,7 +8548,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8384,7 +8561,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -8428,7 +8605,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8441,7 +8618,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8454,7 +8631,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -8486,7 +8663,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8499,7 +8676,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8512,7 +8689,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -8551,7 +8728,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8564,7 +8741,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8577,7 +8754,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -8857,7 +9034,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xef\x0f\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xa8\x10\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -8917,20 +9094,22 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"preemption\x187 \x01(\v2\x1e.muster.api.v1.PreemptionTimesR\n" +
 	"preemption\x12=\n" +
-	"\frestore_hold\x18n \x01(\x0e2\x1a.muster.api.v1.RestoreHoldR\vrestoreHold\x123\n" +
+	"\frestore_hold\x18n \x01(\x0e2\x1a.muster.api.v1.RestoreHoldR\vrestoreHold\x127\n" +
+	"\x17restore_warning_message\x18\xa4\x03 \x01(\tR\x15restoreWarningMessage\x123\n" +
 	"\x06images\x18\xc0\x02 \x03(\v2\x1a.muster.api.v1.PinnedImageR\x06images\x12J\n" +
 	"\x13partition_container\x18\xc1\x02 \x01(\v2\x18.muster.api.v1.ContainerR\x12partitionContainer\x123\n" +
-	"\bobstacle\x188 \x01(\v2\x17.muster.api.v1.ObstacleR\bobstacle\"\xd4\x03\n" +
+	"\bobstacle\x188 \x01(\v2\x17.muster.api.v1.ObstacleR\bobstacle\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
-	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\x89\x01\n" +
+	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_RESERVATION\x10\x01\x12\x14\n" +
 	"\x10KIND_TOTAL_LIMIT\x10\x02\x12\x13\n" +
 	"\x0fKIND_USER_LIMIT\x10\x03\x12\x16\n" +
 	"\x12KIND_ACCOUNT_LIMIT\x10\x04\x12\x12\n" +
-	"\x0eKIND_JOB_LIMIT\x10\x05\"\xcb\x01\n" +
+	"\x0eKIND_JOB_LIMIT\x10\x05\x12\x19\n" +
+	"\x14KIND_SCHEDULER_FAULT\x10\xb8\x03\"\xcb\x01\n" +
 	"\bResource\x12\x18\n" +
 	"\x14RESOURCE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rRESOURCE_JOBS\x10\x01\x12\x12\n" +
@@ -8985,7 +9164,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
-	"\x05_step\"\xe6\f\n" +
+	"\x05_step\"\xc0\r\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -9032,7 +9211,16 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"suspension\x12!\n" +
 	"\fimex_channel\x18  \x01(\rR\vimexChannel\x12;\n" +
 	"\fpublications\x18! \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12!\n" +
-	"\foutputs_lost\x18\" \x01(\bR\voutputsLost\"x\n" +
+	"\foutputs_lost\x18\" \x01(\bR\voutputsLost\x12X\n" +
+	"\x15infrastructure_faults\x18\xa4\x03 \x03(\v2\".muster.api.v1.InfrastructureFaultR\x14infrastructureFaults\"\xd9\x01\n" +
+	"\x13InfrastructureFault\x12:\n" +
+	"\x04kind\x18\x01 \x01(\x0e2&.muster.api.v1.InfrastructureFaultKindR\x04kind\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1c\n" +
+	"\astep_id\x18\x04 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12\x12\n" +
+	"\x04peer\x18\x05 \x01(\tR\x04peerB\n" +
+	"\n" +
+	"\b_step_id\"x\n" +
 	"\x0eUnpreparedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x1a\n" +
@@ -9472,7 +9660,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x17ATTEMPT_STATE_PREPARING\x10\x01\x12\x19\n" +
 	"\x15ATTEMPT_STATE_RUNNING\x10\x02\x12\x18\n" +
 	"\x14ATTEMPT_STATE_ENDING\x10\x03\x12\x17\n" +
-	"\x13ATTEMPT_STATE_ENDED\x10\x04*\xf4\x01\n" +
+	"\x13ATTEMPT_STATE_ENDED\x10\x04*\xc7\x02\n" +
+	"\x17InfrastructureFaultKind\x12)\n" +
+	"%INFRASTRUCTURE_FAULT_KIND_UNSPECIFIED\x10\x00\x12(\n" +
+	"$INFRASTRUCTURE_FAULT_KIND_TASKS_LOST\x10\x01\x12*\n" +
+	"&INFRASTRUCTURE_FAULT_KIND_NOT_PREPARED\x10\x02\x12'\n" +
+	"#INFRASTRUCTURE_FAULT_KIND_INPUT_CUT\x10\x03\x12)\n" +
+	"%INFRASTRUCTURE_FAULT_KIND_PEER_SILENT\x10\x04\x12*\n" +
+	"&INFRASTRUCTURE_FAULT_KIND_PEER_REFUSED\x10\x05\x12+\n" +
+	"'INFRASTRUCTURE_FAULT_KIND_NO_CONTROLLER\x10\x06*\xf4\x01\n" +
 	"\tStepState\x12\x1a\n" +
 	"\x16STEP_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14STEP_STATE_PREPARING\x10\x01\x12\x16\n" +
@@ -9516,8 +9712,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 17)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -9531,278 +9727,283 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(MailType)(0),                  // 9: muster.api.v1.MailType
 	(DependencyKind)(0),            // 10: muster.api.v1.DependencyKind
 	(AttemptState)(0),              // 11: muster.api.v1.AttemptState
-	(StepState)(0),                 // 12: muster.api.v1.StepState
-	(RestoreHold)(0),               // 13: muster.api.v1.RestoreHold
-	(Obstacle_Kind)(0),             // 14: muster.api.v1.Obstacle.Kind
-	(Obstacle_Resource)(0),         // 15: muster.api.v1.Obstacle.Resource
-	(*RecoveryRule)(nil),           // 16: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 17: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 18: muster.api.v1.RecoveryPolicy
-	(*Notice)(nil),                 // 19: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 20: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 21: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 22: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 23: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 24: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 25: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 26: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 27: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 28: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 29: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 30: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 31: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 32: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 33: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 34: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 35: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 36: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 37: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 38: muster.api.v1.JobInput
-	(*Job)(nil),                    // 39: muster.api.v1.Job
-	(*TraceContext)(nil),           // 40: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 41: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 42: muster.api.v1.GresShare
-	(*Placement)(nil),              // 43: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 44: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 45: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 46: muster.api.v1.Attempt
-	(*UnpreparedNode)(nil),         // 47: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 48: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 49: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 50: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 51: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 52: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 53: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 54: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 55: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 56: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 57: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 58: muster.api.v1.JobEdit
-	(*StepTimeLimit)(nil),          // 59: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 60: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 61: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 62: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 63: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 64: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 65: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 66: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 67: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 68: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 69: muster.api.v1.StepSpec
-	(*StepUsage)(nil),              // 70: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 71: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 72: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 73: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 74: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 75: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 76: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 77: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 78: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 79: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 80: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 81: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 82: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 83: muster.api.v1.PreemptionTimes
-	nil,                            // 84: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 85: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 86: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 87: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 88: muster.api.v1.Revision
-	(*Fence)(nil),                  // 89: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 90: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 91: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 92: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 93: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 94: muster.api.v1.Page
-	(*TaskExit)(nil),               // 95: muster.api.v1.TaskExit
+	(InfrastructureFaultKind)(0),   // 12: muster.api.v1.InfrastructureFaultKind
+	(StepState)(0),                 // 13: muster.api.v1.StepState
+	(RestoreHold)(0),               // 14: muster.api.v1.RestoreHold
+	(Obstacle_Kind)(0),             // 15: muster.api.v1.Obstacle.Kind
+	(Obstacle_Resource)(0),         // 16: muster.api.v1.Obstacle.Resource
+	(*RecoveryRule)(nil),           // 17: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 18: muster.api.v1.HangDetection
+	(*RecoveryPolicy)(nil),         // 19: muster.api.v1.RecoveryPolicy
+	(*Notice)(nil),                 // 20: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 21: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 22: muster.api.v1.Progress
+	(*FailedTask)(nil),             // 23: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 24: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 25: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 26: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 27: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 28: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 29: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 30: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 31: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 32: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 33: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 34: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 35: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 36: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 37: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 38: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 39: muster.api.v1.JobInput
+	(*Job)(nil),                    // 40: muster.api.v1.Job
+	(*TraceContext)(nil),           // 41: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 42: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 43: muster.api.v1.GresShare
+	(*Placement)(nil),              // 44: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 45: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 46: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 47: muster.api.v1.Attempt
+	(*InfrastructureFault)(nil),    // 48: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 49: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 50: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 51: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 52: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 53: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 54: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 55: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 56: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 57: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 58: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 59: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 60: muster.api.v1.JobEdit
+	(*StepTimeLimit)(nil),          // 61: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 62: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 63: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 64: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 65: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 66: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 67: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 68: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 69: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 70: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 71: muster.api.v1.StepSpec
+	(*StepUsage)(nil),              // 72: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 73: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 74: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 75: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 76: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 77: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 78: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 79: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 80: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 81: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 82: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 83: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 84: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 85: muster.api.v1.PreemptionTimes
+	nil,                            // 86: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 87: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 88: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 89: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 90: muster.api.v1.Revision
+	(*Fence)(nil),                  // 91: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 92: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 93: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 94: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 95: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 96: muster.api.v1.Page
+	(*TaskExit)(nil),               // 97: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	16,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	17,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	17,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	18,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	5,   // 4: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	86,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	86,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	88,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	88,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 7: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	86,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	86,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	86,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	25,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	24,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	23,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	30,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	31,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	27,  // 16: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	28,  // 17: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	88,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	88,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	88,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	26,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	25,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	24,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	31,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	32,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	28,  // 16: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	29,  // 17: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	6,   // 18: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	7,   // 19: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
 	8,   // 20: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
 	0,   // 21: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	23,  // 22: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	26,  // 23: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	86,  // 24: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	32,  // 25: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	18,  // 26: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	87,  // 27: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	34,  // 28: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	86,  // 29: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	24,  // 22: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	27,  // 23: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	88,  // 24: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	33,  // 25: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	19,  // 26: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	89,  // 27: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	35,  // 28: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	88,  // 29: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 30: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	27,  // 31: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	28,  // 31: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 32: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 33: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 34: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	86,  // 35: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	86,  // 36: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	86,  // 37: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 38: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	86,  // 39: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	20,  // 40: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	38,  // 41: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	80,  // 42: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	88,  // 43: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	81,  // 44: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	82,  // 45: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	83,  // 46: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	13,  // 47: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	29,  // 48: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	27,  // 49: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	37,  // 50: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	14,  // 51: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	15,  // 52: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	88,  // 53: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	33,  // 54: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	35,  // 55: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	36,  // 56: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	40,  // 57: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	42,  // 58: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	41,  // 59: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	88,  // 60: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	89,  // 61: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	88,  // 35: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	88,  // 36: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	88,  // 37: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	88,  // 38: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	88,  // 39: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	21,  // 40: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	39,  // 41: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	82,  // 42: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	90,  // 43: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	83,  // 44: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	84,  // 45: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	85,  // 46: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	14,  // 47: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	30,  // 48: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	28,  // 49: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	38,  // 50: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	15,  // 51: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	16,  // 52: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	90,  // 53: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	34,  // 54: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	36,  // 55: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	37,  // 56: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	41,  // 57: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	43,  // 58: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	42,  // 59: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	90,  // 60: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	91,  // 61: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	11,  // 62: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	43,  // 63: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	44,  // 64: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	86,  // 65: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	86,  // 66: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 67: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	44,  // 63: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	45,  // 64: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	88,  // 65: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	88,  // 66: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	88,  // 67: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 68: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	45,  // 69: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	46,  // 69: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 70: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	48,  // 71: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	47,  // 72: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	48,  // 73: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	86,  // 74: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	90,  // 75: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	50,  // 71: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	49,  // 72: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	50,  // 73: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	88,  // 74: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	92,  // 75: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 76: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	86,  // 77: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	19,  // 78: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	21,  // 79: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	86,  // 80: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	80,  // 81: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	88,  // 82: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	42,  // 83: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	50,  // 84: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	33,  // 85: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	84,  // 86: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	52,  // 87: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	88,  // 88: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	91,  // 89: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	56,  // 90: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	91,  // 91: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	88,  // 92: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 93: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	86,  // 94: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	86,  // 95: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	55,  // 96: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	60,  // 97: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	86,  // 98: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	86,  // 99: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	23,  // 100: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	58,  // 101: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	59,  // 102: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	55,  // 103: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	33,  // 104: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	34,  // 105: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	91,  // 106: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	88,  // 107: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	92,  // 108: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	39,  // 109: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	46,  // 110: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	71,  // 111: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	93,  // 112: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	64,  // 113: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	85,  // 114: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	56,  // 115: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	94,  // 116: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	92,  // 117: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	39,  // 118: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	71,  // 119: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	93,  // 120: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	56,  // 121: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	88,  // 122: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	39,  // 123: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	71,  // 124: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	88,  // 125: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	23,  // 126: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	26,  // 127: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	69,  // 128: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	32,  // 129: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	88,  // 130: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	69,  // 131: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	12,  // 132: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	43,  // 133: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	95,  // 134: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	86,  // 135: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	86,  // 136: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	86,  // 137: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	44,  // 138: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	12,  // 139: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	70,  // 140: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	86,  // 141: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	86,  // 142: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	22,  // 143: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	40,  // 144: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	27,  // 145: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	69,  // 146: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	71,  // 147: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	64,  // 148: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	88,  // 149: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	92,  // 150: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	71,  // 151: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	64,  // 152: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	93,  // 153: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	88,  // 154: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	92,  // 155: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	93,  // 156: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	86,  // 157: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	86,  // 158: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	86,  // 159: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	86,  // 160: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	49,  // 161: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	53,  // 162: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	57,  // 163: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	62,  // 164: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	65,  // 165: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	67,  // 166: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	72,  // 167: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	74,  // 168: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	76,  // 169: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	78,  // 170: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	51,  // 171: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	54,  // 172: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	61,  // 173: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	63,  // 174: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	66,  // 175: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	68,  // 176: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	73,  // 177: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	75,  // 178: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	77,  // 179: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	79,  // 180: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	171, // [171:181] is the sub-list for method output_type
-	161, // [161:171] is the sub-list for method input_type
-	161, // [161:161] is the sub-list for extension type_name
-	161, // [161:161] is the sub-list for extension extendee
-	0,   // [0:161] is the sub-list for field type_name
+	88,  // 77: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	20,  // 78: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	22,  // 79: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	88,  // 80: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	82,  // 81: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	90,  // 82: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	48,  // 83: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	12,  // 84: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	88,  // 85: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	43,  // 86: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	52,  // 87: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	34,  // 88: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	86,  // 89: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	54,  // 90: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	90,  // 91: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	93,  // 92: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	58,  // 93: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	93,  // 94: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	90,  // 95: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 96: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	88,  // 97: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	88,  // 98: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	57,  // 99: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	62,  // 100: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	88,  // 101: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	88,  // 102: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	24,  // 103: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	60,  // 104: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	61,  // 105: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	57,  // 106: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	34,  // 107: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	35,  // 108: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	93,  // 109: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	90,  // 110: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	94,  // 111: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	40,  // 112: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	47,  // 113: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	73,  // 114: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	95,  // 115: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	66,  // 116: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	87,  // 117: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	58,  // 118: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	96,  // 119: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	94,  // 120: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	40,  // 121: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	73,  // 122: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	95,  // 123: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	58,  // 124: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	90,  // 125: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	40,  // 126: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	73,  // 127: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	90,  // 128: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	24,  // 129: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	27,  // 130: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	71,  // 131: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	33,  // 132: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	90,  // 133: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	71,  // 134: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 135: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	44,  // 136: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	97,  // 137: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	88,  // 138: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	88,  // 139: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	88,  // 140: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	45,  // 141: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 142: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	72,  // 143: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	88,  // 144: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	88,  // 145: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	23,  // 146: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	41,  // 147: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	28,  // 148: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	71,  // 149: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	73,  // 150: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	66,  // 151: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	90,  // 152: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	94,  // 153: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	73,  // 154: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	66,  // 155: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	95,  // 156: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	90,  // 157: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	94,  // 158: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	95,  // 159: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	88,  // 160: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	88,  // 161: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	88,  // 162: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	88,  // 163: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	51,  // 164: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	55,  // 165: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	59,  // 166: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	64,  // 167: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	67,  // 168: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	69,  // 169: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	74,  // 170: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	76,  // 171: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	78,  // 172: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	80,  // 173: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	53,  // 174: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	56,  // 175: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	63,  // 176: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	65,  // 177: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	68,  // 178: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	70,  // 179: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	75,  // 180: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	77,  // 181: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	79,  // 182: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	81,  // 183: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	174, // [174:184] is the sub-list for method output_type
+	164, // [164:174] is the sub-list for method input_type
+	164, // [164:164] is the sub-list for extension type_name
+	164, // [164:164] is the sub-list for extension extendee
+	0,   // [0:164] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -9818,9 +10019,10 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[22].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[34].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[37].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[41].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[31].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[35].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -9842,16 +10044,16 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Edit)(nil),
 		(*UpdateJobRequest_StepTimeLimit)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[43].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[58].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[62].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[44].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[59].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      16,
-			NumMessages:   70,
+			NumEnums:      17,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

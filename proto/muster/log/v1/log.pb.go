@@ -2113,9 +2113,11 @@ type EndAttempt struct {
 	// Last sign of life of what failed, if that was before now.
 	FaultTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=fault_time,json=faultTime,proto3" json:"fault_time,omitempty"`
 	// The job that gets the nodes, for class PREEMPTION.
-	PreemptedBy   uint32 `protobuf:"varint,7,opt,name=preempted_by,json=preemptedBy,proto3" json:"preempted_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PreemptedBy uint32 `protobuf:"varint,7,opt,name=preempted_by,json=preemptedBy,proto3" json:"preempted_by,omitempty"`
+	// As in JoinNode, of fault_node (feature level 9).
+	SilentSinceOutage bool `protobuf:"varint,410,opt,name=silent_since_outage,json=silentSinceOutage,proto3" json:"silent_since_outage,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *EndAttempt) Reset() {
@@ -2195,6 +2197,13 @@ func (x *EndAttempt) GetPreemptedBy() uint32 {
 		return x.PreemptedBy
 	}
 	return 0
+}
+
+func (x *EndAttempt) GetSilentSinceOutage() bool {
+	if x != nil {
+		return x.SilentSinceOutage
+	}
+	return false
 }
 
 // CreateStep creates a step.
@@ -2364,7 +2373,9 @@ type EndStep struct {
 	// State it takes.
 	State v1.StepState `protobuf:"varint,4,opt,name=state,proto3,enum=muster.api.v1.StepState" json:"state,omitempty"`
 	// One sentence.
-	Sentence      string `protobuf:"bytes,5,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	Sentence string `protobuf:"bytes,5,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	// Its nodes did not prepare it in time (feature level 9).
+	NotPrepared   bool `protobuf:"varint,420,opt,name=not_prepared,json=notPrepared,proto3" json:"not_prepared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2434,6 +2445,13 @@ func (x *EndStep) GetSentence() string {
 	return ""
 }
 
+func (x *EndStep) GetNotPrepared() bool {
+	if x != nil {
+		return x.NotPrepared
+	}
+	return false
+}
+
 // TaskReport is one line of a node's journal.
 type TaskReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2454,6 +2472,7 @@ type TaskReport struct {
 	//	*TaskReport_Hung
 	//	*TaskReport_Progressed
 	//	*TaskReport_ImageResolved
+	//	*TaskReport_InfrastructureFault
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2580,6 +2599,15 @@ func (x *TaskReport) GetImageResolved() *v1.PinnedImage {
 	return nil
 }
 
+func (x *TaskReport) GetInfrastructureFault() *v1.InfrastructureFault {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_InfrastructureFault); ok {
+			return x.InfrastructureFault
+		}
+	}
+	return nil
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -2619,6 +2647,11 @@ type TaskReport_ImageResolved struct {
 	ImageResolved *v1.PinnedImage `protobuf:"bytes,320,opt,name=image_resolved,json=imageResolved,proto3,oneof"`
 }
 
+type TaskReport_InfrastructureFault struct {
+	// The cluster has failed the attempt. It comes before the end of the step that it explains (feature level 9).
+	InfrastructureFault *v1.InfrastructureFault `protobuf:"bytes,420,opt,name=infrastructure_fault,json=infrastructureFault,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -2632,6 +2665,8 @@ func (*TaskReport_Hung) isTaskReport_Event() {}
 func (*TaskReport_Progressed) isTaskReport_Event() {}
 
 func (*TaskReport_ImageResolved) isTaskReport_Event() {}
+
+func (*TaskReport_InfrastructureFault) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -2815,9 +2850,11 @@ type StepEnded struct {
 	// The tasks had got SIGTERM because a grace period began. Feature level 8.
 	GraceSignalled bool `protobuf:"varint,11,opt,name=grace_signalled,json=graceSignalled,proto3" json:"grace_signalled,omitempty"`
 	// The attempt's publications that the node has heard of; only for the first step. Feature level 8.
-	Publications  []*v1.Revision `protobuf:"bytes,12,rep,name=publications,proto3" json:"publications,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Publications []*v1.Revision `protobuf:"bytes,12,rep,name=publications,proto3" json:"publications,omitempty"`
+	// The batch script was not executed because of the agent's directory, so nothing of the job has run. Feature level 9.
+	ScriptUnusable bool `protobuf:"varint,410,opt,name=script_unusable,json=scriptUnusable,proto3" json:"script_unusable,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StepEnded) Reset() {
@@ -2932,6 +2969,13 @@ func (x *StepEnded) GetPublications() []*v1.Revision {
 		return x.Publications
 	}
 	return nil
+}
+
+func (x *StepEnded) GetScriptUnusable() bool {
+	if x != nil {
+		return x.ScriptUnusable
+	}
+	return false
 }
 
 // AttemptReaped reports that no process, mount or device of an attempt is left.
@@ -3214,8 +3258,10 @@ type JoinNode struct {
 	AfterEpoch *uint32 `protobuf:"varint,5,opt,name=after_epoch,json=afterEpoch,proto3,oneof" json:"after_epoch,omitempty"`
 	// Why the reboot program failed, if the agent ran it for the reboot that is issued (feature level 8).
 	RebootFailureMessage string `protobuf:"bytes,6,opt,name=reboot_failure_message,json=rebootFailureMessage,proto3" json:"reboot_failure_message,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The node has not reported since the cluster started again, as after a power cut. What this ends is not charged to it (feature level 9).
+	SilentSinceOutage bool `protobuf:"varint,410,opt,name=silent_since_outage,json=silentSinceOutage,proto3" json:"silent_since_outage,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *JoinNode) Reset() {
@@ -3290,6 +3336,13 @@ func (x *JoinNode) GetRebootFailureMessage() string {
 	return ""
 }
 
+func (x *JoinNode) GetSilentSinceOutage() bool {
+	if x != nil {
+		return x.SilentSinceOutage
+	}
+	return false
+}
+
 // LoseNode declares a node lost: its epoch rises and its attempts end.
 type LoseNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3298,9 +3351,11 @@ type LoseNode struct {
 	// Epoch that is lost; another one is refused.
 	Epoch uint32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// One sentence.
-	Sentence      string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sentence string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	// As in JoinNode (feature level 9).
+	SilentSinceOutage bool `protobuf:"varint,410,opt,name=silent_since_outage,json=silentSinceOutage,proto3" json:"silent_since_outage,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *LoseNode) Reset() {
@@ -3352,6 +3407,13 @@ func (x *LoseNode) GetSentence() string {
 		return x.Sentence
 	}
 	return ""
+}
+
+func (x *LoseNode) GetSilentSinceOutage() bool {
+	if x != nil {
+		return x.SilentSinceOutage
+	}
+	return false
 }
 
 // FenceNode accounts for attempts of a silent node that stop themselves.
@@ -6533,7 +6595,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12#\n" +
 	"\rmanifest_hash\x18\x02 \x01(\tR\fmanifestHash\x12\x12\n" +
 	"\x04torn\x18\x03 \x03(\tR\x04torn\x12\x18\n" +
-	"\areasons\x18\x04 \x03(\tR\areasons\"\x9f\x02\n" +
+	"\areasons\x18\x04 \x03(\tR\areasons\"\xd0\x02\n" +
 	"\n" +
 	"EndAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -6544,7 +6606,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"fault_node\x18\x05 \x01(\rR\tfaultNode\x129\n" +
 	"\n" +
 	"fault_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tfaultTime\x12!\n" +
-	"\fpreempted_by\x18\a \x01(\rR\vpreemptedBy\"\xd0\x01\n" +
+	"\fpreempted_by\x18\a \x01(\rR\vpreemptedBy\x12/\n" +
+	"\x13silent_since_outage\x18\x9a\x03 \x01(\bR\x11silentSinceOutage\"\xd0\x01\n" +
 	"\n" +
 	"CreateStep\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12+\n" +
@@ -6556,13 +6619,14 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x127\n" +
-	"\bprepared\x18\x04 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\"\xb1\x01\n" +
+	"\bprepared\x18\x04 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\"\xd5\x01\n" +
 	"\aEndStep\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
-	"\bsentence\x18\x05 \x01(\tR\bsentence\"\xb8\x04\n" +
+	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\x92\x05\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -6578,7 +6642,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"progressed\x18\t \x01(\v2\x19.muster.log.v1.ProgressedH\x00R\n" +
 	"progressed\x12D\n" +
-	"\x0eimage_resolved\x18\xc0\x02 \x01(\v2\x1a.muster.api.v1.PinnedImageH\x00R\rimageResolvedB\a\n" +
+	"\x0eimage_resolved\x18\xc0\x02 \x01(\v2\x1a.muster.api.v1.PinnedImageH\x00R\rimageResolved\x12X\n" +
+	"\x14infrastructure_fault\x18\xa4\x03 \x01(\v2\".muster.api.v1.InfrastructureFaultH\x00R\x13infrastructureFaultB\a\n" +
 	"\x05event\"K\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -6591,7 +6656,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05_rank\" \n" +
 	"\n" +
 	"Progressed\x12\x12\n" +
-	"\x04step\x18\x01 \x01(\x04R\x04step\"\x9a\x04\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\"\xc4\x04\n" +
 	"\tStepEnded\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12-\n" +
 	"\x05exits\x18\x02 \x03(\v2\x17.muster.api.v1.TaskExitR\x05exits\x12\x1d\n" +
@@ -6607,7 +6672,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rstorage_fault\x18\n" +
 	" \x01(\v2\x1b.muster.api.v1.StorageFaultR\fstorageFault\x12'\n" +
 	"\x0fgrace_signalled\x18\v \x01(\bR\x0egraceSignalled\x12;\n" +
-	"\fpublications\x18\f \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\"\x0f\n" +
+	"\fpublications\x18\f \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12(\n" +
+	"\x0fscript_unusable\x18\x9a\x03 \x01(\bR\x0escriptUnusable\"\x0f\n" +
 	"\rAttemptReaped\"\xb8\x01\n" +
 	"\rPrepareFailed\x12\x1c\n" +
 	"\astep_id\x18\x01 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12\x1a\n" +
@@ -6629,7 +6695,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"conditions\x18\x04 \x03(\v2\x18.muster.api.v1.ConditionR\n" +
 	"conditions\x12\x16\n" +
-	"\x06tested\x18\x05 \x01(\bR\x06tested\"\x9d\x02\n" +
+	"\x06tested\x18\x05 \x01(\bR\x06tested\"\xce\x02\n" +
 	"\bJoinNode\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x1d\n" +
@@ -6638,12 +6704,14 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0ehighest_job_id\x18\x04 \x01(\rR\fhighestJobId\x12$\n" +
 	"\vafter_epoch\x18\x05 \x01(\rH\x00R\n" +
 	"afterEpoch\x88\x01\x01\x124\n" +
-	"\x16reboot_failure_message\x18\x06 \x01(\tR\x14rebootFailureMessageB\x0e\n" +
-	"\f_after_epoch\"P\n" +
+	"\x16reboot_failure_message\x18\x06 \x01(\tR\x14rebootFailureMessage\x12/\n" +
+	"\x13silent_since_outage\x18\x9a\x03 \x01(\bR\x11silentSinceOutageB\x0e\n" +
+	"\f_after_epoch\"\x81\x01\n" +
 	"\bLoseNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x1a\n" +
-	"\bsentence\x18\x03 \x01(\tR\bsentence\"\x87\x01\n" +
+	"\bsentence\x18\x03 \x01(\tR\bsentence\x12/\n" +
+	"\x13silent_since_outage\x18\x9a\x03 \x01(\bR\x11silentSinceOutage\"\x87\x01\n" +
 	"\tFenceNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x1f\n" +
@@ -6962,58 +7030,59 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.StepSpec)(nil),                 // 94: muster.api.v1.StepSpec
 	(v1.StepState)(0),                   // 95: muster.api.v1.StepState
 	(*v1.PinnedImage)(nil),              // 96: muster.api.v1.PinnedImage
-	(*v1.Checkpoint)(nil),               // 97: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 98: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 99: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 100: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 101: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 102: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 103: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 104: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 105: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 106: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 107: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 108: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 109: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 110: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 111: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 112: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 113: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 114: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 115: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 116: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 117: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 118: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 119: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 120: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 121: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 122: muster.api.v1.Account
-	(*v1.User)(nil),                     // 123: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 124: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 125: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 126: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 127: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 128: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 129: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 130: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 131: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 132: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 133: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 134: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 135: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 136: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 137: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 138: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 139: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 140: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 141: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 142: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 143: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 144: muster.api.v1.PoolStatus
-	(*v1.Job)(nil),                      // 145: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 146: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 147: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 148: muster.api.v1.Node
+	(*v1.InfrastructureFault)(nil),      // 97: muster.api.v1.InfrastructureFault
+	(*v1.Checkpoint)(nil),               // 98: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 99: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 100: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 101: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 102: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 103: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 104: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 105: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 106: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 107: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 108: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 109: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 110: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 111: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 112: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 113: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 114: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 115: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 116: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 117: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 118: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 119: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 120: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 121: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 122: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 123: muster.api.v1.Account
+	(*v1.User)(nil),                     // 124: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 125: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 126: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 127: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 128: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 129: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 130: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 131: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 132: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 133: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 134: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 135: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 136: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 137: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 138: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 139: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 140: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 141: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 142: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 143: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 144: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 145: muster.api.v1.PoolStatus
+	(*v1.Job)(nil),                      // 146: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 147: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 148: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 149: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -7112,111 +7181,112 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	20,  // 93: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
 	21,  // 94: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
 	96,  // 95: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	97,  // 96: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	98,  // 97: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	64,  // 98: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	99,  // 99: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	100, // 100: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	101, // 101: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	80,  // 102: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	101, // 103: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	102, // 104: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 105: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	102, // 106: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	103, // 107: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	104, // 108: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	102, // 109: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	32,  // 110: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	80,  // 111: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	105, // 112: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	64,  // 113: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	64,  // 114: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	97,  // 115: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	106, // 116: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	90,  // 117: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	107, // 118: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	108, // 119: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	109, // 120: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	110, // 121: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	111, // 122: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	112, // 123: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	82,  // 124: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	80,  // 125: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	113, // 126: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	114, // 127: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	115, // 128: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	47,  // 129: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	46,  // 130: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	90,  // 131: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	116, // 132: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	117, // 133: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	64,  // 134: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	113, // 135: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	118, // 136: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	80,  // 137: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	119, // 138: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	120, // 139: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	121, // 140: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	80,  // 141: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	122, // 142: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	123, // 143: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	124, // 144: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	125, // 145: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	126, // 146: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	127, // 147: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	128, // 148: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	120, // 149: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	129, // 150: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	130, // 151: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	131, // 152: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	132, // 153: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	133, // 154: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	134, // 155: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	135, // 156: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	136, // 157: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	137, // 158: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	138, // 159: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	139, // 160: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	140, // 161: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	141, // 162: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	142, // 163: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	143, // 164: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	144, // 165: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	65,  // 166: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 167: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	64,  // 168: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	64,  // 169: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	80,  // 170: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	82,  // 171: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	80,  // 172: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	64,  // 173: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	80,  // 174: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	64,  // 175: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 176: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 177: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	33,  // 178: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	62,  // 179: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	58,  // 180: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	145, // 181: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	146, // 182: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	147, // 183: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	148, // 184: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	115, // 185: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	57,  // 186: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	56,  // 187: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	63,  // 188: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	61,  // 189: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	60,  // 190: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	55,  // 191: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	80,  // 192: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	97,  // 193: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	80,  // 194: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	80,  // 195: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	196, // [196:196] is the sub-list for method output_type
-	196, // [196:196] is the sub-list for method input_type
-	196, // [196:196] is the sub-list for extension type_name
-	196, // [196:196] is the sub-list for extension extendee
-	0,   // [0:196] is the sub-list for field type_name
+	97,  // 96: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	98,  // 97: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	99,  // 98: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	64,  // 99: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	100, // 100: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	101, // 101: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	102, // 102: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	80,  // 103: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	102, // 104: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	103, // 105: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 106: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	103, // 107: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	104, // 108: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	105, // 109: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	103, // 110: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	32,  // 111: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	80,  // 112: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	106, // 113: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	64,  // 114: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	64,  // 115: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	98,  // 116: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	107, // 117: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	90,  // 118: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	108, // 119: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	109, // 120: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	110, // 121: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	111, // 122: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	112, // 123: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	113, // 124: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	82,  // 125: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 126: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	114, // 127: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	115, // 128: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	116, // 129: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	47,  // 130: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	46,  // 131: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	90,  // 132: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	117, // 133: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	118, // 134: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	64,  // 135: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	114, // 136: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	119, // 137: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	80,  // 138: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	120, // 139: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	121, // 140: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	122, // 141: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	80,  // 142: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	123, // 143: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	124, // 144: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	125, // 145: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	126, // 146: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	127, // 147: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	128, // 148: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	129, // 149: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	121, // 150: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	130, // 151: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	131, // 152: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	132, // 153: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	133, // 154: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	134, // 155: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	135, // 156: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	136, // 157: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	137, // 158: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	138, // 159: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	139, // 160: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	140, // 161: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	141, // 162: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	142, // 163: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	143, // 164: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	144, // 165: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	145, // 166: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	65,  // 167: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 168: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	64,  // 169: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	64,  // 170: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	80,  // 171: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	82,  // 172: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 173: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	64,  // 174: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	80,  // 175: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	64,  // 176: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 177: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 178: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	33,  // 179: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	62,  // 180: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	58,  // 181: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	146, // 182: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	147, // 183: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	148, // 184: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	149, // 185: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	116, // 186: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	57,  // 187: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	56,  // 188: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	63,  // 189: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	61,  // 190: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	60,  // 191: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	55,  // 192: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	80,  // 193: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	98,  // 194: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	80,  // 195: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	80,  // 196: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	197, // [197:197] is the sub-list for method output_type
+	197, // [197:197] is the sub-list for method input_type
+	197, // [197:197] is the sub-list for extension type_name
+	197, // [197:197] is the sub-list for extension extendee
+	0,   // [0:197] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -7295,6 +7365,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_Hung)(nil),
 		(*TaskReport_Progressed)(nil),
 		(*TaskReport_ImageResolved)(nil),
+		(*TaskReport_InfrastructureFault)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}

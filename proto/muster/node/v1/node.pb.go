@@ -645,7 +645,11 @@ type ActualAttempt struct {
 	// What was found of the checkpoints to resume from; only on the first node, once it has looked since the attempt is alone.
 	Resume *v11.ResumeCheck `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Where the job's directories were found; only on the first node while the attempt prepares, from feature level 8.
-	Storage       *v1.JobStorage `protobuf:"bytes,7,opt,name=storage,proto3" json:"storage,omitempty"`
+	Storage *v1.JobStorage `protobuf:"bytes,7,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The prolog or the checks before the job are running. Meanwhile the prepare timeout does not run: they have their own time limits.
+	RunsProlog bool `protobuf:"varint,410,opt,name=runs_prolog,json=runsProlog,proto3" json:"runs_prolog,omitempty"`
+	// What the node's preparation waits for, such as "the job's directories"; empty if nothing is being prepared.
+	Awaited       string `protobuf:"bytes,411,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -727,6 +731,20 @@ func (x *ActualAttempt) GetStorage() *v1.JobStorage {
 		return x.Storage
 	}
 	return nil
+}
+
+func (x *ActualAttempt) GetRunsProlog() bool {
+	if x != nil {
+		return x.RunsProlog
+	}
+	return false
+}
+
+func (x *ActualAttempt) GetAwaited() string {
+	if x != nil {
+		return x.Awaited
+	}
+	return ""
 }
 
 // PeerQuestion asks the nodes of a gang whether they reach one of them, of which the controllers have not heard for a lease.
@@ -1586,7 +1604,10 @@ type DesiredAttempt struct {
 	// When it last published outputs, in each incarnation; only on its first node, which remembers them for a restore.
 	Publications []*v1.Revision `protobuf:"bytes,34,rep,name=publications,proto3" json:"publications,omitempty"`
 	// The best checkpoint that the job has committed; only on its first node, which remembers it for a restore. Feature level 8.
-	Committed     *v1.Checkpoint `protobuf:"bytes,35,opt,name=committed,proto3" json:"committed,omitempty"`
+	Committed *v1.Checkpoint `protobuf:"bytes,35,opt,name=committed,proto3" json:"committed,omitempty"`
+	// A few other nodes of the attempt, to which this node watches the network. The first address of each is its agent's, and a second
+	// one is on its task network. Only while it runs, from feature level 9.
+	WatchedPeers  []*Peer `protobuf:"bytes,420,rep,name=watched_peers,json=watchedPeers,proto3" json:"watched_peers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1862,6 +1883,13 @@ func (x *DesiredAttempt) GetPublications() []*v1.Revision {
 func (x *DesiredAttempt) GetCommitted() *v1.Checkpoint {
 	if x != nil {
 		return x.Committed
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetWatchedPeers() []*Peer {
+	if x != nil {
+		return x.WatchedPeers
 	}
 	return nil
 }
@@ -3376,9 +3404,11 @@ type HeartbeatRequest struct {
 	// Rank that tells; unset if it speaks for all.
 	Rank *uint32 `protobuf:"varint,3,opt,name=rank,proto3,oneof" json:"rank,omitempty"`
 	// Training step reached; 0 if not told.
-	Step          uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Step uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
+	// The caller has made no progress: it gives up because no controller answered. The agent reports that as an InfrastructureFault.
+	NoControllerAnswered bool `protobuf:"varint,420,opt,name=no_controller_answered,json=noControllerAnswered,proto3" json:"no_controller_answered,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -3437,6 +3467,13 @@ func (x *HeartbeatRequest) GetStep() uint64 {
 		return x.Step
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetNoControllerAnswered() bool {
+	if x != nil {
+		return x.NoControllerAnswered
+	}
+	return false
 }
 
 // HeartbeatResponse says that it was heard.
@@ -3946,7 +3983,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0eimage_progress\x18\xc0\x02 \x01(\tR\rimageProgress\"M\n" +
 	"\vStepFailure\x12\x1a\n" +
 	"\bsentence\x18\x01 \x01(\tR\bsentence\x12\"\n" +
-	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xb8\x02\n" +
+	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xf5\x02\n" +
 	"\rActualAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12/\n" +
@@ -3954,7 +3991,10 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05steps\x18\x04 \x03(\v2\x1a.muster.node.v1.ActualStepR\x05steps\x12\x18\n" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\x122\n" +
 	"\x06resume\x18\x06 \x01(\v2\x1a.muster.log.v1.ResumeCheckR\x06resume\x123\n" +
-	"\astorage\x18\a \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\"\xb5\x01\n" +
+	"\astorage\x18\a \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\x12 \n" +
+	"\vruns_prolog\x18\x9a\x03 \x01(\bR\n" +
+	"runsProlog\x12\x19\n" +
+	"\aawaited\x18\x9b\x03 \x01(\tR\aawaited\"\xb5\x01\n" +
 	"\fPeerQuestion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x16\n" +
@@ -4024,7 +4064,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xaf\f\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xeb\f\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4068,7 +4108,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tretention\x18  \x01(\v2 .muster.node.v1.DesiredRetentionR\tretention\x12!\n" +
 	"\fimex_channel\x18! \x01(\rR\vimexChannel\x12;\n" +
 	"\fpublications\x18\" \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
-	"\tcommitted\x18# \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"y\n" +
+	"\tcommitted\x18# \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\x12:\n" +
+	"\rwatched_peers\x18\xa4\x03 \x03(\v2\x14.muster.node.v1.PeerR\fwatchedPeers\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xd4\a\n" +
@@ -4192,12 +4233,13 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fLeaseRequest\"<\n" +
 	"\rLeaseResponse\x12\x17\n" +
 	"\aleft_ms\x18\x01 \x01(\x04R\x06leftMs\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"y\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"\xb0\x01\n" +
 	"\x10HeartbeatRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
 	"\x04rank\x18\x03 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x12\n" +
-	"\x04step\x18\x04 \x01(\x04R\x04stepB\a\n" +
+	"\x04step\x18\x04 \x01(\x04R\x04step\x125\n" +
+	"\x16no_controller_answered\x18\xa4\x03 \x01(\bR\x14noControllerAnsweredB\a\n" +
 	"\x05_rank\"B\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x06notice\x18\x01 \x01(\v2\x15.muster.api.v1.NoticeR\x06notice\"\x0e\n" +
@@ -4405,66 +4447,67 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	18, // 46: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
 	48, // 47: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
 	62, // 48: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	62, // 49: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 50: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 51: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 52: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 53: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 54: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	68, // 55: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 56: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 57: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 58: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	69, // 59: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	70, // 60: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	71, // 61: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	1,  // 62: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 63: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 64: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 65: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	72, // 66: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	72, // 67: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 68: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 69: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	68, // 70: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 71: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	64, // 72: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	68, // 73: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	68, // 74: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	68, // 75: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 76: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	73, // 77: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 78: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 79: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 80: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 81: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 82: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 83: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 84: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 85: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 86: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 87: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 88: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 89: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 90: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 91: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 92: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 93: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 94: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 95: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 96: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 97: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 98: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 99: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 100: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 101: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 102: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 103: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	92, // [92:104] is the sub-list for method output_type
-	80, // [80:92] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	12, // 49: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
+	62, // 50: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 51: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 52: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 53: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 54: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 55: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	68, // 56: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 57: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 58: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 59: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	69, // 60: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	70, // 61: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	71, // 62: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	1,  // 63: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 64: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 65: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 66: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	72, // 67: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	72, // 68: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 69: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 70: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	68, // 71: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 72: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	64, // 73: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	68, // 74: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	68, // 75: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	68, // 76: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 77: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	73, // 78: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 79: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 80: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 81: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 82: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 83: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 84: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 85: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 86: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 87: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 88: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 89: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 90: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 91: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 92: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 93: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 94: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 95: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 96: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 97: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 98: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 99: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 100: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 101: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 102: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 103: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 104: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	93, // [93:105] is the sub-list for method output_type
+	81, // [81:93] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

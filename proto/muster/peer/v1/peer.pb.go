@@ -1037,7 +1037,9 @@ type StatusResponse struct {
 	// Samples of nodes, on the leader and if asked for.
 	Loads []*v11.NodeLoad `protobuf:"bytes,360,rep,name=loads,proto3" json:"loads,omitempty"`
 	// Calls that it has served, if asked for.
-	Calls         *v11.CallStatistics `protobuf:"bytes,361,opt,name=calls,proto3" json:"calls,omitempty"`
+	Calls *v11.CallStatistics `protobuf:"bytes,361,opt,name=calls,proto3" json:"calls,omitempty"`
+	// Alarms of a follower. Those of the leader are in its scheduler status.
+	Alarms        []string `protobuf:"bytes,440,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1166,6 +1168,13 @@ func (x *StatusResponse) GetLoads() []*v11.NodeLoad {
 func (x *StatusResponse) GetCalls() *v11.CallStatistics {
 	if x != nil {
 		return x.Calls
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetAlarms() []string {
+	if x != nil {
+		return x.Alarms
 	}
 	return nil
 }
@@ -1481,7 +1490,7 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\x06caller\x18n \x01(\v2\x15.muster.api.v1.MemberR\x06caller\x12\x1e\n" +
 	"\n" +
 	"node_loads\x18\xe8\x02 \x01(\bR\tnodeLoads\x12\x15\n" +
-	"\x05calls\x18\xe9\x02 \x01(\bR\x05calls\"\xda\x04\n" +
+	"\x05calls\x18\xe9\x02 \x01(\bR\x05calls\"\xf3\x04\n" +
 	"\x0eStatusResponse\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.muster.api.v1.MemberR\x06member\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12<\n" +
@@ -1497,7 +1506,8 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\x0elast_log_index\x18o \x01(\x04R\flastLogIndex\x12\"\n" +
 	"\rlast_log_term\x18p \x01(\x04R\vlastLogTerm\x12.\n" +
 	"\x05loads\x18\xe8\x02 \x03(\v2\x17.muster.api.v1.NodeLoadR\x05loads\x124\n" +
-	"\x05calls\x18\xe9\x02 \x01(\v2\x1d.muster.api.v1.CallStatisticsR\x05calls\"\xb9\x02\n" +
+	"\x05calls\x18\xe9\x02 \x01(\v2\x1d.muster.api.v1.CallStatisticsR\x05calls\x12\x17\n" +
+	"\x06alarms\x18\xb8\x03 \x03(\tR\x06alarms\"\xb9\x02\n" +
 	"\x0eAskPlanRequest\x126\n" +
 	"\tprincipal\x18\x01 \x01(\v2\x18.muster.api.v1.PrincipalR\tprincipal\x12:\n" +
 	"\x06starts\x18\x02 \x01(\v2 .muster.api.v1.ListStartsRequestH\x00R\x06starts\x12<\n" +
