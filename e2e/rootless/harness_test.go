@@ -33,6 +33,9 @@ const patience = 2 * time.Minute
 var programs string
 
 func TestMain(m *testing.M) {
+	if os.Getuid() == 0 && os.Getenv(preparedVariable) == "" {
+		os.Exit(runUnderEachRuntime())
+	}
 	var err error
 	if programs, err = os.MkdirTemp("", "muster-rootless"); err == nil {
 		err = os.Chmod(programs, 0o755)
