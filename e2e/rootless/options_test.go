@@ -225,3 +225,18 @@ func TestOnlyAllocatedGPUsEnterThroughCDI(t *testing.T) {
 	_, err := os.Stat(n.data + "/hook")
 	must(t, err)
 }
+
+// NVIDIA's hooks create links and update the linker's cache in the root that the runtime names on their standard input.
+func TestCDIHookWritesIntoARootThatTasksCannotChange(t *testing.T) {
+	n := newNode(t)
+	hook := n.write("driver/hook", `#!/bin/sh
+PATH=/usr/bin:/bin
+bundle=$(tr -d '\n' | sed 's/.*"bundle": *"\([^"]*\)".*/\1/')
+ln -s version "$bundle/root/app/linked"
+`)
+	n.write("cdi/gpu.json", fmt.Sprintf(`{"cdiVersion": "0.6.0", "kind": "example.com/gpu",
+		"devices": [{"name": "0", "containerEdits": {"hooks": [{"hookName": "createContainer", "path": %q}]}}]}`, hook))
+	plan := n.plan(&apiv1.Container{RemapRoot: new(true)}, "cat linked; mount -o remount,rw,bind / 2>/dev/null; "+canWrite+"/app /tmp")
+	plan.Containers[0].Gpus = []*supervisorv1.ContainerGpu{{Index: 0}}
+	n.start(plan).expect("0:0", "one\n/app ro\n/tmp rw\n")
+}

@@ -6,7 +6,7 @@
 //
 //	run    (Run)    prepares the layer and the OCI bundle, then keeps the namespaces open until the supervisor releases them
 //	mount  (Mount)  in new user and mount namespaces, mounts the overlay and executes the OCI runtime
-//	init   (Init)   is the runtime's container process; it starts hold
+//	init   (Init)   is the runtime's container process; it makes the root read-only and starts hold
 //	hold   (Hold)   exists in the tasks' namespaces until run has opened them
 //
 // The tasks' user namespace is nested in the runtime's. That gives the user their own uid, which runc cannot do with a single id, and

@@ -26,6 +26,8 @@ type initOrder struct {
 	GID int `json:"gid"`
 	// CloneFlags are the namespaces that the tasks do not share with the node, besides the user and mount namespaces.
 	CloneFlags uintptr `json:"clone_flags"`
+	// ReadOnly is not left to the runtime: crun before 1.26 applies it before the CDI hooks, which write into the root.
+	ReadOnly bool `json:"read_only"`
 }
 
 // Init is the process that the runtime starts in the container. It starts Hold in the namespaces of the tasks.
@@ -36,6 +38,11 @@ func Init(args []string) error {
 	}
 	if err := linkSlurmCommands(); err != nil {
 		return fmt.Errorf("linking the Slurm commands: %w", err)
+	}
+	if order.ReadOnly { // before the tasks' namespaces exist, which lock the flag
+		if err := unix.MountSetattr(unix.AT_FDCWD, "/", 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY}); err != nil {
+			return fmt.Errorf("making the container's root read-only: %w", err)
+		}
 	}
 	hasOwnNetwork := order.CloneFlags&unix.CLONE_NEWNET != 0
 	cmd := exec.Command(programPath, HoldCommand, strconv.FormatBool(hasOwnNetwork))

@@ -14,23 +14,24 @@ const specVersion = "1.0.2"
 
 // runtimeSpec describes the container to the OCI runtime. Its process is Init: the tasks are not the runtime's.
 func (s *session) runtimeSpec(root string, mounts []specs.Mount, hooks *specs.Hooks) *specs.Spec {
-	var order initOrder
+	order := initOrder{ReadOnly: !s.options.GetWritable()}
 	if !s.options.GetRemapRoot() {
 		order.UID, order.GID = os.Getuid(), os.Getgid()
 	}
 	for _, which := range s.options.GetUnshare() {
 		order.CloneFlags |= unsharable[which].cloneFlag
 	}
-	argument, _ := json.Marshal(order)                            // Numbers always encode.
-	mapIDs := []string{"CAP_SETUID", "CAP_SETGID", "CAP_SETFCAP"} // of the runtime's user namespace
+	argument, _ := json.Marshal(order) // Numbers always encode.
+	// Init maps ids and changes the root's mount, in the runtime's user namespace.
+	needed := []string{"CAP_SETUID", "CAP_SETGID", "CAP_SETFCAP", "CAP_SYS_ADMIN"}
 	return &specs.Spec{
 		Version: specVersion,
-		Root:    &specs.Root{Path: root, Readonly: !s.options.GetWritable()},
+		Root:    &specs.Root{Path: root},
 		Process: &specs.Process{
 			Args:            []string{programPath, InitCommand, string(argument)},
 			Env:             []string{"GOMAXPROCS=1", run.CookieVariable + "=" + os.Getenv(run.CookieVariable)},
 			Cwd:             "/",
-			Capabilities:    &specs.LinuxCapabilities{Bounding: mapIDs, Permitted: mapIDs, Effective: mapIDs},
+			Capabilities:    &specs.LinuxCapabilities{Bounding: needed, Permitted: needed, Effective: needed},
 			NoNewPrivileges: true,
 		},
 		Mounts: mounts,
