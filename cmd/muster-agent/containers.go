@@ -1,13 +1,16 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +27,8 @@ const (
 	defaultFetchTimeout = 30 * time.Minute
 	// maxCacheMB keeps the size in bytes within 63 bits.
 	maxCacheMB = 1 << 40
+	// mountTimeout allows for a machine that is busy booting. The trial mount takes milliseconds.
+	mountTimeout = time.Minute
 )
 
 // containerOptions are the flags about containers. They apply to every node of the process.
@@ -84,8 +89,33 @@ func (o *containerOptions) findPrograms() (containerPrograms, error) {
 	if err := oci.Check(o.runtime); err != nil {
 		return containerPrograms{}, err
 	}
+	if err := tryMount(helper); err != nil {
+		return containerPrograms{}, err
+	}
 	runtime, err := oci.FindRuntime(o.runtime)
 	return containerPrograms{helper: helper, runtime: runtime}, err
+}
+
+// mountError means that a node has the programs for containers, but that an ordinary user cannot mount one.
+type mountError struct{ cause, remedy string }
+
+func (e *mountError) Error() string { return e.cause + "; " + e.remedy }
+
+// tryMount has muster-container make the attempt, because AppArmor decides by the program.
+func tryMount(helper string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), mountTimeout)
+	defer cancel()
+	check := exec.CommandContext(ctx, helper, "check")
+	check.Env, check.WaitDelay = []string{"GOMAXPROCS=1"}, time.Second
+	output, err := check.CombinedOutput()
+	if err == nil {
+		return nil
+	}
+	cause, remedy, hasRemedy := strings.Cut(strings.TrimPrefix(strings.TrimSpace(string(output)), "muster-container: "), "; ")
+	if !hasRemedy {
+		cause, remedy = fmt.Sprintf("the trial mount ended with %v", err), fmt.Sprintf("correct what `%s check` reports", helper)
+	}
+	return &mountError{cause: cause, remedy: remedy + "; then restart the agent"}
 }
 
 // prepareContainers gives the agent what it needs for containers, and says in the node's spec whether it can run them.
@@ -93,7 +123,11 @@ func (o *containerOptions) prepareContainers(cfg *node.Config) {
 	programs, err := o.programs()
 	cfg.Spec.RunsContainers = new(err == nil)
 	if err != nil {
-		cfg.Log.Info("the node runs no containers", "node", cfg.Spec.GetName(), "cause", err)
+		level := slog.LevelInfo // A site need not install a runtime.
+		if _, isFault := errors.AsType[*mountError](err); isFault {
+			level = slog.LevelWarn
+		}
+		cfg.Log.Log(context.Background(), level, "the node runs no containers", "node", cfg.Spec.GetName(), "cause", err)
 		return
 	}
 	setup := o.setup
@@ -124,9 +158,13 @@ func runContainers(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "muster-agent: %v\n", err)
 		return 2
 	}
-	if programs, err := opts.containers.programs(); err != nil {
+	programs, err := opts.containers.programs()
+	switch fault, isFault := errors.AsType[*mountError](err); {
+	case isFault:
+		fmt.Fprintf(stdout, "this node takes no container jobs: %s\nremedy: %s\n", fault.cause, fault.remedy)
+	case err != nil:
 		fmt.Fprintf(stdout, "this node takes no container jobs: %v\n", err)
-	} else {
+	default:
 		fmt.Fprintf(stdout, "containers run with %s\n", programs.runtime)
 	}
 	return 0

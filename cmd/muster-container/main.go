@@ -28,6 +28,9 @@ var commands = []command{
 	{container.HoldCommand, "keep those namespaces until they are opened", container.Hold},
 	{container.ReportCommand, "report the environment that an entrypoint made", container.Report},
 	{container.SaveCommand, "export a container's root to a squashfs file", container.Save},
+	{"check", "try whether an ordinary user can mount a container's root", container.Check},
+	{container.TrialCommand, "make the mounts of that check", container.Trial},
+	{container.ProfileCommand, "print the AppArmor profile that lets this program use user namespaces", container.PrintProfile},
 }
 
 // withRequest adapts a command that talks to the agent on standard input and output.
@@ -63,7 +66,7 @@ func main() {
 }
 
 func printUsage(w io.Writer) {
-	fmt.Fprint(w, "Muster runs this program for jobs that use --container-image. It is not meant to be run by hand.\n\nCommands:\n")
+	fmt.Fprint(w, "Muster runs this program for jobs that use --container-image. Only check and apparmor are meant to be run by hand.\n\nCommands:\n")
 	for _, c := range commands {
 		fmt.Fprintf(w, "  %-8s %s\n", c.name, c.summary)
 	}

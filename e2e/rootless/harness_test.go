@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	if programs, err = os.MkdirTemp("", "muster-rootless"); err == nil {
 		err = os.Chmod(programs, 0o755)
 	}
-	for _, name := range []string{"muster-supervisor", "muster-container", "muster-slurm", "muster-srun", "muster"} {
+	for _, name := range []string{"muster-supervisor", "muster-container", "muster-slurm", "muster-srun", "muster-agent", "muster"} {
 		if err == nil {
 			err = copyProgram(filepath.Join("../../bin", name), filepath.Join(programs, name))
 		}

@@ -144,20 +144,26 @@ func Mount(args []string) error {
 	if err := decodeOrder(args, &order); err != nil {
 		return err
 	}
-	for i, dir := range order.Lower {
-		order.Lower[i] = optionEscaper.Replace(dir)
-	}
-	dir := optionEscaper.Replace(order.Dir)
-	// Without "volatile", the end of each container would flush the whole file system of the layer.
-	options := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s,userxattr,volatile",
-		strings.Join(order.Lower, ":"), filepath.Join(dir, upperDir), filepath.Join(dir, workDir))
-	if err := unix.Mount("overlay", filepath.Join(order.Dir, rootDir), "overlay", 0, options); err != nil {
-		return fmt.Errorf("mounting the image as an overlay: %w; that needs Linux 5.12 or later, an image directory without "+
-			"mounts below it, and %s on a local file system", err, order.Dir)
+	if err := (layer{dir: order.Dir, lower: order.Lower}).mount(); err != nil {
+		return explainDenial(fmt.Errorf("mounting the image as an overlay: %w", err),
+			"that needs Linux 5.12 or later, an image directory without mounts below it, and "+order.Dir+" on a local file system")
 	}
 	unlockWorkDir(filepath.Join(order.Dir, workDir))
 	unix.Umask(0o022) // for the mount points, which may be saved
 	return syscall.Exec(order.Runtime[0], order.Runtime, os.Environ())
+}
+
+// mount mounts the overlay at the layer's root.
+func (l layer) mount() error {
+	var lower []string
+	for _, dir := range l.lower {
+		lower = append(lower, optionEscaper.Replace(dir))
+	}
+	dir := optionEscaper.Replace(l.dir)
+	// Without "volatile", the end of each container would flush the whole file system of the layer.
+	options := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s,userxattr,volatile",
+		strings.Join(lower, ":"), filepath.Join(dir, upperDir), filepath.Join(dir, workDir))
+	return unix.Mount("overlay", l.root(), "overlay", 0, options)
 }
 
 // unlockWorkDir lets the user remove a layer with rm: the kernel creates the directories below its work directory with mode 0.

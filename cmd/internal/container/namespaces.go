@@ -93,7 +93,7 @@ func (s *session) createNamespaces(running *instance, top layer, spec *specs.Spe
 	defer ours.Close()
 	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = log, log, []*os.File{theirs}
 	if err := errors.Join(cmd.Start(), theirs.Close()); err != nil {
-		return fmt.Errorf("creating a user namespace: %w; the node must allow them for ordinary users", err)
+		return explainNamespaceError(err)
 	}
 
 	var holdPID int
@@ -136,14 +136,24 @@ func (s *session) runtimeCommand(top layer, spec *specs.Spec) (*exec.Cmd, error)
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("/proc/self/exe", MountCommand, string(order))
+	cmd := commandInUserNamespace(MountCommand, string(order))
 	cmd.Dir = s.dir
+	return cmd, nil
+}
+
+// commandInUserNamespace returns a command that executes this program as root of new user and mount namespaces.
+func commandInUserNamespace(args ...string) *exec.Cmd {
+	cmd := exec.Command("/proc/self/exe", args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNS,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
 	}
-	return cmd, nil
+	return cmd
+}
+
+func explainNamespaceError(err error) error {
+	return explainDenial(fmt.Errorf("creating a user namespace: %w", err), "the node must allow them for ordinary users")
 }
 
 // maxQuotedBytes bounds the output of a failed program in an error: a few lines have the cause.

@@ -23,11 +23,13 @@ import (
 
 // Subcommands of muster-container that this package executes.
 const (
-	MountCommand  = "mount"
-	InitCommand   = "init"
-	HoldCommand   = "hold"
-	ReportCommand = "report"
-	SaveCommand   = "save"
+	MountCommand   = "mount"
+	InitCommand    = "init"
+	HoldCommand    = "hold"
+	ReportCommand  = "report"
+	SaveCommand    = "save"
+	TrialCommand   = "trial"
+	ProfileCommand = "apparmor"
 )
 
 // session is one step's use of a container.

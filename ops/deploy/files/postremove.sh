@@ -2,6 +2,11 @@
 # Keeps /etc/muster and /var/lib/muster, even on a purge: they hold the cluster's keys and state. Running jobs are not killed.
 set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
+profile=/etc/apparmor.d/muster-container
+if grep -qs '^# Written by muster-container' $profile; then
+  # The profile stays in the kernel until the next boot: running containers are attached to it.
+  rm $profile
+fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload || true
 systemctl is-active --quiet muster-jobs.service || exit 0
