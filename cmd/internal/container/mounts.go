@@ -51,6 +51,9 @@ func (s *session) planMounts(image *supervisorv1.ContainerImage, devices *device
 	for _, path := range []string{"/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/etc/machine-id"} {
 		list.bindIfExists(path, path, readOnly)
 	}
+	if err := s.addAptSetting(&list, image.GetRoot()); err != nil {
+		return nil, err
+	}
 	list = append(list, devices.mounts...)
 	s.addUserDirs(&list)
 	for _, mount := range slices.Concat(image.GetMounts(), s.options.GetMounts()) {

@@ -19,6 +19,9 @@ func isStage(args []string) bool {
 	return (len(args) == 1 || len(args) == 2) && args[len(args)-1] == Name
 }
 
+// isInContainer reports whether the arguments of a stage come from the command that enters a container.
+func isInContainer(args []string) bool { return len(args) == 2 }
+
 // keepSelf opens this program at selfFD. It precedes the change of identity: the user need not have access to the program's directory.
 func keepSelf() error {
 	fd, err := unix.Open("/proc/self/exe", unix.O_PATH|unix.O_CLOEXEC, 0)

@@ -60,6 +60,11 @@ func perform() *Failure {
 	if len(plan.Inner) > 0 {
 		return plan.executeInner()
 	}
+	if isInContainer(os.Args) {
+		if err := ignoreIdentityChanges(); err != nil { // Most tasks do not need it.
+			plan.Lines = append(plan.Lines, "muster: warning: chown and setuid will fail in the container, because the node refuses seccomp filters: "+err.Error())
+		}
+	}
 	say(1, plan.Prints)
 	say(2, plan.Lines)
 	if _, err := unix.Write(StatusFD, []byte{Started}); err != nil {
