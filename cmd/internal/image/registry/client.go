@@ -63,6 +63,11 @@ func NewClient(ctx context.Context, reference imageref.Reference, site imagespec
 // Resolve returns the digest that a tag has now. For a multi-platform image that is the digest of the index, from which each node
 // selects its platform.
 func (c *Client) Resolve(ctx context.Context, tag string) (string, error) {
+	// Docker Hub counts each GET of a manifest against its pull limit, but no HEAD. Other registries refuse HEAD in many ways, or
+	// leave out the digest, so the GET decides about every failure.
+	if found, err := c.puller.Head(ctx, c.repository.Tag(tag)); err == nil && found.Digest.Algorithm == "sha256" {
+		return found.Digest.String(), nil
+	}
 	manifest, err := c.getManifest(ctx, c.repository.Tag(tag))
 	if err != nil {
 		return "", err

@@ -89,6 +89,37 @@ func TestEachNodeSelectsItsPlatformFromOneDigest(t *testing.T) {
 	checkFailure(t, err, imagespec.CauseInvalid, "this node is linux/amd64")
 }
 
+func TestATagIsResolvedWithoutAPullIfTheRegistryAllows(t *testing.T) {
+	const manifest = "{}"
+	digest, _, err := v1.SHA256(strings.NewReader(manifest))
+	check(t, err)
+	for name, c := range map[string]struct {
+		headStatus int
+		headDigest string
+		pulls      int32
+	}{
+		"HEAD has the digest": {http.StatusOK, digest.String(), 0},
+		"HEAD has no digest":  {http.StatusOK, "", 1},
+		"HEAD is refused":     {http.StatusMethodNotAllowed, "", 1},
+	} {
+		var pulls atomic.Int32
+		client := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
+			if r.Method == http.MethodHead {
+				w.Header().Set("Content-Length", fmt.Sprint(len(manifest)))
+				w.Header().Set("Docker-Content-Digest", c.headDigest)
+				w.WriteHeader(c.headStatus)
+				return
+			}
+			pulls.Add(1)
+			fmt.Fprint(w, manifest)
+		})
+		if got, err := client.Resolve(t.Context(), "v1"); got != digest.String() || pulls.Load() != c.pulls {
+			t.Errorf("%s: %q (%v) after %d pulls, want %d", name, got, err, pulls.Load(), c.pulls)
+		}
+	}
+}
+
 func TestOnlyTemporaryFailuresAreRepeatedAndNoneShowsTheResponse(t *testing.T) {
 	for status, want := range map[int]struct {
 		cause    imagespec.Cause
@@ -102,7 +133,9 @@ func TestOnlyTemporaryFailuresAreRepeatedAndNoneShowsTheResponse(t *testing.T) {
 	} {
 		var requests atomic.Int32
 		client := serve(t, func(w http.ResponseWriter, r *http.Request) {
-			requests.Add(1)
+			if r.Method == http.MethodGet {
+				requests.Add(1)
+			}
 			_, sent, _ := r.BasicAuth()
 			http.Error(w, "you sent "+sent, status)
 		})
