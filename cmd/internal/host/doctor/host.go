@@ -70,6 +70,9 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 			return checkContainers(ctx, c, host.Program(hostctl.Agent), host.ConfigPath(hostctl.Agent))
 		})
 	}
+	if runsJobs && host.UsesSystemd() {
+		r.run("logind", func(c *check) string { return checkRemoveIPC(ctx, c, "busctl") })
+	}
 	if runsJobs && agent.status.Running {
 		r.run("limits", func(c *check) string { return checkLimits(c, fmt.Sprintf("/proc/%d/limits", agent.status.PID)) })
 	}
