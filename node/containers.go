@@ -14,6 +14,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/enroot"
 	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/ops/imagespec"
 	"github.com/muster-hpc/muster/ops/wake"
@@ -61,6 +62,10 @@ func (a *Agent) planContainers(ctx context.Context, s *step, who account, l *lay
 		options := containers[portion.Part]
 		if options.GetNone() {
 			continue
+		}
+		options, err := enroot.WithDefaults(options, environment)
+		if err != nil {
+			a.log.Warn("a container lacks some of the site's defaults", "job", s.key.job, "err", err)
 		}
 		plan, err := a.planContainer(order, who, portion, options)
 		if err != nil {

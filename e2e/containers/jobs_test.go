@@ -40,6 +40,7 @@ func TestContainerJobs(t *testing.T) {
 		{"saving over the job's image gives a warning", saveOverImage},
 		{"a bad destination of a save fails before the tasks", badSaveDestination},
 		{"an existing named container needs no image file", namedWithoutImage},
+		{"enroot's variables set defaults", enrootDefaults},
 		{"MPI runs over two nodes", mpi},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -216,6 +217,14 @@ func namedWithoutImage(t *testing.T, s *site, user *account) {
 	user.must("rm gone.sqsh")
 	user.prints("named\nnamed", step, "g")
 	user.fails("gone.sqsh", step, "new")
+}
+
+func enrootDefaults(t *testing.T, s *site, user *account) {
+	image := s.squash(t, markedRoot(t, "defaults"), "defaults.sqsh")
+	const step = `ENROOT_ROOTFS_WRITABLE=y ENROOT_MOUNT_HOME=y ENROOT_REMAP_ROOT=y srun -Q --container-image=$1 $2 sh -c '
+		id -u; touch /new 2>/dev/null && echo writable; test -d $HOME/.config && echo home; true'`
+	user.prints("0\nwritable\nhome", step, image, "")
+	user.prints(fmt.Sprint(user.uid), step, image, "--container-readonly --no-container-mount-home --no-container-remap-root")
 }
 
 func mpi(t *testing.T, s *site, user *account) {
