@@ -161,6 +161,8 @@ type Agent struct {
 	images          *imagecache.Cache
 	imageHolds      *imageholds.Holds
 	attachingHelper sync.Mutex
+	// attemptReaped wakes the removal of the named containers that end with their job.
+	attemptReaped wake.Signal
 
 	// work wakes the loop that reconciles; reconciled is notified after each of its rounds; news asks for a Sync.
 	work, reconciled, news wake.Signal
@@ -307,6 +309,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	if !a.isKeeper() {
 		start(a.health.site.Run)
 		start(a.expireNamedContainers)
+		start(a.sweepJobContainers)
 		a.wg.Go(func() { a.health.retest.Run(ctx, a.health.checkAfterFailure, a.news.Notify) })
 	}
 	if a.ledger != nil {

@@ -15,13 +15,8 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/enroot"
-	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/ops/imagespec"
-	"github.com/muster-hpc/muster/ops/wake"
 )
-
-// expiryInterval is how often idle named containers are looked for. They last for days.
-const expiryInterval = time.Hour
 
 // ContainerSetup says how a node runs containers.
 type ContainerSetup struct {
@@ -37,6 +32,8 @@ type ContainerSetup struct {
 	Registries imagespec.Registries
 	// CDIDirs are the directories of CDI specifications; empty means the usual ones.
 	CDIDirs []string
+	// EndWithJob gives each job its own named containers, and removes them when the job leaves the node.
+	EndWithJob bool
 }
 
 // fetchTime is how long an order's step may wait for images.
@@ -129,7 +126,7 @@ func (a *Agent) planContainer(order *nodev1.DesiredAttempt, who account, portion
 		return plan, nil
 	}
 	var err error
-	plan.NamedDir, err = named.UserDir(a.namedContainersDir(), who.uid, who.gid)
+	plan.NamedDir, err = a.makeNamedDir(order, who)
 	if err != nil {
 		return nil, fmt.Errorf("make the directory of the user's named containers: %w", err)
 	}
@@ -164,15 +161,4 @@ func (a *Agent) attachImageHelper(order *nodev1.DesiredAttempt, pid int) error {
 	a.attachingHelper.Lock()
 	defer a.attachingHelper.Unlock()
 	return a.isolation.AttachHelper(order, pid)
-}
-
-func (a *Agent) namedContainersDir() string { return filepath.Join(a.cfg.Dir, "containers") }
-
-// expireNamedContainers removes idle named containers until ctx ends.
-func (a *Agent) expireNamedContainers(ctx context.Context) {
-	for wake.Sleep(ctx, expiryInterval) {
-		if err := named.Expire(a.namedContainersDir(), time.Now()); err != nil {
-			a.log.Warn("idle named containers could not be removed", "err", err)
-		}
-	}
 }

@@ -67,9 +67,11 @@ func newAgent(cfg Config) *Agent {
 		news:        wake.NewSignal(),
 		outageEnded: wake.NewSignal(),
 		reconciled:  wake.NewSignal(),
-		attempts:    make(map[attemptKey]*attempt),
-		index:       newAttemptIndex(),
-		changed:     make(chan struct{}),
+
+		attemptReaped: wake.NewSignal(),
+		attempts:      make(map[attemptKey]*attempt),
+		index:         newAttemptIndex(),
+		changed:       make(chan struct{}),
 	}
 	if a.boot == nil {
 		a.boot = func() time.Duration { return time.Duration(run.BootNow()) }

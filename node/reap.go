@@ -80,6 +80,7 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt) {
 	at.record.Acknowledged = !a.journal.IsWaiting(id) // the controllers may have been faster
 	a.reopenAttempt(at)
 	a.forgetRecovery(at)
+	a.attemptReaped.Notify()
 	a.records.saveAttempt(at)
 	a.announce()
 }

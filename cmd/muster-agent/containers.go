@@ -23,6 +23,8 @@ import (
 const (
 	// noContainerRuntime as --container-runtime turns containers off.
 	noContainerRuntime = "none"
+	// The values of --container-scope are those of Pyxis's container_scope.
+	globalScope, jobScope = "global", "job"
 	// defaultFetchTimeout lets 20 GB arrive at 100 Mbit/s.
 	defaultFetchTimeout = 30 * time.Minute
 	// maxCacheMB keeps the size in bytes within 63 bits.
@@ -33,7 +35,7 @@ const (
 
 // containerOptions are the flags about containers. They apply to every node of the process.
 type containerOptions struct {
-	runtime, cacheParent, cacheSize string
+	runtime, scope, cacheParent, cacheSize string
 	// setup lacks the programs and the cache directory.
 	setup node.ContainerSetup
 	// programs looks for them once.
@@ -45,6 +47,7 @@ type containerPrograms struct{ helper, runtime string }
 
 func (o *containerOptions) addFlags(fs *flag.FlagSet) {
 	fs.StringVar(&o.runtime, "container-runtime", "", "OCI runtime `program` for containers, or none (default: crun, or else runc)")
+	fs.StringVar(&o.scope, "container-scope", globalScope, "`scope` of named containers: global keeps them for later jobs, job removes them with the job")
 	fs.StringVar(&o.cacheParent, "image-cache", "", "local `directory` in which to create the cache of container images (default: --dir)")
 	fs.StringVar(&o.cacheSize, "image-cache-size", "", "`size` of the image cache, for all users together (default 100G)")
 	fs.DurationVar(&o.setup.FetchTimeout, "image-fetch-timeout", defaultFetchTimeout, "`time` within which a step must have its images")
@@ -55,6 +58,9 @@ func (o *containerOptions) addFlags(fs *flag.FlagSet) {
 }
 
 func (o *containerOptions) check() error {
+	if o.scope != globalScope && o.scope != jobScope {
+		return fmt.Errorf("--container-scope is %q; it must be %s or %s", o.scope, globalScope, jobScope)
+	}
 	if o.setup.FetchTimeout < time.Second || o.setup.FetchTimeout > 24*time.Hour {
 		return fmt.Errorf("--image-fetch-timeout is %v; it must be between 1s and 24h", o.setup.FetchTimeout)
 	}
@@ -132,6 +138,7 @@ func (o *containerOptions) prepareContainers(cfg *node.Config) {
 	}
 	setup := o.setup
 	setup.Program, setup.Runtime = programs.helper, programs.runtime
+	setup.EndWithJob = o.scope == jobScope
 	setup.CacheDir = filepath.Join(cfg.Dir, "images")
 	if o.cacheParent != "" { // The cache removes every file of its directory that it does not know.
 		setup.CacheDir = filepath.Join(o.cacheParent, "muster-images-"+cfg.Spec.GetName())

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/backups"
 	"github.com/muster-hpc/muster/cmd/muster/internal/checkpoints"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/containers"
 	"github.com/muster-hpc/muster/cmd/muster/internal/hosts"
 	"github.com/muster-hpc/muster/cmd/muster/internal/install"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobs"
@@ -60,7 +61,7 @@ func newRoot(a *cli.App) *cobra.Command {
 	group("jobs", "Jobs (for users):",
 		jobs.SubmitCommand, jobs.RunCommand,
 		jobs.ListCommand, jobs.ShowCommand, jobs.WhyCommand, jobs.EventsCommand, jobs.LogsCommand, jobs.OutputCommand,
-		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand)
+		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand, containers.Command)
 	group("recovery", "Checkpoints and recovery (for users):",
 		checkpoints.Command, checkpoints.HeartbeatCommand, checkpoints.NoticeCommand,
 		reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand)

@@ -41,6 +41,7 @@ func TestContainerJobs(t *testing.T) {
 		{"a bad destination of a save fails before the tasks", badSaveDestination},
 		{"an existing named container needs no image file", namedWithoutImage},
 		{"enroot's variables set defaults", enrootDefaults},
+		{"a named container is listed and removed", removeNamed},
 		{"MPI runs over two nodes", mpi},
 	} {
 		t.Run(test.name, func(t *testing.T) {

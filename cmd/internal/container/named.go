@@ -43,7 +43,8 @@ func (s *session) openNamed() (*instance, error) {
 	name, mode := s.options.GetName(), s.options.GetNameMode()
 	image := readImageRecord(c.Dir)
 	if image != nil && mode == apiv1.ContainerNameMode_CONTAINER_NAME_MODE_CREATE {
-		return nil, fmt.Errorf("the container %s exists already on this node; choose another name, or leave out :create", name)
+		return nil, fmt.Errorf("the container %s exists already on this node; remove it with `srun muster containers remove %[1]s`, "+
+			"choose another name, or leave out :create", name)
 	}
 	running := s.joinRunning(c.Dir)
 	if running == nil && mode == apiv1.ContainerNameMode_CONTAINER_NAME_MODE_EXEC {
@@ -60,8 +61,8 @@ func (s *session) openNamed() (*instance, error) {
 		return s.createNamed(c.Dir)
 	}
 	if asked := s.plan.GetImage(); asked != nil && asked.GetRoot() != image.GetRoot() {
-		s.warnf("the container %s exists already and keeps the image from which it was created (%s); choose another name to run %s",
-			name, image.GetReference(), asked.GetReference())
+		s.warnf("the container %s exists already and keeps the image from which it was created (%s); to run %s, choose another name or "+
+			"remove it with `srun muster containers remove %[1]s`", name, image.GetReference(), asked.GetReference())
 	}
 
 	kept := layer{dir: c.Dir, lower: []string{image.GetRoot()}}

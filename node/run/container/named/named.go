@@ -11,10 +11,23 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // ImageFile, in a container's directory, has its ContainerImage. The container exists once this file does.
 const ImageFile = "image"
+
+// Roots returns the directories, in an agent's directory, of the containers that outlast jobs and of those that do not.
+func Roots(agentDir string) (ofUsers, ofJobs string) {
+	return filepath.Join(agentDir, "containers"), filepath.Join(agentDir, "job-containers")
+}
+
+// JobDir returns the directory, below the second of Roots, of the containers that end with a job's attempt on this node. No later
+// attempt has the same.
+func JobDir(root string, job uint32, fence *apiv1.Fence) string {
+	return filepath.Join(root, fmt.Sprintf("%d.%d.%d.%d", job, fence.GetAttempt(), fence.GetPlacement(), fence.GetIncarnation()))
+}
 
 // UserDir returns the directory of a user's containers, and creates it if necessary.
 func UserDir(root string, uid, gid uint32) (string, error) {
