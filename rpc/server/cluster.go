@@ -172,7 +172,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 	for _, member := range members {
 		if member.Id == s.replica.ID() {
 			member.AppliedIndex = s.replica.View().Revision().GetIndex()
-			member.Quarantine = s.replica.Quarantined()
+			member.Quarantine, member.Troubles = s.replica.Quarantined(), s.listStalls()
 			if s.replica.DiskFull() {
 				member.Troubles = append(member.Troubles, diskFull)
 			}
@@ -202,7 +202,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 					scheduler = status.Scheduler
 				}
 				member.AppliedIndex = status.Member.AppliedIndex
-				member.Quarantine = status.Member.Quarantine
+				member.Quarantine, member.Troubles = status.Member.Quarantine, status.Member.Troubles
 				// A controller that was rolled back may not have announced that yet.
 				member.Version, member.SupportedLevel = status.Member.Version, status.Member.SupportedLevel
 				if status.DiskFull {
@@ -229,6 +229,14 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 }
 
 const diskFull = "disk full"
+
+// listStalls returns this controller's stall, if it has one, as the troubles of a Member.
+func (s *Server) listStalls() []string {
+	if stall := s.core.ExplainStall(); stall != "" {
+		return []string{stall}
+	}
+	return nil
+}
 
 // changed lists the members after a change: with a leader, if one is found soon, and with what they say of themselves.
 func (s *Server) changed(ctx context.Context) *apiv1.ChangeMemberResponse {

@@ -81,9 +81,13 @@ func (s *Server) addressesToGreet(view *fsm.View) []string {
 
 func (s *Server) greet(ctx context.Context, address string) {
 	status, err := s.peers.AskStatus(ctx, address, &peerv1.StatusRequest{Caller: s.ownMember()})
-	if err == nil {
-		s.followMember(ctx, status.GetMember())
+	if err != nil {
+		return
 	}
+	if _, isMember := s.findServer(status.GetMember().GetId()); isMember && status.Member.Leader {
+		s.core.NoteLeaderApplied(status.Member.AppliedIndex)
+	}
+	s.followMember(ctx, status.GetMember())
 }
 
 // followMember takes in the addresses that another member names as its own.

@@ -56,6 +56,8 @@ type fakeReplica struct {
 	control *fakeControl
 	config  Config // of server
 
+	writeAge atomic.Int64 // a time.Duration
+
 	mu          sync.Mutex
 	machine     *fsm.Machine
 	view        *fsm.View
@@ -317,6 +319,8 @@ func (r *fakeReplica) Transfer(_ context.Context, id string) error {
 	}
 	return replica.ErrUnknownMember
 }
+
+func (r *fakeReplica) WriteAge() time.Duration { return time.Duration(r.writeAge.Load()) }
 
 func (r *fakeReplica) DiskFull() bool { return r.full.Load() }
 

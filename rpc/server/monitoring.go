@@ -15,11 +15,13 @@ import (
 
 // unready says why this controller should not be sent calls, or "".
 func (s *Server) unready() string {
-	switch reason := s.replica.Quarantined(); {
+	switch reason, stall := s.replica.Quarantined(), s.core.ExplainStall(); {
 	case s.core.Serving.Err() != nil:
 		return "leaving"
 	case reason != "":
 		return "quarantined: " + reason
+	case stall != "":
+		return stall
 	case s.replica.Leader().ID == "":
 		return "no leader is known"
 	case s.replica.View().ClusterID() == "":

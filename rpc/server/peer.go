@@ -230,6 +230,7 @@ func (s peerService) Status(ctx context.Context, request *peerv1.StatusRequest) 
 	view, leader := s.replica.View(), s.replica.Leader()
 	member := s.ownMemberWithVersion()
 	member.Leader, member.AppliedIndex, member.Quarantine = leader.IsSelf, view.Revision().GetIndex(), s.replica.Quarantined()
+	member.Troubles = s.listStalls()
 	response := &peerv1.StatusResponse{
 		Member:   member,
 		Term:     leader.Term,

@@ -192,6 +192,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.admission.Run(ctx, s.hasManyAgents) })
 	group.Go(func() { s.announce(ctx) })
 	group.Go(func() { s.core.WatchQuorum(ctx) })
+	group.Go(func() { s.core.WatchStalls(ctx) })
 	group.Go(func() { s.greetPeers(ctx) })
 	group.Go(func() { s.agents.AnnounceControllers(ctx) })
 	group.Go(func() { s.identity.Run(ctx) })

@@ -55,6 +55,18 @@ groups:
         annotations:
           summary: 'The disk of controller {{ $labels.instance }} is full.'
           runbook: *runbook
+      - alert: MusterControllerStalled
+        # The leader writes an entry every few seconds, also on a quiet cluster. The offset leaves out a series that has just begun.
+        expr: |
+          muster_raft_pending_write_seconds > 10
+            or (
+              changes(muster_raft_applied_index[2m]) == 0 and muster_raft_applied_index offset 2m == muster_raft_applied_index
+                and muster_raft_has_leader == 1
+            )
+        labels: {severity: critical}
+        annotations:
+          summary: 'Controller {{ $labels.instance }} answers, but stores or applies no log entries.'
+          runbook: *runbook
       - alert: MusterSlowDisk
         expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(muster_raft_fsync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m

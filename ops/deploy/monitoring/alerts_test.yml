@@ -72,6 +72,21 @@ tests:
       - expr: count by (cluster) (ALERTS{alertname="MusterControllerDiskFull", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{cluster="bad"}', value: 1}]
+  - name: MusterControllerStalled
+    interval: 1m
+    input_series:
+      - {series: 'muster_raft_pending_write_seconds{cluster="bad",instance="c1"}', values: '0x29 15'}
+      - {series: 'muster_raft_applied_index{cluster="bad",instance="c2"}', values: '7+0x30'}
+      - {series: 'muster_raft_has_leader{cluster="bad",instance="c2"}', values: '1+0x30'}
+      - {series: 'muster_raft_pending_write_seconds{cluster="good",instance="c1"}', values: '2+0x30'}
+      - {series: 'muster_raft_applied_index{cluster="good",instance="c1"}', values: '7+6x30'}
+      - {series: 'muster_raft_has_leader{cluster="good",instance="c1"}', values: '1+0x30'}
+      - {series: 'muster_raft_applied_index{cluster="good",instance="new"}', values: '_x30 7'}
+      - {series: 'muster_raft_has_leader{cluster="good",instance="new"}', values: '_x30 1'}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="MusterControllerStalled", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{cluster="bad"}', value: 2}]
   - name: MusterSlowDisk
     interval: 1m
     input_series:

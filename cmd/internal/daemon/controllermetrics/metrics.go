@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"go.opentelemetry.io/otel/metric"
 
@@ -25,6 +26,7 @@ type Member interface {
 	LeaderChanged() <-chan struct{}
 	Servers() []replica.Server
 	Quarantined() string
+	WriteAge() time.Duration
 }
 
 // Metrics is the replica.Observer, control.Observer and rpc.CallObserver of a controller.

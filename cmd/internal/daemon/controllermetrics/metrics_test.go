@@ -271,6 +271,11 @@ func (m *member) LeaderChanged() <-chan struct{} {
 	return nil
 }
 
+func (m *member) WriteAge() time.Duration {
+	m.lockedCalls.Add(1)
+	return 7 * time.Second
+}
+
 func (m *member) Quarantined() string {
 	m.lockedCalls.Add(1)
 	return ""

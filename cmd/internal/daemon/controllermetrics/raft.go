@@ -31,6 +31,7 @@ var (
 	raftCommands       = metrics.Family{Name: "muster_raft_commands_total", Help: "Commands that this controller committed as leader."}
 	raftCommitDuration = metrics.Family{Name: "muster_raft_commit_duration_seconds", Help: "Time to replicate and apply a log entry."}
 	raftFsyncDuration  = metrics.Family{Name: "muster_raft_fsync_duration_seconds", Help: "Time to append to the log and sync it."}
+	raftPendingWrite   = metrics.Family{Name: "muster_raft_pending_write_seconds", Help: "Age of the oldest unfinished write to the log."}
 	quarantined        = metrics.Family{Name: "muster_controller_quarantined", Help: "1 if the controller's state is damaged or has diverged."}
 	diskFull           = metrics.Family{Name: "muster_controller_disk_full", Help: "1 if the controller's disk is full."}
 )
@@ -51,6 +52,7 @@ type raftSample struct {
 	leader        replica.Leader
 	servers       []replica.Server
 	isQuarantined bool
+	writeAge      time.Duration
 	archiveWait   archiveWait
 }
 
@@ -69,6 +71,7 @@ func (s *raftSampler) takeSample() {
 		leader:        s.member.Leader(),
 		servers:       s.member.Servers(),
 		isQuarantined: s.member.Quarantined() != "",
+		writeAge:      s.member.WriteAge(),
 		archiveWait:   wait.next(s.member.View().Archive()),
 	})
 }
@@ -100,6 +103,7 @@ func collectMember(batch *metrics.Batch, member Member, sample *raftSample) {
 	batch.Gauge(raftTerm, float64(sample.leader.Term))
 	batch.Gauge(raftVoters, float64(voters))
 	batch.Gauge(raftAppliedIndex, float64(member.Applied()))
+	batch.Gauge(raftPendingWrite, sample.writeAge.Seconds())
 	batch.Flag(quarantined, sample.isQuarantined)
 	batch.Flag(diskFull, member.DiskFull())
 }

@@ -40,8 +40,8 @@ type Controller struct {
 	Voter          bool   `json:"voter"`
 	Leader         bool   `json:"leader"`
 	SupportedLevel uint32 `json:"supportedLevel"`
-	// caughtUp is set if it has applied everything that was committed when the cluster was asked.
-	caughtUp bool
+	// applied is the index of the last log entry that it has applied.
+	applied uint64
 }
 
 // Cluster is what an upgrade needs to know of a cluster at one moment.
@@ -49,6 +49,8 @@ type Cluster struct {
 	Level       uint32       `json:"level"`
 	Controllers []Controller `json:"controllers"`
 	Agents      []Member     `json:"agents"`
+	// index is that of the last entry that was committed when the cluster was asked.
+	index uint64
 }
 
 // Observe reads the versions and the health of all members. It needs a quorum.
@@ -61,12 +63,12 @@ func Observe(ctx context.Context, api apiv1connect.ClusterServiceClient) (Cluste
 	if err != nil {
 		return Cluster{}, err
 	}
-	cluster := Cluster{Level: status.Level}
+	cluster := Cluster{Level: status.Level, index: status.GetInfo().GetRevision().GetIndex()}
 	for _, m := range status.Members {
 		cluster.Controllers = append(cluster.Controllers, Controller{
 			Member: Member{Name: cmp.Or(m.Name, m.RaftAddress), Host: hostOf(m.ApiAddress), Version: m.Version, Trouble: controllerTrouble(m)},
 			ID:     m.Id, Voter: m.Voter, Leader: m.Leader, SupportedLevel: m.SupportedLevel,
-			caughtUp: m.AppliedIndex >= status.GetInfo().GetRevision().GetIndex(),
+			applied: m.AppliedIndex,
 		})
 	}
 	silent := map[uint32]bool{}

@@ -43,11 +43,7 @@ type Driver struct {
 func (d Driver) Run(ctx context.Context, goal Goal) error {
 	transfers := 0
 	for {
-		cluster, err := Observe(ctx, d.API)
-		if err != nil {
-			return err
-		}
-		step, err := cluster.Next(goal)
+		cluster, step, err := d.chooseStep(ctx, goal)
 		if err != nil || step.Action == Done {
 			return err
 		}
@@ -60,6 +56,24 @@ func (d Driver) Run(ctx context.Context, goal Goal) error {
 			return err
 		}
 	}
+}
+
+// chooseStep returns the next step. One that may stop a controller is chosen again once the controllers have shown progress.
+func (d Driver) chooseStep(ctx context.Context, goal Goal) (Cluster, Step, error) {
+	cluster, err := Observe(ctx, d.API)
+	if err != nil {
+		return cluster, Step{}, err
+	}
+	step, err := cluster.Next(goal)
+	stopsController := step.Action == RestartController || step.Action == RestartAgents && len(cluster.controllersBeside(step.Members[0])) > 0
+	if err != nil || !stopsController {
+		return cluster, step, err
+	}
+	if cluster, err = ConfirmProgress(ctx, d.API, cluster); err != nil {
+		return cluster, Step{}, err
+	}
+	step, err = cluster.Next(goal)
+	return cluster, step, err
 }
 
 func (d Driver) take(ctx context.Context, cluster Cluster, step Step, version string) error {
@@ -157,6 +171,6 @@ func (c Cluster) describeMissing(daemon Daemon, restarted []Member, version stri
 // hasCaughtUp reports whether the controllers among the restarted members have applied all that was committed.
 func (c Cluster) hasCaughtUp(restarted []Member) bool {
 	return !slices.ContainsFunc(c.Controllers, func(controller Controller) bool {
-		return !controller.caughtUp && slices.ContainsFunc(restarted, func(m Member) bool { return m.Name == controller.Name })
+		return controller.applied < c.index && slices.ContainsFunc(restarted, func(m Member) bool { return m.Name == controller.Name })
 	})
 }

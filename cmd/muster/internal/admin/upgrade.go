@@ -127,7 +127,7 @@ func upgradeCheckCommand(a *cli.App) *cobra.Command {
 		Use: "check CONTROLLER...", Short: "Exit with 0 only if the quorum survives stopping these controllers",
 		Args: cli.AtLeastOne("a controller's name"),
 		RunE: func(c *cobra.Command, names []string) error {
-			return withUpgradeState(c.Context(), a, func(_ apiv1connect.ClusterServiceClient, cluster upgrade.Cluster) error {
+			return withUpgradeState(c.Context(), a, func(api apiv1connect.ClusterServiceClient, cluster upgrade.Cluster) error {
 				var stopping []upgrade.Controller
 				for _, name := range names {
 					controller, err := cluster.Controller(name)
@@ -135,6 +135,13 @@ func upgradeCheckCommand(a *cli.App) *cobra.Command {
 						return err
 					}
 					stopping = append(stopping, controller)
+				}
+				if err := cluster.CheckStop(stopping...); err != nil {
+					return err
+				}
+				cluster, err := upgrade.ConfirmProgress(c.Context(), api, cluster)
+				if err != nil {
+					return err
 				}
 				if err := cluster.CheckStop(stopping...); err != nil {
 					return err

@@ -72,6 +72,7 @@ type Controller struct {
 	caughtUp   atomic.Bool            // a read has been linearizable since the start
 	blocked    atomic.Pointer[string] // see Block
 	noQuorum   atomic.Pointer[string] // why there is no leader, if too few controllers are there
+	progress   progress
 }
 
 // New makes a controller. It starts nothing.

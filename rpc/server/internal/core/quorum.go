@@ -57,8 +57,8 @@ func (c *Controller) foundQuorum(sentence string) {
 	}
 }
 
-// ExplainLostQuorum returns a sentence if too few voters answer for a leader, and "" otherwise. A controller that has been set aside
-// answers, but does not vote.
+// ExplainLostQuorum returns a sentence if too few voters answer for a leader, and "" otherwise. A controller that is quarantined or
+// stalled answers, but does not vote.
 func (c *Controller) ExplainLostQuorum(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
@@ -89,7 +89,7 @@ func (c *Controller) ExplainLostQuorum(ctx context.Context) string {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if err == nil && status.GetMember().GetId() == server.ID && status.Member.Quarantine == "" {
+			if err == nil && status.GetMember().GetId() == server.ID && status.Member.Quarantine == "" && len(status.Member.Troubles) == 0 {
 				answering++
 				led = led || status.LeaderId != ""
 				return
@@ -125,6 +125,9 @@ func noQuorumSentence(answering, voters, quorum int, silent []string) string {
 // withoutQuorum is the refusal while there is no quorum; nil if there is one as far as this controller knows.
 func (c *Controller) withoutQuorum() error {
 	sentence := c.noQuorum.Load()
+	if stall := c.explainStalledCommit(); stall != "" {
+		sentence = new(stall + "; scheduling is paused until they run and their disks work; running jobs are not affected")
+	}
 	if sentence == nil {
 		return nil
 	}
