@@ -54,7 +54,7 @@ type Config struct {
 	Spec *apiv1.NodeSpec
 	// BootID is a declared boot id; empty means the kernel's.
 	BootID string
-	// Addresses are API addresses of controllers (host:port). They are tried beside the remembered ones until a controller names the members.
+	// Addresses are API addresses of controllers (host:port). They are tried beside the remembered ones at the start, and when no member answers.
 	Addresses []string
 	// Controllers calls them.
 	Controllers Controllers

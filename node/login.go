@@ -29,7 +29,7 @@ type LoginConfig struct {
 	Dir string
 	// Name is the host's name.
 	Name string
-	// Addresses are API addresses of controllers. They are tried beside the remembered ones until a controller lists the members.
+	// Addresses are API addresses of controllers. They are tried beside the remembered ones at the start, and when no member answers.
 	Addresses []string
 	// GetCluster asks any of the controllers that ControllersChanged named last.
 	GetCluster func(context.Context, *apiv1.GetClusterRequest) (*apiv1.GetClusterResponse, error)
@@ -81,7 +81,9 @@ func (a *LoginAgent) Run(ctx context.Context) {
 		case !failing:
 			a.cfg.Log.Warn("cannot get the list of controllers; commands use the last known one", "err", err)
 		}
-		failing = err != nil
+		if failing = err != nil; failing {
+			a.members.AddConfigured()
+		}
 		if !wake.Sleep(ctx, loginRefreshInterval) {
 			return
 		}

@@ -21,6 +21,9 @@ const (
 	joinRetryMax = 2 * time.Second
 	// joinTimeout bounds one call. It outlasts an election.
 	joinTimeout = 5 * time.Second
+	// joinHedgeAfter is the silence after which one more controller is called, if the addresses are in doubt. Five silent ones then
+	// take half of a default lease.
+	joinHedgeAfter = time.Second
 	// removalPatience is how long a revoked certificate is tried. A controller may not yet know that the host has joined again.
 	removalPatience = 5 * time.Second
 )
@@ -85,7 +88,7 @@ func (c *Client) Join(ctx context.Context, applicant Applicant) (Admission, erro
 			req.Position = c.cfg.Members.Position()
 		}
 		req.RebootFailure = j.rebootFailure
-		res, err := c.callJoinUnlessRedirected(ctx, address, req)
+		address, res, err := c.callJoinWithHedges(ctx, address, req)
 		if errors.Is(err, errRedirected) {
 			delay = joinRetryMin
 			continue
@@ -153,6 +156,41 @@ func (c *Client) checkNotSuperseded(address string, res *nodev1.JoinResponse) er
 		c.cfg.Members.MarkSuperseded(address, err)
 	}
 	return err
+}
+
+// callJoinWithHedges calls the selected controller and, while that is silent, its alternatives one after the other. It returns the
+// selected one's result or the first response of another, which is then selected. A join that arrives twice is carried out once.
+func (c *Client) callJoinWithHedges(ctx context.Context, selected string, req *nodev1.JoinRequest) (string, *nodev1.JoinResponse, error) {
+	type answer struct {
+		address string
+		res     *nodev1.JoinResponse
+		err     error
+	}
+	alternatives := c.cfg.Members.Alternatives()
+	answers := make(chan answer, 1+len(alternatives))
+	ctx, cancel := context.WithCancel(ctx)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer cancel()
+	calls.Go(func() {
+		res, err := c.callJoinUnlessRedirected(ctx, selected, req)
+		answers <- answer{selected, res, err}
+	})
+	for i, address := range alternatives {
+		calls.Go(func() {
+			if !wake.Sleep(ctx, time.Duration(i+1)*joinHedgeAfter) {
+				return
+			}
+			if res, err := c.cfg.Direct.Join(ctx, address, req); err == nil {
+				answers <- answer{address, res, nil}
+			}
+		})
+	}
+	first := <-answers
+	if first.address != selected {
+		c.cfg.Members.MoveTo(first.address)
+	}
+	return first.address, first.res, first.err
 }
 
 // callJoinUnlessRedirected is callJoin, but fails with errRedirected as soon as an announcement selects another controller.

@@ -42,9 +42,13 @@ func (m *Membership) Standby() string {
 }
 
 // Rotate selects the next controller, unless an announcement has just done so. It returns its address and the number of controllers.
+// Once all have failed in turn, the configured addresses follow.
 func (m *Membership) Rotate() (address string, count int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.failures++; m.failures >= len(m.addresses) {
+		m.addFallbacks()
+	}
 	if !slices.Contains(m.untried, m.inUse) {
 		m.inUse = m.nextController()
 	}
@@ -89,7 +93,7 @@ func (m *Membership) setAddresses(members []*apiv1.Member) {
 	}
 	if len(addresses) > 0 {
 		slices.Sort(addresses)
-		m.addresses, m.untried = slices.Compact(addresses), nil
+		m.addresses, m.untried, m.fallbacks, m.isReconfigured = slices.Compact(addresses), nil, nil, false
 	}
 }
 
@@ -128,7 +132,8 @@ func (m *Membership) nextController() string {
 }
 
 func (m *Membership) ownControllers() []string {
-	return slices.DeleteFunc(m.rotationOrder(), func(address string) bool { return m.foreign[address] })
+	// Nothing says yet that a fallback is a controller of this node's cluster.
+	return slices.DeleteFunc(without(m.rotationOrder(), m.fallbacks...), func(address string) bool { return m.foreign[address] })
 }
 
 func (m *Membership) publishControllers() {

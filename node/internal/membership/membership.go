@@ -23,7 +23,8 @@ type Config struct {
 	Dir string
 	// Node is the node's name, by which nodes spread over the controllers.
 	Node string
-	// Addresses are the configured API addresses. They are tried, with the remembered ones, until a controller lists the members.
+	// Addresses are the configured API addresses. They are tried with the remembered ones until a controller lists the members, and
+	// again whenever no member answers.
 	Addresses []string
 	// Changed gets the result of Controllers whenever that may have changed. It is called under the lock, and may be nil.
 	Changed func(addresses []string)
@@ -50,6 +51,12 @@ type Membership struct {
 	called string
 	// untried are the announced addresses that Select has not returned since, in the order to try them. All are in addresses.
 	untried []string
+	// fallbacks are the configured addresses that were added because no other answered. All are in addresses.
+	fallbacks []string
+	// failures counts the rotations since a controller answered.
+	failures int
+	// isReconfigured is set from the start until a controller lists the members, if a configured address is not among the remembered.
+	isReconfigured bool
 	// foreign are the addresses at which another cluster answered last.
 	foreign map[string]bool
 	// legacy are the addresses of controllers that would refuse a request with a position.
@@ -144,13 +151,14 @@ type Response struct {
 func (m *Membership) Apply(res Response) (before, after *logv1.Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	wasFallback := m.dropFallbacks(res.Address)
 	m.setAddresses(res.Members)
 	m.legacy[res.Address] = res.Position == nil
 	wasForeign := m.foreign[res.Address]
 	delete(m.foreign, res.Address)
 	before = m.position
 	m.advancePosition(res.Position)
-	if len(res.Members) > 0 || wasForeign || m.isRecordBehindPosition() {
+	if len(res.Members) > 0 || wasForeign || wasFallback || m.isRecordBehindPosition() {
 		m.replaceRecord(res)
 	}
 	return before, m.position

@@ -36,6 +36,10 @@ func (m *Membership) MarkSuperseded(address string, cause error) {
 func (m *Membership) AddAddresses(announced []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if unannounced := without(m.fallbacks, announced...); len(unannounced) < len(m.fallbacks) {
+		m.fallbacks = unannounced
+		m.publishControllers()
+	}
 	known := slices.DeleteFunc(m.rotationOrder(), func(address string) bool { return !slices.Contains(announced, address) })
 	added := m.addUnknownAddresses(announced)
 	isCallingAnnounced := m.inUse == m.called && slices.Contains(known, m.inUse)
