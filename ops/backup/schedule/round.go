@@ -71,7 +71,7 @@ func (r *round) updateDestination(ctx context.Context) (*store.Archive, error) {
 	if err := r.openStore(); err != nil {
 		return nil, err
 	}
-	archives, err := r.listOwn(ctx)
+	archives, orphans, err := r.listOwn(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (r *round) updateDestination(ctx context.Context) (*store.Archive, error) {
 	if last == nil {
 		return nil, writeErr
 	}
-	return last, cmp.Or(writeErr, r.deleteExpired(ctx, archives, *last))
+	return last, cmp.Or(writeErr, r.deleteExpired(ctx, slices.Concat(archives, orphans), *last))
 }
 
 func (r *round) openStore() (err error) {
@@ -100,13 +100,17 @@ func (r *round) openStore() (err error) {
 	return err
 }
 
-// listOwn returns the scheduled backups that this round is responsible for.
-func (r *round) listOwn(ctx context.Context) ([]store.Archive, error) {
+// listOwn returns the scheduled backups that this round is responsible for. Orphans are those of controllers that have left the
+// cluster. They count as part of every remaining controller's series, so that they expire.
+func (r *round) listOwn(ctx context.Context) (own, orphans []store.Archive, _ error) {
 	objects, err := r.store.List(ctx)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+		return nil, nil, err
 	}
-	var own []store.Archive
+	isMember := map[string]bool{}
+	for member := range r.view.Members() {
+		isMember[member.Name] = true
+	}
 	for _, object := range objects {
 		if !strings.HasSuffix(object.Name, store.ScheduledSuffix) {
 			continue
@@ -114,13 +118,16 @@ func (r *round) listOwn(ctx context.Context) ([]store.Archive, error) {
 		archive := store.Describe(ctx, r.store, object)
 		header := archive.Header
 		isOfCluster := archive.Err == nil && header.ClusterID == r.view.ClusterID()
-		isOfOwner := r.owner == "" || header.Controller == r.owner
-		if isOfCluster && isOfOwner && object.Name == store.FileName(header) {
+		switch {
+		case !isOfCluster || object.Name != store.FileName(header):
+		case r.owner == "" || header.Controller == r.owner:
 			own = append(own, archive)
+		case !isMember[header.Controller]:
+			orphans = append(orphans, archive)
 		}
 	}
 	sortNewestFirst(own)
-	return own, nil
+	return own, orphans, nil
 }
 
 // isCurrent reports whether a backup makes a new one unnecessary. One from the far future, written under a wrong clock, does not.

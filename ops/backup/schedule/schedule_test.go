@@ -198,6 +198,18 @@ func TestRetentionDeletesOnlyItsOwnScheduledBackups(t *testing.T) {
 	s.expect("c1+0s", "c1+1m0s", "c2+2m0s", "c1+3m0s", "c1+2h0m0s")
 }
 
+func TestTheBackupsOfARemovedControllerExpire(t *testing.T) {
+	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 2, 0))
+	s.round("c2", 0)
+	s.round("c2", time.Hour)
+	removal := &logv1.AnnounceMember{Member: &apiv1.Member{Id: "id-c2", Name: "c2"}, Remove: true}
+	s.MustApply(&logv1.Command{Op: &logv1.Command_AnnounceMember{AnnounceMember: removal}})
+	s.round("c1", 61*time.Minute)
+	s.expect("c2+1h0m0s", "c1+1h1m0s")
+	s.round("c1", 3*time.Hour)
+	s.expect("c1+1h1m0s", "c1+3h0m0s")
+}
+
 func TestARestoredClusterDeletesNoBackupFromBeforeTheRestore(t *testing.T) {
 	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 3, 0))
 	for hours := range time.Duration(3) {
