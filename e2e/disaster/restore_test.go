@@ -2,6 +2,7 @@ package disaster
 
 import (
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -166,6 +167,29 @@ func TestARestoreOnAFormerControllerUsesTheNewerCA(t *testing.T) {
 		}
 		s.awaitState("c1", s.submit("c1", backup, "", "true"), "COMPLETED")
 	}
+}
+
+func TestARotationWritesABackupAndEveryCheckNamesTheCAOfAnOlderOne(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1, 1)
+	c1, scheduled := s.Host("c1"), filepath.Join(s.Shared, "scheduled")
+	c1.Must("muster backup schedule --destination " + scheduled + " && muster backup create old.mbak && muster certs rotate-ca")
+	s.awaitOutput("c1", "muster backup verify "+scheduled, "(current)")
+	s.expectRefusal("c1", "muster backup verify old.mbak --key-file recovery.key", "has replaced this backup's CA")
+	c1.Must("muster backup schedule --off && muster certs rotate-ca")
+	s.awaitOutput("c1", "muster doctor cluster", "the last backup is older than the rotation of the CA")
+	c1.Must("muster backup create new.mbak && muster doctor cluster")
+	c1.Wipe()
+
+	const warning = "the certificates of n1 are from another CA"
+	if report := c1.Must("muster backup restore old.mbak --key-file recovery.key 2>&1"); !strings.Contains(report, warning) {
+		t.Errorf("the restore of the old backup printed\n%s", report)
+	}
+	s.awaitOutput("c1", "muster doctor cluster", "n1: the certificate is not from the cluster's CA")
+	if report := c1.Must("muster host stop && muster backup restore new.mbak --key-file recovery.key --yes 2>&1"); strings.Contains(report, warning) {
+		t.Errorf("the restore of the new backup printed\n%s", report)
+	}
+	s.awaitState("c1", s.submit("c1", "after", "", "true"), "COMPLETED")
 }
 
 func TestARestoreThatWasInterruptedWhileItReplacedTheCACanBeRepeated(t *testing.T) {

@@ -40,6 +40,8 @@ type Header struct {
 	Recipient string `json:"recipient"`
 	// HasCAKey says whether the archive holds the CA's private key.
 	HasCAKey bool `json:"has_ca_key"`
+	// CAPin is the pin of the CA that signs after a restore. It is empty in the archives of older releases, and without a CA.
+	CAPin string `json:"ca_pin,omitempty"`
 	// HasHistory says whether it holds archived jobs and audit records, which Counts leaves out.
 	HasHistory bool   `json:"has_history,omitempty"`
 	Counts     Counts `json:"counts"`
@@ -105,6 +107,7 @@ func newManifest(source Source, recipient string) Manifest {
 		Scheduled:   source.Scheduled,
 		Recipient:   recipient,
 		HasCAKey:    len(source.CA.KeyPEM) > 0,
+		CAPin:       source.CA.findSignerPin(),
 		HasHistory:  source.History != nil && HasHistory(view),
 		Counts:      countRecords(view),
 	}}

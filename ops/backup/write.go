@@ -12,6 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -19,6 +20,17 @@ import (
 type CAFiles struct {
 	CertificatePEM []byte
 	KeyPEM         []byte
+}
+
+// findSignerPin returns the pin of the key's CA. Without a key it is that of the first CA, which is the one that signs.
+func (f CAFiles) findSignerPin() string {
+	if ca, err := pki.ParseCA(f.CertificatePEM, f.KeyPEM); err == nil {
+		return ca.Pin().String()
+	}
+	if trusted, _ := pki.ParseCertificates(f.CertificatePEM); len(trusted) > 0 {
+		return pki.PinOf(trusted[0]).String()
+	}
+	return ""
 }
 
 // Source is what goes into a backup.

@@ -195,7 +195,7 @@ func backupOutcomes(view *fsm.View, members []*apiv1.Member) []*apiv1.BackupOutc
 }
 
 // backupAlarms names the places at which scheduled backups fail or are overdue. Overdue needs no report, so it also covers a
-// controller that hangs or is down.
+// controller that hangs or is down. A backup that predates the CA is an alarm even while the schedule is off.
 func backupAlarms(view *fsm.View, members []*apiv1.Member, now time.Time) []string {
 	schedule := view.BackupSchedule()
 	allowedAge := time.Duration(schedule.GetIntervalS())*time.Second + backupGrace
@@ -216,6 +216,10 @@ func backupAlarms(view *fsm.View, members []*apiv1.Member, now time.Time) []stri
 			alarms = append(alarms, fmt.Sprintf("the scheduled backup %s is overdue: none for %s; see `muster backup schedule`",
 				place, age.Round(time.Minute)))
 		}
+	}
+	rotation, last := fsm.Rotation(view), view.Backups().GetLast()
+	if fsm.NewCASigns(rotation) && last != nil && last.Time.AsTime().Before(rotation.PhaseTime.AsTime()) {
+		alarms = append(alarms, "the last backup is older than the rotation of the CA, and hosts refuse the old CA: run `muster backup create FILE`")
 	}
 	return alarms
 }

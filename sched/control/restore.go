@@ -148,7 +148,7 @@ func (s *settlement) advance(ctx context.Context, f *findings) {
 	if awaited := f.awaitedNodes(); len(awaited) > 0 {
 		s.allReported = time.Time{}
 		s.alarm("restore", fmt.Sprintf("the state was restored, and no job starts until these nodes have reported: %s. Start their agents, "+
-			"or power them off and run `muster nodes fenced NODE --reason TEXT`", foldNames(awaited)))
+			"or power them off and run `muster nodes fenced NODE --reason TEXT`; if their agents run, see `muster doctor`", foldNames(awaited)))
 		s.explainPending(ctx, f.view)
 		return
 	}

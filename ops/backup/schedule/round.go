@@ -36,6 +36,9 @@ type round struct {
 	// owner is the controller whose backups these are; empty for S3, where all leaders share one series.
 	owner string
 	store store.Store
+	// source is what a backup of this round holds, and header its header.
+	source backup.Source
+	header backup.Header
 }
 
 // runRound writes a backup if one is due, applies retention and reports. It returns the time until the next backup is due.
@@ -71,6 +74,9 @@ func (r *round) updateDestination(ctx context.Context) (*store.Archive, error) {
 	if err := r.openStore(); err != nil {
 		return nil, err
 	}
+	if err := r.readSource(); err != nil {
+		return nil, err
+	}
 	archives, orphans, err := r.listOwn(ctx)
 	if err != nil {
 		return nil, err
@@ -98,6 +104,15 @@ func (r *round) openStore() (err error) {
 	}
 	r.store, err = store.Open(destination.Location, store.OptionsOf(destination))
 	return err
+}
+
+func (r *round) readSource() (err error) {
+	if r.source, err = r.Controller.Source(r.view, r.now); err != nil {
+		return err
+	}
+	r.source.Scheduled = true
+	r.header = r.source.Header(r.view.Backups().Key)
+	return nil
 }
 
 // listOwn returns the scheduled backups that this round is responsible for. Orphans are those of controllers that have left the
@@ -133,8 +148,18 @@ func (r *round) listOwn(ctx context.Context) (own, orphans []store.Archive, _ er
 // isCurrent reports whether a backup makes a new one unnecessary. One from the far future, written under a wrong clock, does not.
 func (r *round) isCurrent(header backup.Header) bool {
 	isRecent := r.now.Sub(header.Time).Abs() < intervalOf(r.schedule)
-	hasPresentKey := header.Recipient == r.view.Backups().Key.Recipient
-	return isRecent && hasPresentKey && header.Incarnation == r.view.Incarnation()
+	hasPresentKey := header.Recipient == r.header.Recipient
+	// On S3 the last leader may have had a key that this one lacks.
+	hasPresentCA := header.CAPin == r.header.CAPin && (header.HasCAKey || !r.header.HasCAKey) && !header.Time.Before(lastCAChange(r.view))
+	return isRecent && hasPresentKey && hasPresentCA && header.Incarnation == r.view.Incarnation()
+}
+
+// lastCAChange returns when a rotation last made the new CA sign, or retired the old one; the zero time if none did.
+func lastCAChange(view *fsm.View) time.Time {
+	if rotation := fsm.Rotation(view); fsm.NewCASigns(rotation) {
+		return rotation.PhaseTime.AsTime()
+	}
+	return time.Time{}
 }
 
 // findIntact returns the first wanted archive whose checksums match, or nil.
@@ -154,17 +179,12 @@ func (r *round) findIntact(ctx context.Context, archives []store.Archive, wanted
 
 // writeBackup stores a backup and reads it back.
 func (r *round) writeBackup(ctx context.Context) (*store.Archive, error) {
-	source, err := r.Controller.Source(r.view, r.now)
-	if err != nil {
-		return nil, err
-	}
-	source.Scheduled = true
-	key := r.view.Backups().Key
-	archive := &store.Archive{Header: source.Header(key)}
+	var err error
+	archive := &store.Archive{Header: r.header}
 	archive.Name = store.FileName(archive.Header)
 	archive.Location = r.store.Location(archive.Name)
 	archive.Size, err = r.store.Put(ctx, archive.Name, func(w io.Writer) error {
-		_, err := backup.Write(w, source, key)
+		_, err := backup.Write(w, r.source, r.view.Backups().Key)
 		return err
 	})
 	if err != nil {

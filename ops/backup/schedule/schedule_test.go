@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/ops/backup/internal/teststate"
 	"github.com/muster-hpc/muster/ops/backup/s3test"
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -168,6 +169,30 @@ func TestNewKeyDamageOrAWrongClockBringsANewBackupAtOnce(t *testing.T) {
 	truncate(t, s.archives()[1])
 	s.round("c1", 2*time.Minute)
 	s.expect("c1+0s", "c1+1m0s", "c1+2m0s", "c1+100h0m0s")
+}
+
+func TestANewCABringsANewBackupAtOnce(t *testing.T) {
+	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 24, 7))
+	scheduler := &Scheduler{
+		Cluster:    controller{site: s, name: "c1"},
+		Controller: backup.Controller{Name: "c1", TLSDir: t.TempDir()},
+		Log:        slog.New(slog.DiscardHandler),
+	}
+	for minute := range 2 {
+		before, ca := scheduler.currentPolicy(), must(pki.NewCA("lab"))
+		if err := ca.Save(scheduler.Controller.TLSDir); err != nil {
+			t.Fatal(err)
+		}
+		if scheduler.currentPolicy().equal(before) {
+			t.Error("the scheduler sleeps through the change of the CA")
+		}
+		for _, after := range []time.Duration{0, time.Second} {
+			must(scheduler.runRound(t.Context(), teststate.Epoch.Add(time.Duration(minute)*time.Minute+after)))
+		}
+		if archives := s.archives(); len(archives) != minute+1 || archives[minute].Header.CAPin != ca.Pin().String() {
+			t.Fatalf("with CA %s the store has %+v", ca.Pin(), archives)
+		}
+	}
 }
 
 func TestRetentionKeepsTheNewestAndOneForEachDay(t *testing.T) {

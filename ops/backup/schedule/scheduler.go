@@ -3,6 +3,8 @@ package schedule
 import (
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -17,7 +19,7 @@ import (
 )
 
 const (
-	// pollInterval is how soon a change of key, schedule or leader is noticed. Polling is cheaper than waking for every log entry.
+	// pollInterval is how soon a change of key, schedule, CA or leader is noticed. Polling is cheaper than waking for every log entry.
 	pollInterval = 250 * time.Millisecond
 	// firstRetry and lastRetry bound the back-off after a failure, which never exceeds the schedule's interval.
 	firstRetry = 5 * time.Second
@@ -50,12 +52,15 @@ type policy struct {
 	// stored has the key, the schedule and the time of their last change.
 	stored      *logv1.Backups
 	incarnation uint64
+	// caChanged is when the state's CA changed, and caKeyWritten when this controller's key file did, which may be later.
+	caChanged, caKeyWritten time.Time
 	// active is set if this controller has to write backups.
 	active bool
 }
 
 func (p policy) equal(other policy) bool {
-	return p.active == other.active && p.incarnation == other.incarnation && proto.Equal(p.stored, other.stored)
+	hasSameCA := p.caChanged.Equal(other.caChanged) && p.caKeyWritten.Equal(other.caKeyWritten)
+	return hasSameCA && p.active == other.active && p.incarnation == other.incarnation && proto.Equal(p.stored, other.stored)
 }
 
 func (s *Scheduler) currentPolicy() policy {
@@ -65,11 +70,16 @@ func (s *Scheduler) currentPolicy() policy {
 		return policy{}
 	}
 	isShared := store.IsS3(backups.Schedule.GetDestination().GetLocation())
-	return policy{
+	current := policy{
 		stored:      &logv1.Backups{Key: backups.Key, Schedule: backups.Schedule, ChangeTime: backups.ChangeTime},
 		incarnation: view.Incarnation(),
+		caChanged:   lastCAChange(view),
 		active:      !isShared || s.Cluster.IsLeader(),
 	}
+	if keyFile, err := os.Stat(filepath.Join(s.Controller.TLSDir, "ca-key.pem")); err == nil {
+		current.caKeyWritten = keyFile.ModTime()
+	}
+	return current
 }
 
 // Run writes backups until ctx ends. A backup in progress is abandoned when the policy changes.

@@ -86,17 +86,21 @@ func (p Prober) FindControllers(ctx context.Context, state *fsm.View, more ...st
 	return slices.CompactFunc(answers, func(a, b Answer) bool { return identify(a) == identify(b) })
 }
 
-// askNodes returns the addresses of the controllers that some nodes with a lease use.
-func (p Prober) askNodes(ctx context.Context, state *fsm.View) []string {
-	var agents []string
+// sampleAgents returns the addresses of some nodes that are up.
+func sampleAgents(state *fsm.View) (agents []string) {
 	for n := range state.Nodes() {
 		if n.State == apiv1.NodeState_NODE_STATE_UP && len(agents) < maxProbedNodes {
 			agents = append(agents, n.Spec.GetAgentAddress())
 		}
 	}
+	return agents
+}
+
+// askNodes returns the addresses of the controllers that some nodes with a lease use.
+func (p Prober) askNodes(ctx context.Context, state *fsm.View) []string {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	return askAll(agents, func(address string) (string, bool) {
+	return askAll(sampleAgents(state), func(address string) (string, bool) {
 		status, err := p.api.Node(address).Status(ctx, &nodev1.StatusRequest{})
 		return status.GetController(), err == nil && status.LeaseLeftMs > 0
 	})

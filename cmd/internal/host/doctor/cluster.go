@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/outage"
@@ -36,7 +37,8 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 		return Unreachable(err)
 	}
 	endpoints := listEndpoints(status.Members, list.Nodes)
-	probeAll(ctx, endpoints)
+	withDown := slices.Concat(endpoints, listDownEndpoints(list.Nodes))
+	probeAll(ctx, withDown)
 
 	r.run("controllers", func(c *check) string { return checkControllers(c, status) })
 	r.run("nodes", func(c *check) string { return checkNodes(c, list.Nodes) })
@@ -58,8 +60,11 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 		return fmt.Sprintf("the members that answer are within %v of this host", warnClockOffset)
 	})
 	r.run("certificates", func(c *check) string {
-		for _, e := range endpoints {
+		authority, _ := api.Enrollment().GetAuthority(ctx, &apiv1.GetAuthorityRequest{}) // older releases do not say
+		trusted, _ := pki.ParseCertificates(authority.GetCaPem())
+		for _, e := range withDown {
 			e.checkCertificate(c, time.Now())
+			e.checkIssuer(c, trusted)
 		}
 		for _, warning := range status.CertificateWarnings {
 			c.warn(warning, "see `muster certs`")
@@ -71,7 +76,7 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 	return r
 }
 
-// listEndpoints returns the ports that users need. Nodes that are down are reported as such and not probed.
+// listEndpoints returns the ports that users need. Nodes that are down are reported as such.
 func listEndpoints(members []*apiv1.Member, nodes []*apiv1.Node) (endpoints []*endpoint) {
 	for _, m := range members {
 		if m.ApiAddress != "" {
@@ -81,6 +86,15 @@ func listEndpoints(members []*apiv1.Member, nodes []*apiv1.Node) (endpoints []*e
 	for _, n := range nodes {
 		if n.State == apiv1.NodeState_NODE_STATE_UP && !outage.AgentAway(n) {
 			endpoints = append(endpoints, &endpoint{host: n.Spec.GetName(), address: n.Spec.GetAgentAddress(), kind: agentPort})
+		}
+	}
+	return endpoints
+}
+
+func listDownEndpoints(nodes []*apiv1.Node) (endpoints []*endpoint) {
+	for _, n := range nodes {
+		if n.State != apiv1.NodeState_NODE_STATE_UP && !nodestatus.IsPoweredOff(n) && len(endpoints) < maxProbes {
+			endpoints = append(endpoints, &endpoint{host: n.Spec.GetName(), address: n.Spec.GetAgentAddress(), kind: agentPort, isDown: true})
 		}
 	}
 	return endpoints

@@ -95,6 +95,10 @@ func TestProbesTellClosedForeignAndMisdirectedPortsAndWrongClocks(t *testing.T) 
 	expect(t, at(0), "ok fine")
 	expect(t, at(pki.CertificateLifetime-time.Hour), "warning overdue")
 	expect(t, at(pki.CertificateLifetime+time.Hour), "failure expired")
+	other, err := pki.NewCA("test")
+	must(t, err)
+	issuers := each(func(e *endpoint, c *check) { e.checkIssuer(c, []*x509.Certificate{other.Certificate()}) })
+	expect(t, issuers, "failure n[1-3]: the certificate is not from the cluster's CA "+other.Pin().String()[:12])
 	endpoints[0].certificate.PublicKeyAlgorithm = x509.RSA
 	expect(t, at(0), "failure n1: the host key is an RSA key")
 }

@@ -33,6 +33,8 @@ type endpoint struct {
 	// host names the member; empty if only its address is known.
 	host, address string
 	kind          portKind
+	// isDown marks a node that is known to be down. Only its certificate is of interest, which may be why.
+	isDown bool
 
 	err error
 	// certificate is nil if the port showed none.
@@ -86,6 +88,9 @@ func (e *endpoint) probe(ctx context.Context) error {
 	}
 	defer response.Body.Close()
 	leaf := response.TLS.PeerCertificates[0]
+	if e.isDown && leaf.Subject.CommonName != e.host {
+		return errors.New("another machine has its address")
+	}
 	if _, _, err := rpc.PeerOfCertificate(leaf); err != nil {
 		return errors.New("another program listens there")
 	}
@@ -162,4 +167,14 @@ func (e *endpoint) checkCertificate(c *check, now time.Time) {
 		c.add(e.subject(), Failure, fmt.Sprintf("the host key is an %s key, so its users are refused", keyType),
 			"give it an ECDSA P-256 key: run `muster hosts remove`, then `muster join` there")
 	}
+}
+
+// checkIssuer compares the certificate with the CAs that the controllers trust; none are given if they did not say.
+func (e *endpoint) checkIssuer(c *check, trusted []*x509.Certificate) {
+	if e.certificate == nil || len(trusted) == 0 || pki.FindIssuer(e.certificate, trusted) != nil {
+		return
+	}
+	c.add(e.subject(), Failure, fmt.Sprintf("the certificate is not from the cluster's CA %.12s", pki.PinOf(trusted[0])),
+		"after a restore, the backup is older than a rotation of the CA: run `muster host stop` on the controller, and restore a newer one; "+
+			"a host that missed a rotation must join again (docs/operator/certificates.md)")
 }

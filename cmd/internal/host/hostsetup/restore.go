@@ -113,6 +113,7 @@ func (s *setup) install(ctx context.Context, o RestoreOptions, state *fsm.View) 
 	}
 	s.say("Backup:     %s", o.Location)
 	disaster.WriteLoss(s.progress, state, restoration)
+	s.reportCA(ctx, ca, state)
 	record := restoreRecord{Digest: o.Backup.Manifest.Digest, FormerMember: replica.MemberID(s.controller.Dir)}
 	if record.FormerMember != "" {
 		s.say("Set aside:  the state in %s, which may be newer; `muster cluster recover` continues from it instead", s.controller.Dir)

@@ -2,15 +2,18 @@ package hostsetup
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/disaster"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // chooseCA returns the CA for this host's certificates, and refuses a host of another cluster. A former controller of the cluster
@@ -61,6 +64,15 @@ func (s *setup) warnOfOtherCA(own *pki.CA, o RestoreOptions) {
 	if err == nil && own.Pin().Find(inBackup) == nil {
 		s.say("Warning: this host keeps its own CA, which is not the backup's. That is right if the CA was rotated after the backup. " +
 			"Otherwise no node will report: restore on an empty host instead.")
+	}
+}
+
+// reportCA names the CA of the restored cluster, and the nodes that show that it has been replaced since the backup.
+func (s *setup) reportCA(ctx context.Context, ca *pki.CA, state *fsm.View) {
+	s.say("CA:         %.12s", ca.Pin())
+	if nodes := disaster.FindNodesOfOtherCA(ctx, state, ca); len(nodes) > 0 {
+		s.say("Warning:    the certificates of %s are from another CA, so the CA was rotated after this backup and no node will report.\n"+
+			"            Do not fence them: run `muster host stop`, and restore a newer backup", notation.Fold(nodes))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -144,7 +145,8 @@ func explainOldControllers(err error) error {
 const backupVerifyHelp = `Check a backup, or the newest backup in a directory or under an S3 prefix. This needs no running cluster.
 
 Without the recovery key, the checksums are verified. With it, the backup is also authenticated and decrypted, and its state
-is loaded and compared with its digest, as a restore does; that takes as much memory as a controller.`
+is loaded and compared with its digest, as a restore does; that takes as much memory as a controller. If the backup's cluster
+answers, the check also fails for a backup whose CA has been replaced.`
 
 func backupVerifyCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
@@ -172,7 +174,12 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%s: %w", location, err)
 		}
-		return printVerification(a, verification{Location: location, Loaded: key != nil, Manifest: manifest})
+		result := verification{Location: location, Loaded: key != nil, Manifest: manifest, CA: compareCA(c.Context(), a, manifest.Header)}
+		if err := printVerification(a, result); err != nil || result.CA != caReplaced {
+			return err
+		}
+		return fmt.Errorf("%s: the cluster has replaced this backup's CA, so its hosts would refuse the restored controller: run `muster backup create FILE`",
+			location)
 	}
 	return c
 }
@@ -190,6 +197,9 @@ func verifyArchive(content io.Reader, key *backup.RecoveryKey, clusterID string)
 	if err != nil {
 		return backup.Manifest{}, err
 	}
+	if trusted, _ := pki.ParseCertificates(contents.CA.CertificatePEM); contents.Manifest.CAPin == "" && len(trusted) > 0 {
+		contents.Manifest.CAPin = pki.PinOf(trusted[0]).String() // an older release wrote it
+	}
 	return contents.Manifest, nil
 }
 
@@ -197,7 +207,8 @@ func verifyArchive(content io.Reader, key *backup.RecoveryKey, clusterID string)
 type verification struct {
 	Location string `json:"location"`
 	// Loaded is set if the state was authenticated, decrypted and loaded.
-	Loaded bool `json:"loaded"`
+	Loaded bool      `json:"loaded"`
+	CA     caVerdict `json:"ca"`
 	backup.Manifest
 }
 
@@ -218,15 +229,21 @@ func printVerification(a *cli.App, v verification) error {
 	for _, member := range v.Members {
 		f.Add("Controller", "%s at %s", member.Name, member.APIAddress)
 	}
+	if v.CAPin != "" {
+		f.Add("CA", "%.12s (%s)", v.CAPin, v.CA)
+	}
 	if v.HasCAKey {
 		f.Add("CA key", "included")
 	} else {
 		f.Add("CA key", "not included")
 	}
 	f.Add("Key", "%s", v.Recipient)
-	if v.Loaded {
+	switch {
+	case v.CA == caReplaced:
+		f.Add("Result", "intact, but outdated")
+	case v.Loaded:
 		f.Add("Result", "OK: authentic, and the state loads and matches its digest")
-	} else {
+	default:
 		f.Add("Result", "checksums OK; give the recovery key with --key-file to authenticate and load the state")
 	}
 	f.Write(a.Out)

@@ -83,7 +83,8 @@ func rotateCA(ctx context.Context, a *cli.App, c *client.Client, o rotateOptions
 	if err := awaitCertificates(ctx, a, c, o.wait, describePendingRotation, rotateRemedy); err != nil {
 		return err
 	}
-	fmt.Fprintln(a.ErrOut, "muster: join tokens and backups from before the rotation hold the old CA: once it is complete, create new ones")
+	fmt.Fprintln(a.ErrOut, "muster: join tokens and backups from before the rotation hold the old CA: once it is complete, create new tokens. "+
+		"A scheduled backup follows at once; see `muster backup schedule`")
 	return nil
 }
 
