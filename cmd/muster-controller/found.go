@@ -35,7 +35,7 @@ func (c *controller) enter(ctx context.Context) error {
 	switch {
 	case o.bootstrap != nil && !hasState:
 		return c.foundOrJoin(ctx)
-	case !hasState && len(o.join) == 0 && c.former.ClusterID != "":
+	case !hasState && c.former.ClusterID != "":
 		return c.returnToCluster(ctx)
 	case o.bootstrap != nil: // it may have been interrupted
 		if err := c.found(); err != nil {
@@ -83,7 +83,8 @@ func (c *controller) returnToCluster(ctx context.Context) error {
 	seeds := c.seeds()
 	if len(seeds) == 0 {
 		return fmt.Errorf("refusing to bootstrap: this controller belonged to cluster %s, its state is missing from %s, and it knows no other "+
-			"controller. Restore the state, or give --join. To bootstrap a new cluster, remove %s and run `muster-agent leave` on every node",
+			"controller. If that cluster still runs, run `muster join` with a controller token, or give --join; if it is lost, restore a backup. "+
+			"Only to abandon it for a new cluster, remove %s and run `muster-agent leave` on every node",
 			c.former.ClusterID, c.options.dir, markerPath(c.options.dir))
 	}
 	c.log.Warn("this controller has lost its state, so it rejoins its cluster as a new member instead of bootstrapping. To bootstrap a new "+

@@ -38,12 +38,12 @@ transfers leadership and exits. See docs/operator/controllers.md.
 
 Check the options and print them as a configuration file for --config, with every other option as a comment.
 `,
-	"rejoin": `Usage: muster-controller rejoin --dir DIR
+	"rejoin": `Usage: muster-controller rejoin --dir DIR [--join HOST:PORT[,…]]
        muster-controller rejoin --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT --join HOST:PORT[,…] [options]
 
 Rebuild a stopped controller whose state is damaged or has diverged. Its Raft log, snapshots and member id are moved to
-DIR/damaged-TIME; its certificates are kept. With only --dir, the command then exits. With --name and --join, it starts the
-controller, which joins as a learner and copies the state from the other controllers.
+DIR/damaged-TIME; its certificates are kept. Without --name, the command notes the addresses of --join for the next start and
+exits. With --name and --join, it starts the controller, which joins as a learner and copies the state from the other controllers.
 `,
 	"verify": `Usage: muster-controller verify --dir DIR
 

@@ -88,6 +88,9 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 			return err
 		}
 		if o.name == "" {
+			if err := replacePeers(o.dir, o.join); err != nil {
+				return err
+			}
 			_, err := fmt.Fprintf(stdout, "the state in %s was set aside; start the controller with --join to rejoin as a learner\n", o.dir)
 			return err
 		}

@@ -55,12 +55,24 @@ func writeMarker(dir string, m marker) error {
 	return atomicfile.WriteDurable(markerPath(dir), append(data, '\n'), 0o600)
 }
 
+// replacePeers has an emptied controller look for its cluster at some addresses. Without a marker it has no cluster to look for.
+func replacePeers(dir string, peers []string) error {
+	m, err := readMarker(dir)
+	if err != nil || m.ClusterID == "" || len(peers) == 0 {
+		return err
+	}
+	m.Peers = slices.Sorted(slices.Values(peers))
+	return writeMarker(dir, m)
+}
+
 // updateMarker writes the marker if the state says something else; false if that failed.
 func (c *controller) updateMarker() bool {
 	c.markerMu.Lock()
 	defer c.markerMu.Unlock()
 	view := c.member.View()
-	if view.ClusterID() == "" {
+	// After a start the state is that of a snapshot, and may have fewer members than the marker, until a leader commits the log.
+	mayBeOlder := view.ClusterID() == c.marker.ClusterID && c.member.Leader().ID == ""
+	if view.ClusterID() == "" || mayBeOlder {
 		return true
 	}
 	now := marker{ClusterID: view.ClusterID()}

@@ -109,3 +109,30 @@ func TestAControllerThatIsStartedWithFlagsIsRecoveredWithDir(t *testing.T) {
 	c.WaitState(patience, job, "COMPLETED")
 	c.WaitState(patience, c.Must(c.Dir, "sbatch", "--parsable", "--mem=1M", "--wrap", "true"), "COMPLETED")
 }
+
+// c1 founded the cluster, so its configuration names no other controller; c2's names only c1.
+func TestDoctorsRemedyBringsBackReplacedAndQuarantinedControllersWithTheirDisks(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 3, 0)
+	c1, c2, c3 := s.Host("c1"), s.Host("c2"), s.Host("c3")
+	c1.Kill()
+	c2.Kill()
+	s.awaitOutput("c3", "muster cluster recover --yes", "join two more")
+	followRemedy := func(h *hosts.Host) {
+		t.Helper()
+		s.awaitOutput(h.Name, "muster host status", "quarantined: ")
+		if out := h.Run("muster doctor host").Stdout; !strings.Contains(out, "muster-controller is quarantined") || !strings.Contains(out, "`muster join`") {
+			t.Fatalf("doctor on %s says\n%s", h.Name, out)
+		}
+		c3.Must("muster join-token create --role controller")
+		h.Must("muster join " + s.Token("controller") + " && muster host status")
+	}
+	c1.Must("muster host start")
+	followRemedy(c1)
+	c2.Must("muster join " + s.Token("controller"))
+
+	// This one is still a member, and its host keeps its keys.
+	c2.Must("muster host stop controller && echo damaged > " + c2.Layout.ControllerDir() + "/quarantine")
+	followRemedy(c2)
+	s.awaitOutput("c1", "muster doctor cluster", "3 healthy voters")
+}

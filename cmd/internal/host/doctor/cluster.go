@@ -8,12 +8,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/outage"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+)
+
+const (
+	quarantineRemedy = "run `muster join` on its host, with a token from `muster join-token create --role controller`; for a controller that is " +
+		"run by hand, or a cluster without a quorum, see docs/operator/controllers.md"
+	stallRemedy = "stop no other controller; check the disk (`dmesg`) and the Raft port of each one named, or replace it (docs/operator/controllers.md)"
 )
 
 // Unreachable is the report on a cluster that could not be asked.
@@ -107,10 +114,14 @@ func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 			voters++
 		}
 		if m.Quarantine != "" {
-			c.add(m.Name, Failure, "quarantined: "+m.Quarantine, "run `muster-controller rejoin` there; see docs/operator/controllers.md")
+			c.add(m.Name, Failure, "quarantined: "+m.Quarantine, quarantineRemedy)
 		}
 		for _, trouble := range m.Troubles {
-			c.add(cmp.Or(m.Name, m.RaftAddress), Failure, trouble, "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)")
+			remedy := "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)"
+			if hostctl.Trouble(trouble).IsStall() {
+				remedy = stallRemedy
+			}
+			c.add(cmp.Or(m.Name, m.RaftAddress), Failure, trouble, remedy)
 		}
 	}
 	for _, alarm := range status.Scheduler.GetAlarms() {

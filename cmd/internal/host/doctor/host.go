@@ -108,7 +108,17 @@ func checkDaemons(ctx context.Context, c *check, host *hostctl.Host) (daemons []
 			continue
 		}
 		status, err := host.Status(ctx, kind)
+		var trouble hostctl.Trouble
+		if kind == hostctl.Controller {
+			trouble = hostctl.FindTrouble(ctx, config)
+		}
 		switch {
+		case trouble.IsQuarantine():
+			c.fail(kind.Program()+" is "+string(trouble), quarantineRemedy)
+		case trouble.IsStall():
+			c.fail(kind.Program()+" is "+string(trouble), stallRemedy)
+		case trouble != "":
+			c.warn(kind.Program()+" is not ready: "+string(trouble), "see `muster cluster status`, and its log: "+host.LogLocation(kind))
 		case err != nil:
 			c.skip(fmt.Sprintf("cannot tell whether %s runs: %v", kind.Program(), err), "run this command as root")
 		case !status.Running:

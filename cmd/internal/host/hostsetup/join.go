@@ -8,8 +8,10 @@ import (
 	"net"
 	"os/exec"
 	"slices"
+	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -62,8 +64,15 @@ func Join(ctx context.Context, host *hostctl.Host, o JoinOptions) (*Joined, erro
 	if err := s.checkJoin(ctx, o.Token, daemons); err != nil {
 		return nil, err
 	}
+	formerController := loadIdentity(s.controller)
 	if !s.isMember(ctx, daemons) {
 		if err := s.enroll(ctx, o.Token); err != nil {
+			return nil, err
+		}
+	}
+	// A host that had been removed has new keys, and the member that its controller was is gone.
+	if role == enroll.Controller && (hasNewKey(formerController, s.controller) || s.isStateObsolete(ctx)) {
+		if err := s.setStateAside(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -148,7 +157,7 @@ func (s *setup) isMember(ctx context.Context, daemons []hostctl.Daemon) bool {
 }
 
 func (s *setup) enroll(ctx context.Context, token enroll.Token) error {
-	formerAgent, formerController := loadIdentity(s.agent), loadIdentity(s.controller)
+	formerAgent := loadIdentity(s.agent)
 	result, err := enroll.Join(ctx, enroll.Request{
 		Token:            token,
 		Name:             s.settings.Name,
@@ -170,16 +179,28 @@ func (s *setup) enroll(ctx context.Context, token enroll.Token) error {
 		s.settings.Controllers = others
 	}
 
-	// A host that had been removed has new keys, and the member that its controller was is gone.
 	if hasNewKey(formerAgent, s.agent) {
-		if err := s.host.Stop(ctx, hostctl.Agent); err != nil {
-			return err
-		}
-	}
-	if hasNewKey(formerController, s.controller) {
-		return s.setStateAside(ctx)
+		return s.host.Stop(ctx, hostctl.Agent)
 	}
 	return nil
+}
+
+// isStateObsolete reports whether the cluster works without this host's controller, whose state is quarantined or that of a former
+// member. Without an answer from a quorum it is not: it may be the only copy.
+func (s *setup) isStateObsolete(ctx context.Context) bool {
+	agent := loadIdentity(s.agent)
+	if agent == nil || !HasJoinedCluster(s.controller) {
+		return false
+	}
+	api := client.OpenDirect(client.Direct{Controllers: s.settings.Controllers, TLS: agent.ClientTLS(pki.RoleController, "")})
+	defer api.Close()
+	cluster, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if err != nil {
+		return false
+	}
+	id := replica.MemberID(s.controller.Dir)
+	isListed := slices.ContainsFunc(cluster.Members, func(member *apiv1.Member) bool { return member.Id == id })
+	return !isListed || hostctl.FindTrouble(ctx, s.controller).IsQuarantine()
 }
 
 func hasNewKey(former *pki.Identity, config hostctl.Config) bool {
@@ -190,14 +211,16 @@ func hasNewKey(former *pki.Identity, config hostctl.Config) bool {
 	return rpc.KeyFingerprint(former.Certificate.Leaf) != rpc.KeyFingerprint(current.Certificate.Leaf)
 }
 
+// setStateAside also passes on the present controllers: the configuration file may name none, or lost ones.
 func (s *setup) setStateAside(ctx context.Context) error {
 	if err := s.host.Stop(ctx, hostctl.Controller); err != nil {
 		return err
 	}
-	output, err := exec.CommandContext(ctx, s.host.Program(hostctl.Controller), "rejoin", "--dir", s.controller.Dir).CombinedOutput()
-	if err != nil {
+	rejoin := []string{"rejoin", "--dir", s.controller.Dir, "--join", strings.Join(s.settings.Controllers, ",")}
+	if output, err := exec.CommandContext(ctx, s.host.Program(hostctl.Controller), rejoin...).CombinedOutput(); err != nil {
 		return fmt.Errorf("move the controller's old state aside: %w: %s", err, output)
 	}
+	s.say("Moved the controller's old state aside, within %s; it joins as a new member.", s.controller.Dir)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/fsm/replica"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -119,7 +120,7 @@ func (s *setup) awaitVote(ctx context.Context, api *client.Client) (members []*a
 		members = cluster.Members
 		obstacle := fmt.Errorf("it is not a member; check that the other controllers reach this host at %s and %s", s.controller.Listen, s.controller.Raft)
 		for _, member := range members {
-			if member.Name != s.settings.Name {
+			if member.Name != s.settings.Name || member.Id != replica.MemberID(s.controller.Dir) { // its former self may still be listed
 				continue
 			}
 			if member.Voter {

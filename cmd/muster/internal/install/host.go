@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 const hostHelp = `Start, stop and check the daemons that "muster init" or "muster join" set up on this host. Under systemd the
@@ -26,6 +27,8 @@ type daemonState struct {
 	PID     int            `json:"pid"`
 	Config  string         `json:"config"`
 	Log     string         `json:"log"`
+	// Trouble is a controller's quarantine or stall.
+	Trouble hostctl.Trouble `json:"trouble,omitempty"`
 }
 
 // daemonAction changes one daemon.
@@ -37,7 +40,7 @@ func HostCommand(a *cli.App) *cobra.Command {
 		daemonCommand(a, "start", "Start the daemons that do not run, and wait until their ports are open", (*hostctl.Host).Start),
 		daemonCommand(a, "stop", "Stop the daemons; running jobs continue", (*hostctl.Host).Stop),
 		daemonCommand(a, "restart", "Check the configuration, then restart the daemons with the installed programs", (*hostctl.Host).Restart),
-		daemonCommand(a, "status", "Show whether the daemons run; exit with 1 if one does not", nil),
+		daemonCommand(a, "status", "Show whether the daemons run; exit with 1 if one does not, or is quarantined or stalled", nil),
 		hostRunCommand(),
 	)
 }
@@ -64,7 +67,7 @@ func daemonCommand(a *cli.App, verb, short string, action daemonAction) *cobra.C
 			if err := errors.Join(failures...); err != nil {
 				return err
 			}
-			allRun, err := printDaemons(c.Context(), a, host, daemons)
+			allRun, err := printDaemons(c.Context(), a, host, daemons, action == nil)
 			if err == nil && !allRun && verb != "stop" {
 				return &cli.ExitError{Code: cli.ExitFailed}
 			}
@@ -97,7 +100,7 @@ func selectDaemons(host *hostctl.Host, args []string) ([]hostctl.Daemon, error) 
 	return daemons, nil
 }
 
-func printDaemons(ctx context.Context, a *cli.App, host *hostctl.Host, daemons []hostctl.Daemon) (allRun bool, _ error) {
+func printDaemons(ctx context.Context, a *cli.App, host *hostctl.Host, daemons []hostctl.Daemon, withTrouble bool) (allRun bool, _ error) {
 	allRun = true
 	var states []daemonState
 	for _, d := range daemons {
@@ -105,16 +108,27 @@ func printDaemons(ctx context.Context, a *cli.App, host *hostctl.Host, daemons [
 		if err != nil {
 			return false, err
 		}
-		allRun = allRun && status.Running
-		states = append(states, daemonState{d, status.Running, status.PID, host.ConfigPath(d), host.LogLocation(d)})
+		state := daemonState{Daemon: d, Running: status.Running, PID: status.PID, Config: host.ConfigPath(d), Log: host.LogLocation(d)}
+		if config, err := host.ReadConfig(d); err == nil && withTrouble && d == hostctl.Controller {
+			if trouble := hostctl.FindTrouble(ctx, config); trouble.IsQuarantine() || trouble.IsStall() {
+				state.Trouble = trouble
+			}
+		}
+		allRun = allRun && state.Running && state.Trouble == ""
+		states = append(states, state)
 	}
 	if a.JSON {
 		return allRun, a.PrintValue(states)
 	}
 	for _, state := range states {
 		condition := "stopped"
-		if state.Running {
+		switch {
+		case state.Running && state.Trouble != "":
+			condition = fmt.Sprintf("%s; pid %d", notation.Printable(string(state.Trouble)), state.PID)
+		case state.Running:
 			condition = fmt.Sprintf("running, pid %d", state.PID)
+		case state.Trouble != "":
+			condition = "stopped, and " + notation.Printable(string(state.Trouble))
 		}
 		fmt.Fprintf(a.Out, "%s: %s; log: %s\n", state.Daemon, condition, state.Log)
 	}
