@@ -43,8 +43,12 @@ func checkBackups(c *check, status *apiv1.GetBackupStatusResponse, err error, co
 		description += " on " + last.Host
 	}
 	isScheduled := !status.Schedule.GetDisabled()
-	if !isScheduled && age > maxUnscheduledAge {
+	switch {
+	case isScheduled:
+	case age > maxUnscheduledAge:
 		c.fail(description+", and the schedule is off", schedule)
+	case last.Recipient != status.Recipient:
+		c.warn(description+", and the cluster's recovery key does not open it", "run `muster backup create FILE`")
 	}
 	if isScheduled && !strings.HasPrefix(status.Schedule.GetDestination().GetLocation(), "s3://") {
 		where := "on the controllers"

@@ -48,7 +48,7 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 	probeAll(ctx, withDown)
 
 	r.run("controllers", func(c *check) string { return checkControllers(c, status) })
-	r.run("nodes", func(c *check) string { return checkNodes(c, list.Nodes) })
+	r.run("nodes", func(c *check) string { return checkNodes(c, list.Nodes, list.Silent) })
 	if len(status.Configuration.GetNodePools()) > 0 {
 		pools, err := api.Pools().ListPools(ctx, &apiv1.ListPoolsRequest{})
 		r.run("pools", func(c *check) string { return checkPools(c, pools, err) })
@@ -135,9 +135,13 @@ func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 	return fmt.Sprintf("%d healthy voters, of which %d may fail", voters, tolerated)
 }
 
-func checkNodes(c *check, nodes []*apiv1.Node) string {
+func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) string {
 	if len(nodes) == 0 {
 		c.warn("there is no compute node", "add one: `muster join-token create --role node`, then `muster join` there")
+	}
+	isSilent := map[uint32]bool{}
+	for _, n := range silent {
+		isSilent[n.Node] = true
 	}
 	off := 0
 	for _, n := range nodes {
@@ -152,6 +156,8 @@ func checkNodes(c *check, nodes []*apiv1.Node) string {
 		case n.State != apiv1.NodeState_NODE_STATE_UP:
 			c.add(name, Warning, "down", "run `muster doctor host` there; retire a node for good with `muster nodes remove`")
 			continue
+		case n.Suspect || isSilent[n.Number]:
+			c.add(name, Warning, "not responding: the leader has not heard from it for a whole lease", "run `muster doctor host` there")
 		case n.Drain && !n.Power.GetReleaseWhenIdle():
 			c.add(name, Warning, "drained: "+n.Reason, "repair it, then run `muster nodes resume`")
 		}

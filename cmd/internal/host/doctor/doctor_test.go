@@ -174,8 +174,15 @@ func TestBackupsAreJudgedByAgeAndPlace(t *testing.T) {
 		"ok 1h0m0s old, at there":        {Recipient: "key", Schedule: toS3, Last: taken(time.Hour)},
 		"failure overdue":                {Recipient: "key", Schedule: toS3, Last: taken(time.Hour), Alarms: []string{"overdue"}},
 		"warning on the only controller": {Recipient: "key", Last: taken(time.Hour)},
+		"warning does not open it":       {Recipient: "key", Schedule: off, Last: taken(time.Hour)},
 		"failure the schedule is off":    {Recipient: "key", Schedule: off, Last: taken(25 * time.Hour)},
 	} {
 		expect(t, func(c *check) string { return checkBackups(c, status, nil, 1, now) }, want)
 	}
+}
+
+func TestANodeThatIsUpButSilentIsReported(t *testing.T) {
+	nodes := []*apiv1.Node{{Number: 1, State: apiv1.NodeState_NODE_STATE_UP, Spec: &apiv1.NodeSpec{Name: "n1"}}}
+	expect(t, func(c *check) string { return checkNodes(c, nodes, nil) }, "ok 1 up")
+	expect(t, func(c *check) string { return checkNodes(c, nodes, []*apiv1.SilentNode{{Node: 1}}) }, "warning n1: not responding")
 }

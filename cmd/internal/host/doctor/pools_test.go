@@ -14,7 +14,7 @@ func TestNodeThatIsOffIsNoFindingButAPoolThatBacksOffIs(t *testing.T) {
 		Power: &apiv1.NodePower{State: apiv1.PowerState_POWER_STATE_DOWN},
 	}}
 	c := &check{}
-	checkNodes(c, nodes)
+	checkNodes(c, nodes, nil)
 	checkVersions(c, &apiv1.GetClusterResponse{Level: 8, Members: []*apiv1.Member{{Name: "c1", Version: "2", SupportedLevel: 8}}}, nodes)
 	pool := &apiv1.PoolSummary{Pool: &apiv1.NodePool{Name: "gpu"}, Status: &apiv1.PoolStatus{FailureMessage: "no capacity"}}
 	checkPools(c, &apiv1.ListPoolsResponse{Pools: []*apiv1.PoolSummary{pool}}, nil)
