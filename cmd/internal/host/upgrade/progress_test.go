@@ -21,7 +21,9 @@ type quietCluster struct {
 }
 
 func (q quietCluster) GetCluster(context.Context, *apiv1.GetClusterRequest) (*apiv1.GetClusterResponse, error) {
-	indexAfter := func(delay time.Duration) uint64 { return 1 + uint64(max(0, time.Since(q.began)-delay)/(10*time.Second)) }
+	indexAfter := func(delay time.Duration) uint64 {
+		return 1 + uint64(max(0, time.Since(q.began)-delay)/(10*time.Second))
+	}
 	answer := &apiv1.GetClusterResponse{Info: &apiv1.ReadInfo{Revision: &apiv1.Revision{Index: indexAfter(0)}}}
 	for _, name := range []string{"c1", "c2", "c3"} {
 		member := &apiv1.Member{Id: name, Name: name, Voter: true, Leader: name == "c1", Version: "old", AppliedIndex: indexAfter(0)}
