@@ -27,6 +27,7 @@ func (q quietCluster) GetCluster(context.Context, *apiv1.GetClusterRequest) (*ap
 	answer := &apiv1.GetClusterResponse{Info: &apiv1.ReadInfo{Revision: &apiv1.Revision{Index: indexAfter(0)}}}
 	for _, name := range []string{"c1", "c2", "c3"} {
 		member := &apiv1.Member{Id: name, Name: name, Voter: true, Leader: name == "c1", Version: "old", AppliedIndex: indexAfter(0)}
+		member.ApiAddress = name + ":7800"
 		if name == "c3" {
 			member.Version, member.AppliedIndex = "new", indexAfter(q.delay)
 		}
