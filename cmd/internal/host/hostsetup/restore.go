@@ -93,7 +93,7 @@ func Restore(ctx context.Context, host *hostctl.Host, o RestoreOptions) (*disast
 
 // install checks the host and the cluster, and then writes certificates, configuration and state.
 func (s *setup) install(ctx context.Context, o RestoreOptions, state *fsm.View) (restoreRecord, error) {
-	ca, err := s.chooseCA(o, state)
+	ca, err := s.chooseCA(ctx, o, state)
 	if err != nil {
 		return restoreRecord{}, err
 	}

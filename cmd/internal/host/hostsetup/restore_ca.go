@@ -17,8 +17,8 @@ import (
 )
 
 // chooseCA returns the CA for this host's certificates, and refuses a host of another cluster. A former controller of the cluster
-// keeps its own CA, which may have been rotated since the backup, unless the backup shows that CA as replaced.
-func (s *setup) chooseCA(o RestoreOptions, state *fsm.View) (*pki.CA, error) {
+// keeps its own CA, which may have been rotated since the backup, unless the backup or the nodes show that CA as replaced.
+func (s *setup) chooseCA(ctx context.Context, o RestoreOptions, state *fsm.View) (*pki.CA, error) {
 	refuseForeign := func(sign string) error {
 		return fmt.Errorf("the backup is of cluster %s (id %s), but this host belongs to another cluster: %s. %s",
 			state.Configuration().GetClusterName(), state.ClusterID(), sign, startOverRemedy)
@@ -30,7 +30,7 @@ func (s *setup) chooseCA(o RestoreOptions, state *fsm.View) (*pki.CA, error) {
 	if id != "" {
 		own, err := pki.LoadCA(s.controller.TLSDir())
 		// A restore that was interrupted while it replaced the CA leaves the new certificate with the old key.
-		if errors.Is(err, pki.ErrKeyMismatch) || err == nil && wasReplaced(own, state) {
+		if errors.Is(err, pki.ErrKeyMismatch) || err == nil && (wasReplaced(own, state) || nodesPreferBackupCA(ctx, own, o, state)) {
 			return parseBackupCA(o)
 		}
 		if err == nil {
@@ -57,7 +57,16 @@ func wasReplaced(ca *pki.CA, state *fsm.View) bool {
 	return fsm.NewCASigns(rotation) && slices.ContainsFunc(rotation.OldCas, isCA)
 }
 
-// warnOfOtherCA covers the case that cannot be decided: the state records only the last rotation, so a CA that it does not mention may be
+// nodesPreferBackupCA reports whether nodes would refuse the host's own CA, and none the backup's.
+func nodesPreferBackupCA(ctx context.Context, own *pki.CA, o RestoreOptions, state *fsm.View) bool {
+	inBackup, err := parseBackupCA(o)
+	if err != nil || inBackup.Pin() == own.Pin() {
+		return false
+	}
+	return len(disaster.FindNodesOfOtherCA(ctx, state, own)) > 0 && len(disaster.FindNodesOfOtherCA(ctx, state, inBackup)) == 0
+}
+
+// warnOfOtherCA covers the case that only nodes can decide: the state records only the last rotation, so a CA that it does not mention may be
 // newer than the backup, or two rotations older.
 func (s *setup) warnOfOtherCA(own *pki.CA, o RestoreOptions) {
 	inBackup, err := pki.ParseCertificates(o.Backup.CA.CertificatePEM)
