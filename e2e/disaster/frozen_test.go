@@ -68,7 +68,7 @@ func TestAFollowerWithAFrozenDiskIsInTroubleEverywhere(t *testing.T) {
 	const stall = "stalled: a write to its disk has not finished"
 	s.awaitOutput("c1", "muster cluster members | grep ^c3", stall)
 	s.awaitOutput("c1", "muster doctor cluster", "c3: "+stall)
-	s.awaitOutput("c3", "muster host status", "controller: "+stall) // from /readyz
+	s.awaitOutput("c3", "muster host status", "not ready: "+stall) // from /readyz
 	s.awaitOutput("c3", "cat "+c3.Layout.LogDir()+"/*controller*", stall)
 
 	c2.Must("muster host stop")

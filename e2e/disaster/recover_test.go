@@ -113,14 +113,18 @@ func TestAControllerThatIsStartedWithFlagsIsRecoveredWithDir(t *testing.T) {
 // c1 founded the cluster, so its configuration names no other controller; c2's names only c1.
 func TestDoctorsRemedyBringsBackReplacedAndQuarantinedControllersWithTheirDisks(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, 3, 0)
+	s := newSite(t, 1, 0)
 	c1, c2, c3 := s.Host("c1"), s.Host("c2"), s.Host("c3")
+	c1.Must("muster backup create lab.mbak && muster host stop && muster backup restore lab.mbak --key-file recovery.key --yes")
+	c2.Must("muster join " + s.Token("controller"))
+	c3.Must("muster join " + s.Token("controller"))
 	c1.Kill()
 	c2.Kill()
 	s.awaitOutput("c3", "muster cluster recover --yes", "join two more")
 	followRemedy := func(h *hosts.Host) {
 		t.Helper()
-		s.awaitOutput(h.Name, "muster host status", "quarantined: ")
+		s.awaitOutput(h.Name, "muster host status || echo failed", "failed")
+		s.awaitOutput(h.Name, "muster host status", "not ready: quarantined: ")
 		if out := h.Run("muster doctor host").Stdout; !strings.Contains(out, "muster-controller is quarantined") || !strings.Contains(out, "`muster join`") {
 			t.Fatalf("doctor on %s says\n%s", h.Name, out)
 		}

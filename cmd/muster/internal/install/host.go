@@ -27,7 +27,7 @@ type daemonState struct {
 	PID     int            `json:"pid"`
 	Config  string         `json:"config"`
 	Log     string         `json:"log"`
-	// Trouble is a controller's quarantine or stall.
+	// Trouble is why a controller is not ready.
 	Trouble hostctl.Trouble `json:"trouble,omitempty"`
 }
 
@@ -110,11 +110,9 @@ func printDaemons(ctx context.Context, a *cli.App, host *hostctl.Host, daemons [
 		}
 		state := daemonState{Daemon: d, Running: status.Running, PID: status.PID, Config: host.ConfigPath(d), Log: host.LogLocation(d)}
 		if config, err := host.ReadConfig(d); err == nil && withTrouble && d == hostctl.Controller {
-			if trouble := hostctl.FindTrouble(ctx, config); trouble.IsQuarantine() || trouble.IsStall() {
-				state.Trouble = trouble
-			}
+			state.Trouble = hostctl.FindTrouble(ctx, config)
 		}
-		allRun = allRun && state.Running && state.Trouble == ""
+		allRun = allRun && state.Running && !state.Trouble.IsQuarantine() && !state.Trouble.IsStall()
 		states = append(states, state)
 	}
 	if a.JSON {
@@ -122,13 +120,11 @@ func printDaemons(ctx context.Context, a *cli.App, host *hostctl.Host, daemons [
 	}
 	for _, state := range states {
 		condition := "stopped"
-		switch {
-		case state.Running && state.Trouble != "":
-			condition = fmt.Sprintf("%s; pid %d", notation.Printable(string(state.Trouble)), state.PID)
-		case state.Running:
+		if state.Running {
 			condition = fmt.Sprintf("running, pid %d", state.PID)
-		case state.Trouble != "":
-			condition = "stopped, and " + notation.Printable(string(state.Trouble))
+		}
+		if state.Trouble != "" {
+			condition += "; not ready: " + notation.Printable(string(state.Trouble))
 		}
 		fmt.Fprintf(a.Out, "%s: %s; log: %s\n", state.Daemon, condition, state.Log)
 	}
