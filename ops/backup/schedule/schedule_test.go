@@ -21,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/ops/backup/internal/teststate"
 	"github.com/muster-hpc/muster/ops/backup/s3test"
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -170,6 +171,30 @@ func TestNewKeyDamageOrAWrongClockBringsANewBackupAtOnce(t *testing.T) {
 	s.expect("c1+0s", "c1+1m0s", "c1+2m0s", "c1+100h0m0s")
 }
 
+func TestANewCABringsANewBackupAtOnce(t *testing.T) {
+	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 24, 7))
+	scheduler := &Scheduler{
+		Cluster:    controller{site: s, name: "c1"},
+		Controller: backup.Controller{Name: "c1", TLSDir: t.TempDir()},
+		Log:        slog.New(slog.DiscardHandler),
+	}
+	for minute := range 2 {
+		before, ca := scheduler.currentPolicy(), must(pki.NewCA("lab"))
+		if err := ca.Save(scheduler.Controller.TLSDir); err != nil {
+			t.Fatal(err)
+		}
+		if scheduler.currentPolicy().equal(before) {
+			t.Error("the scheduler sleeps through the change of the CA")
+		}
+		for _, after := range []time.Duration{0, time.Second} {
+			must(scheduler.runRound(t.Context(), teststate.Epoch.Add(time.Duration(minute)*time.Minute+after)))
+		}
+		if archives := s.archives(); len(archives) != minute+1 || archives[minute].Header.CAPin != ca.Pin().String() {
+			t.Fatalf("with CA %s the store has %+v", ca.Pin(), archives)
+		}
+	}
+}
+
 func TestRetentionKeepsTheNewestAndOneForEachDay(t *testing.T) {
 	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 2, 3))
 	for hours := time.Duration(0); hours <= 78; hours += 6 { // the epoch is at noon
@@ -196,6 +221,18 @@ func TestRetentionDeletesOnlyItsOwnScheduledBackups(t *testing.T) {
 	s.round("c1", time.Hour)
 	s.round("c1", 2*time.Hour)
 	s.expect("c1+0s", "c1+1m0s", "c2+2m0s", "c1+3m0s", "c1+2h0m0s")
+}
+
+func TestTheBackupsOfARemovedControllerExpire(t *testing.T) {
+	s := newSite(t, "cluster-1", inDirectory(t.TempDir(), 2, 0))
+	s.round("c2", 0)
+	s.round("c2", time.Hour)
+	removal := &logv1.AnnounceMember{Member: &apiv1.Member{Id: "id-c2", Name: "c2"}, Remove: true}
+	s.MustApply(&logv1.Command{Op: &logv1.Command_AnnounceMember{AnnounceMember: removal}})
+	s.round("c1", 61*time.Minute)
+	s.expect("c2+1h0m0s", "c1+1h1m0s")
+	s.round("c1", 3*time.Hour)
+	s.expect("c1+1h1m0s", "c1+3h0m0s")
 }
 
 func TestARestoredClusterDeletesNoBackupFromBeforeTheRestore(t *testing.T) {

@@ -8,11 +8,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
 	"github.com/muster-hpc/muster/proto/outage"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
+)
+
+const (
+	quarantineRemedy = "run `muster join` on its host, with a token from `muster join-token create --role controller`; for a controller that is " +
+		"run by hand, or a cluster without a quorum, see docs/operator/controllers.md"
+	stallRemedy = "stop no other controller; check the disk (`dmesg`) and the Raft port of each one named, or replace it (docs/operator/controllers.md)"
 )
 
 // Unreachable is the report on a cluster that could not be asked.
@@ -36,10 +44,11 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 		return Unreachable(err)
 	}
 	endpoints := listEndpoints(status.Members, list.Nodes)
-	probeAll(ctx, endpoints)
+	withDown := slices.Concat(endpoints, listDownEndpoints(list.Nodes))
+	probeAll(ctx, withDown)
 
 	r.run("controllers", func(c *check) string { return checkControllers(c, status) })
-	r.run("nodes", func(c *check) string { return checkNodes(c, list.Nodes) })
+	r.run("nodes", func(c *check) string { return checkNodes(c, list.Nodes, list.Silent) })
 	if len(status.Configuration.GetNodePools()) > 0 {
 		pools, err := api.Pools().ListPools(ctx, &apiv1.ListPoolsRequest{})
 		r.run("pools", func(c *check) string { return checkPools(c, pools, err) })
@@ -58,8 +67,11 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 		return fmt.Sprintf("the members that answer are within %v of this host", warnClockOffset)
 	})
 	r.run("certificates", func(c *check) string {
-		for _, e := range endpoints {
+		authority, _ := api.Enrollment().GetAuthority(ctx, &apiv1.GetAuthorityRequest{}) // older releases do not say
+		trusted, _ := pki.ParseCertificates(authority.GetCaPem())
+		for _, e := range withDown {
 			e.checkCertificate(c, time.Now())
+			e.checkIssuer(c, trusted)
 		}
 		for _, warning := range status.CertificateWarnings {
 			c.warn(warning, "see `muster certs`")
@@ -71,7 +83,7 @@ func ExamineCluster(ctx context.Context, api *client.Client) (r Report) {
 	return r
 }
 
-// listEndpoints returns the ports that users need. Nodes that are down are reported as such and not probed.
+// listEndpoints returns the ports that users need. Nodes that are down are reported as such.
 func listEndpoints(members []*apiv1.Member, nodes []*apiv1.Node) (endpoints []*endpoint) {
 	for _, m := range members {
 		if m.ApiAddress != "" {
@@ -86,6 +98,15 @@ func listEndpoints(members []*apiv1.Member, nodes []*apiv1.Node) (endpoints []*e
 	return endpoints
 }
 
+func listDownEndpoints(nodes []*apiv1.Node) (endpoints []*endpoint) {
+	for _, n := range nodes {
+		if n.State != apiv1.NodeState_NODE_STATE_UP && !nodestatus.IsPoweredOff(n) && len(endpoints) < maxProbes {
+			endpoints = append(endpoints, &endpoint{host: n.Spec.GetName(), address: n.Spec.GetAgentAddress(), kind: agentPort, isDown: true})
+		}
+	}
+	return endpoints
+}
+
 func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 	voters := 0
 	for _, m := range status.Members {
@@ -93,10 +114,14 @@ func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 			voters++
 		}
 		if m.Quarantine != "" {
-			c.add(m.Name, Failure, "quarantined: "+m.Quarantine, "run `muster-controller rejoin` there; see docs/operator/controllers.md")
+			c.add(m.Name, Failure, "quarantined: "+m.Quarantine, quarantineRemedy)
 		}
 		for _, trouble := range m.Troubles {
-			c.add(cmp.Or(m.Name, m.RaftAddress), Failure, trouble, "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)")
+			remedy := "run `muster doctor host` there; if the machine is lost, replace it (docs/operator/controllers.md)"
+			if hostctl.Trouble(trouble).IsStall() {
+				remedy = stallRemedy
+			}
+			c.add(cmp.Or(m.Name, m.RaftAddress), Failure, trouble, remedy)
 		}
 	}
 	for _, alarm := range status.Scheduler.GetAlarms() {
@@ -110,9 +135,13 @@ func checkControllers(c *check, status *apiv1.GetClusterResponse) string {
 	return fmt.Sprintf("%d healthy voters, of which %d may fail", voters, tolerated)
 }
 
-func checkNodes(c *check, nodes []*apiv1.Node) string {
+func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) string {
 	if len(nodes) == 0 {
 		c.warn("there is no compute node", "add one: `muster join-token create --role node`, then `muster join` there")
+	}
+	isSilent := map[uint32]bool{}
+	for _, n := range silent {
+		isSilent[n.Node] = true
 	}
 	off := 0
 	for _, n := range nodes {
@@ -127,6 +156,8 @@ func checkNodes(c *check, nodes []*apiv1.Node) string {
 		case n.State != apiv1.NodeState_NODE_STATE_UP:
 			c.add(name, Warning, "down", "run `muster doctor host` there; retire a node for good with `muster nodes remove`")
 			continue
+		case n.Suspect || isSilent[n.Number]:
+			c.add(name, Warning, "not responding: the leader has not heard from it for a whole lease", "run `muster doctor host` there")
 		case n.Drain && !n.Power.GetReleaseWhenIdle():
 			c.add(name, Warning, "drained: "+n.Reason, "repair it, then run `muster nodes resume`")
 		}

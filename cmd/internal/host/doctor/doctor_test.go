@@ -95,6 +95,10 @@ func TestProbesTellClosedForeignAndMisdirectedPortsAndWrongClocks(t *testing.T) 
 	expect(t, at(0), "ok fine")
 	expect(t, at(pki.CertificateLifetime-time.Hour), "warning overdue")
 	expect(t, at(pki.CertificateLifetime+time.Hour), "failure expired")
+	other, err := pki.NewCA("test")
+	must(t, err)
+	issuers := each(func(e *endpoint, c *check) { e.checkIssuer(c, []*x509.Certificate{other.Certificate()}) })
+	expect(t, issuers, "failure n[1-3]: the certificate is not from the cluster's CA "+other.Pin().String()[:12])
 	endpoints[0].certificate.PublicKeyAlgorithm = x509.RSA
 	expect(t, at(0), "failure n1: the host key is an RSA key")
 }
@@ -170,8 +174,15 @@ func TestBackupsAreJudgedByAgeAndPlace(t *testing.T) {
 		"ok 1h0m0s old, at there":        {Recipient: "key", Schedule: toS3, Last: taken(time.Hour)},
 		"failure overdue":                {Recipient: "key", Schedule: toS3, Last: taken(time.Hour), Alarms: []string{"overdue"}},
 		"warning on the only controller": {Recipient: "key", Last: taken(time.Hour)},
+		"warning does not open it":       {Recipient: "key", Schedule: off, Last: taken(time.Hour)},
 		"failure the schedule is off":    {Recipient: "key", Schedule: off, Last: taken(25 * time.Hour)},
 	} {
 		expect(t, func(c *check) string { return checkBackups(c, status, nil, 1, now) }, want)
 	}
+}
+
+func TestANodeThatIsUpButSilentIsReported(t *testing.T) {
+	nodes := []*apiv1.Node{{Number: 1, State: apiv1.NodeState_NODE_STATE_UP, Spec: &apiv1.NodeSpec{Name: "n1"}}}
+	expect(t, func(c *check) string { return checkNodes(c, nodes, nil) }, "ok 1 up")
+	expect(t, func(c *check) string { return checkNodes(c, nodes, []*apiv1.SilentNode{{Node: 1}}) }, "warning n1: not responding")
 }
