@@ -22,13 +22,15 @@ var requestLimits = bounded.Limits{
 	Entries:   128 << 10,
 	EntriesOf: map[protoreflect.FullName]int{"muster.api.v1.SubmitJobsRequest.jobs": MaxJobsPerSubmit},
 	// Only controllers pass the guard with these, and one request carries the reports of many nodes.
-	Exempt: "muster.peer.v1",
+	Exempt:        "muster.peer.v1",
+	InflatedBytes: MaxRequestBytes,
 }
 
 // BoundedDecoding is the option for connecthttp.Mount that refuses requests with too many entries before decoding them. A Guard
 // turns the refusal into ReasonTooMany.
 func BoundedDecoding() connecthttp.Option {
-	return connecthttp.WithCodecs(bounded.Codecs(requestLimits)...)
+	options := []connecthttp.Option{connecthttp.WithCodecs(bounded.Codecs(requestLimits)...), connecthttp.WithCompressors(bounded.Gzip())}
+	return connecthttp.WithConditionalOptions(func(connect.Spec) []connecthttp.Option { return options })
 }
 
 // BoundedBinaryCodec is the protobuf codec of BoundedDecoding, for requests that come by another transport.

@@ -17,6 +17,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/internal/bounded"
+	"github.com/muster-hpc/muster/rpc/internal/budget"
 )
 
 // Guard is what stands in front of every handler.
@@ -42,8 +43,9 @@ type Guard struct {
 	// MaxCalls bounds the calls of users that are served at the same time; 0 means MaxUserCalls.
 	MaxCalls int64
 
-	userCalls atomic.Int64
-	denials   denialLog
+	userCalls    atomic.Int64
+	requestBytes budget.Budget
+	denials      denialLog
 
 	mu sync.Mutex
 	// each counts the calls of users who are no operators, by uid.
@@ -87,7 +89,7 @@ func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool, limit
 func (g *Guard) Interceptor() connect.ServerInterceptor {
 	limit := cmp.Or(g.MaxCalls, MaxUserCalls)
 	return func(next connect.ServerFunc) connect.ServerFunc {
-		next = g.endWithToken(next)
+		next = g.endWithToken(g.chargeToCaller(next))
 		return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) (err error) {
 			if g.Observer != nil {
 				defer g.observeCall(spec, time.Now(), &err)
@@ -172,7 +174,7 @@ func (g *Guard) wire(spec connect.Spec, err error) error {
 	}
 	// What connect says of a request that it could not read.
 	switch text := Sentence(local); {
-	case code == connect.CodeResourceExhausted && strings.Contains(text, "larger than configured max"):
+	case errors.Is(err, bounded.ErrTooLarge), code == connect.CodeResourceExhausted && strings.Contains(text, "larger than configured max"):
 		return Refuse(connect.CodeInvalidArgument, ReasonRequestTooLarge, spec.Procedure,
 			fmt.Sprintf("the request has more than %d bytes, which is the limit: split it, or upload scripts and environments in pieces", MaxRequestBytes))
 	case code == connect.CodeInvalidArgument && strings.Contains(text, "unmarshal message"):

@@ -106,6 +106,7 @@ var rules = []rule{
 	{"rpc/server", []string{"proto", "rpc", "fsm", "checkpoint", "ops/archive", "ops/filepattern", "ops/jobtrace", "ops/nss", "ops/pki", "ops/telemetry", "ops/version", "ops/wake", "ops/subprocess"}},
 	{"rpc/internal/joblog", []string{"proto", "rpc", "fsm", "ops/filepattern"}},
 	{"rpc/internal/admission", []string{"ops/wake"}},
+	{"rpc/internal/budget", nil},
 	{"rpc/internal/explanations", []string{"proto/muster/api"}},
 	{"rpc/internal/privacy", []string{"proto", "fsm"}},
 	{"rpc/internal/nodeindex", []string{"proto", "fsm", "rpc/internal/privacy"}},

@@ -181,7 +181,7 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("GET /readyz", s.readyz)
 	handler := grpcstandard.ExplainContentTypes(s.services, rpc.CollectUnknownFields(mux))
 	handler = grpcstandard.BoundStreams(s.core.Serving, handler)
-	return s.agents.EndStreamsOnDrain(identity.LimitEnrollments(jobquery.SendEncodedBodies(handler)))
+	return s.agents.EndStreamsOnDrain(identity.LimitEnrollments(rpc.MeterRequests(jobquery.SendEncodedBodies(handler))))
 }
 
 // Run does what goes on besides calls: it wakes long polls, and announces this controller once it belongs to a cluster.

@@ -10,7 +10,12 @@ import (
 	"connectrpc.com/connect/v2/connectproto"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/muster-hpc/muster/rpc/internal/budget"
 )
+
+// messageBytes and valueBytes are about what a decoded message and an entry of a list take in memory, beyond their contents.
+const messageBytes, valueBytes = 256, 16
 
 // Limits bound one request.
 type Limits struct {
@@ -23,6 +28,8 @@ type Limits struct {
 	EntriesOf map[protoreflect.FullName]int
 	// Exempt is a proto package whose requests are not counted.
 	Exempt protoreflect.FullName
+	// InflatedBytes bounds a compressed request after decompression.
+	InflatedBytes int
 }
 
 // Error says which limit a request exceeds.
@@ -52,14 +59,6 @@ type codec struct {
 
 // UnmarshalRead implements connect.Codec.
 func (c codec) UnmarshalRead(ctx context.Context, src io.Reader, target any) error {
-	message, ok := target.(proto.Message)
-	if !ok {
-		return c.StableCodec.UnmarshalRead(ctx, src, target)
-	}
-	descriptor := message.ProtoReflect().Descriptor()
-	if descriptor.ParentFile().Package() == c.limits.Exempt {
-		return c.StableCodec.UnmarshalRead(ctx, src, target)
-	}
 	buffer, buffered := src.(*bytes.Buffer)
 	if !buffered {
 		buffer = new(bytes.Buffer)
@@ -67,7 +66,24 @@ func (c codec) UnmarshalRead(ctx context.Context, src io.Reader, target any) err
 			return err
 		}
 	}
-	if err := c.count(&counter{limits: c.limits, unknown: UnknownOf(ctx)}, descriptor, buffer.Bytes()); err != nil {
+	claim := budget.ClaimOf(ctx)
+	buffer, err := inflate(buffer, c.limits.InflatedBytes, claim)
+	if err != nil {
+		return err
+	}
+	message, ok := target.(proto.Message)
+	if !ok {
+		return c.StableCodec.UnmarshalRead(ctx, buffer, target)
+	}
+	descriptor := message.ProtoReflect().Descriptor()
+	if descriptor.ParentFile().Package() == c.limits.Exempt {
+		return c.StableCodec.UnmarshalRead(ctx, buffer, target)
+	}
+	counted := &counter{limits: c.limits, unknown: UnknownOf(ctx)}
+	if err := c.count(counted, descriptor, buffer.Bytes()); err != nil {
+		return err
+	}
+	if err := claim.Charge(counted.messages*messageBytes + counted.values*valueBytes); err != nil {
 		return err
 	}
 	return c.StableCodec.UnmarshalRead(ctx, buffer, target)

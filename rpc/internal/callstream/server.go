@@ -15,6 +15,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/internal/budget"
 )
 
 // maxTimeoutMs keeps a timeout within a time.Duration; a longer one counts as none.
@@ -137,6 +138,7 @@ func (s *serverStream) startCall(id, timeoutMs uint64, info *connect.CallInfo, r
 	}
 	s.calls.Go(func() {
 		GrowStack()
+		ctx := budget.NewClaim(ctx, len(request))
 		call := &serverCall{ctx: ctx, codec: s.Codec, request: request}
 		err := s.Services.Call(ctx, s.Procedure, info, call)
 		s.endCall(id)

@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/internal/budget"
 	"github.com/muster-hpc/muster/rpc/internal/jobinput"
 	"github.com/muster-hpc/muster/rpc/requestid"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -90,6 +91,7 @@ func (s *Service) completeAndPrepare(ctx context.Context, view *fsm.View, newest
 	if job.Spec == nil {
 		return refusedSubmission(index, intake.Malformed("spec", "job %d of the request has no specification and no script", index)), nil
 	}
+	sent := len(job.Script) + len(job.Environment)
 	warnings, err := s.completeJob(ctx, view, job)
 	if err != nil {
 		return refusedSubmission(index, err), nil
@@ -99,7 +101,18 @@ func (s *Service) completeAndPrepare(ctx context.Context, view *fsm.View, newest
 		return nil, err
 	}
 	sub.warnings = append(warnings, sub.warnings...)
-	return sub, nil
+	return sub, chargeExpansion(ctx, sent, job, sub)
+}
+
+// chargeExpansion charges the request's budget for what a job holds beyond the bytes that were sent: it may name uploads by their
+// hashes, and get a copy of each.
+func chargeExpansion(ctx context.Context, sent int, job *apiv1.JobSubmission, sub *submission) error {
+	stored := 0
+	for _, blob := range sub.blobs {
+		stored += len(blob.Data)
+	}
+	held := max(stored, len(job.Script)+len(job.Environment))
+	return budget.ClaimOf(ctx).Charge(max(0, held-sent))
 }
 
 func refusedSubmission(index int, err error) *submission {
