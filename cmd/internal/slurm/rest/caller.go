@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -54,6 +55,9 @@ func (s *Server) runAsCaller(ctx context.Context, c *call, run operation) *failu
 	if c.query, err = url.ParseQuery(c.request.URL.RawQuery); err != nil {
 		return invalidQuery("query", err.Error())
 	}
+	body := &pacedBody{ReadCloser: c.request.Body, ctx: rpc.WithPrincipal(ctx, caller.Principal), slots: s.largeBodies}
+	defer body.releaseSlot()
+	c.request.Body = body
 	return run(ctx, c)
 }
 

@@ -25,6 +25,9 @@ func submitJob(ctx context.Context, c *call) *failure {
 		return newFailure(http.StatusRequestEntityTooLarge,
 			parsingError("request", fmt.Sprintf("the request has more than %d bytes; keep data out of the script", maxBodyBytes)))
 	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return refusalOf("BUSY", "request", "the server is busy with other large requests; try again later")
+	}
 	if err != nil {
 		return newFailure(http.StatusBadRequest, parsingError("request", err.Error()))
 	}

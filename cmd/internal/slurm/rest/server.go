@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -25,6 +26,9 @@ const (
 	maxHeaderBytes = 80 << 10
 	// maxBodyBytes fits the largest script and environment, with JSON's escapes.
 	maxBodyBytes = 8 << 20
+	// A body beyond smallBodyBytes takes several times its size in memory, so few are served at once, and half of them for one user.
+	smallBodyBytes = 256 << 10
+	maxLargeBodies = 4
 	// headerTimeout and transferTimeout free the connections of slow or idle clients.
 	headerTimeout   = 10 * time.Second
 	transferTimeout = time.Minute
@@ -49,12 +53,13 @@ type Server struct {
 	config   Config
 	location atomic.Pointer[client.Remote]
 	// active has an element for each request that is being served.
-	active chan struct{}
+	active      chan struct{}
+	largeBodies *rpc.Slots
 }
 
 // New finds the cluster and returns a server for it.
 func New(ctx context.Context, config Config) (*Server, error) {
-	s := &Server{config: config, active: make(chan struct{}, maxActiveRequests)}
+	s := &Server{config: config, active: make(chan struct{}, maxActiveRequests), largeBodies: rpc.NewSlots(maxLargeBodies, maxLargeBodies/2)}
 	if err := s.locate(ctx); err != nil {
 		return nil, err
 	}
