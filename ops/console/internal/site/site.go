@@ -25,6 +25,9 @@ type Peer struct{ Name, URL string }
 // maxFormBytes is far above the largest form, which has a reason and a list of nodes.
 const maxFormBytes = 256 << 10
 
+// At most maxLargeForms that may exceed smallFormBytes are served at a time, because the login form is read before anybody is known.
+const smallFormBytes, maxLargeForms = 16 << 10, 64
+
 // contentSecurityPolicy allows only the console's own files. The script's one Trusted Types policy parses the console's own answers.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types muster"
@@ -52,8 +55,18 @@ func New(config Config) http.Handler {
 	root := http.NewServeMux()
 	root.Handle("GET "+assetsPath, s.assets)
 	root.Handle("/", config.Guard(pages))
+	largeForms := make(chan struct{}, maxLargeForms)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		setSecurityHeaders(w.Header())
+		if r.Method == http.MethodPost && (r.ContentLength < 0 || r.ContentLength > smallFormBytes) {
+			select {
+			case largeForms <- struct{}{}:
+				defer func() { <-largeForms }()
+			default:
+				http.Error(w, "the console is reading too many large forms; nothing was changed, try again in a moment", http.StatusServiceUnavailable)
+				return
+			}
+		}
 		r = r.WithContext(context.WithValue(r.Context(), assetsKey{}, s.assets))
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		root.ServeHTTP(w, r)
