@@ -83,8 +83,9 @@ func patternByRank(ofStep string, ofParts []string, firstRanks []uint32) func(ra
 	}
 }
 
-// withOwnVariables returns the command of a further part, behind env(1) if its --export differs from the step's. Arguments are visible
-// to other users, so only values that the option itself spells out are passed this way.
+// withOwnVariables returns the command of a further part, behind env(1) if its --export differs from the step's. Controllers hide
+// exactly this form from other users (rpc/internal/privacy). ps shows it for a moment, so only values that srun's own arguments spell
+// out are passed this way.
 func (r *run) withOwnVariables(line *option.Set, words []string) ([]string, error) {
 	if !r.differsFromStep(line, "export") {
 		return words, nil

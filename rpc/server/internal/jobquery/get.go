@@ -38,7 +38,7 @@ func (s *Service) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*ap
 	viewer := jobview.ViewerOf(ctx, view)
 	response := &apiv1.GetJobResponse{Job: viewer.Job(presentPriorities(view)(job)), Info: s.core.ReadInfo(view)}
 	for attempt := range view.Attempts(job.Id) {
-		response.Attempts = append(response.Attempts, viewer.Attempt(attempt))
+		response.Attempts = append(response.Attempts, viewer.Attempt(privacy.Attempt(view, rpc.PrincipalOf(ctx), job, attempt)))
 	}
 	for step := range view.Steps(job.Id) {
 		response.Steps = append(response.Steps, privacy.Step(view, rpc.PrincipalOf(ctx), job, step))

@@ -183,7 +183,7 @@ func (q jobQuery) encodePage(match *matcher, info *apiv1.ReadInfo) (body []byte,
 
 // showStep returns a step of a job as the caller may see it.
 func (m *matcher) showStep(job *apiv1.Job, step *apiv1.Step) *apiv1.Step {
-	m.hasMetOutput = m.hasMetOutput || privacy.HasOutput(step)
+	m.hasMetJobData = m.hasMetJobData || privacy.HasJobData(step)
 	return privacy.Step(m.view, m.caller, job, step)
 }
 
@@ -270,8 +270,8 @@ type matcher struct {
 	archived   archivedPage
 	// listed is the number of jobs in the page that was scanned last.
 	listed int
-	// hasMetOutput is set once a step with output was shown or redacted. Another caller may then be due another answer.
-	hasMetOutput bool
+	// hasMetJobData is set once a step with job data was shown or redacted. Another caller may then be due another answer.
+	hasMetJobData bool
 	// visibleArchived says of the archived jobs that a watch has looked up whether the caller may see them.
 	visibleArchived map[uint32]bool
 }

@@ -257,7 +257,7 @@ func (s *Service) makePage(ctx context.Context, caller *apiv1.Principal, query j
 
 // soleReader returns the caller if the page that was scanned may go to no other; otherwise nil.
 func (m *matcher) soleReader() *apiv1.Principal {
-	if m.hasMetOutput || m.view.Settings().GetPrivateJobs() {
+	if m.hasMetJobData || m.view.Settings().GetPrivateJobs() {
 		return m.caller
 	}
 	return nil

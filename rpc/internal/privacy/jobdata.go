@@ -1,0 +1,72 @@
+package privacy
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Public records quote some of a job's data: output, variables and checkpoint paths. Unlike the methods of Viewer, the functions
+// here take it out whether or not jobs are private. They work on what is read, so they cover the records of every release.
+
+func mayReadJobData(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) bool {
+	return fsm.CheckJobHost(view, caller, job) == nil && fsm.MayReadJobData(view, caller, job)
+}
+
+// HasJobData reports whether a step's record differs from caller to caller.
+func HasJobData(step *apiv1.Step) bool {
+	hasVariables := func(part *apiv1.StepSpec) bool { return len(withoutVariables(part.Args)) < len(part.Args) }
+	return step.GetFirstFailure().GetLastLines() != "" || slices.ContainsFunc(step.GetSpec().GetParts(), hasVariables)
+}
+
+// Step returns a step of a job without its tasks' output and its parts' variables, unless the caller may read the job's data.
+func Step(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, step *apiv1.Step) *apiv1.Step {
+	if !HasJobData(step) || mayReadJobData(view, caller, job) {
+		return step
+	}
+	shown := state.CopyStep(step)
+	if step.FirstFailure != nil {
+		shown.FirstFailure = proto.CloneOf(step.FirstFailure)
+		shown.FirstFailure.LastLines = ""
+	}
+	shown.Spec = proto.CloneOf(step.Spec)
+	for _, part := range shown.Spec.GetParts() {
+		part.Args = withoutVariables(part.Args)
+	}
+	return shown
+}
+
+// withoutVariables returns the command of a further part of a step without what srun puts before it for the part's own --export:
+// "/usr/bin/env [-u NAME]... -- [NAME=VALUE]...".
+func withoutVariables(args []string) []string {
+	if len(args) == 0 || args[0] != "/usr/bin/env" {
+		return args
+	}
+	rest := args[1:]
+	for len(rest) >= 2 && rest[0] == "-u" {
+		rest = rest[2:]
+	}
+	if len(rest) == 0 || rest[0] != "--" {
+		return args
+	}
+	rest = rest[1:]
+	for len(rest) > 0 && strings.Contains(rest[0], "=") {
+		rest = rest[1:]
+	}
+	return rest
+}
+
+// Attempt returns an attempt of a job with only the step and time of its checkpoint, unless the caller may list the job's checkpoints.
+func Attempt(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, attempt *apiv1.Attempt) *apiv1.Attempt {
+	if attempt.Resume == nil || mayReadJobData(view, caller, job) {
+		return attempt
+	}
+	shown := state.CopyAttempt(attempt)
+	shown.Resume = &apiv1.ResumePoint{Step: attempt.Resume.Step, Attempt: attempt.Resume.Attempt, SaveTime: attempt.Resume.SaveTime}
+	return shown
+}
