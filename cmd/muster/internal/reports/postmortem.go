@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -70,6 +71,8 @@ type inquest struct {
 	detail *apiv1.GetJobResponse
 	resume *apiv1.ResumePoint // of the attempt that would come next; nil: none
 	nodes  map[uint32]*apiv1.Node
+	// isRestricted is set if the caller may see neither checkpoints nor output. resume is then unknown.
+	isRestricted bool
 }
 
 // inquire asks for a job, its checkpoints and the nodes on which something failed.
@@ -83,7 +86,9 @@ func inquire(ctx context.Context, api *client.Client, id uint32) (*inquest, erro
 	switch {
 	case err == nil && ledger.Resume != nil:
 		q.resume = checkpoint.Point(ledger.Resume)
-	case err != nil && rpc.Reason(err) != "PERMISSION_DENIED": // who may not see the checkpoints may see the rest
+	case connect.CodeOf(err) == connect.CodePermissionDenied: // who may not see the checkpoints may see the rest
+		q.isRestricted = true
+	case err != nil:
 		return nil, err
 	}
 	names := map[string]bool{}
@@ -135,6 +140,8 @@ type failure struct {
 	LostSeconds uint64 `json:"lostSeconds"`
 	Action      string `json:"action"`
 	Next        string `json:"next"`
+	// Hidden names the members that the caller may not see, which are empty or 0.
+	Hidden []string `json:"hidden,omitempty"`
 
 	actionTaken string
 }
@@ -179,9 +186,31 @@ func (q *inquest) examine(i int) *failure {
 		next = q.detail.Attempts[i+1]
 	}
 	resume := jobreport.ResumeAfter(q.detail.Attempts, i, q.resume)
-	f.LostSteps, f.LostSeconds = jobreport.Loss(at, resume)
-	f.Next = q.next(at, next, resume)
+	from := describeResume(resume)
+	hasRestarted := slices.ContainsFunc(q.detail.Attempts[i+1:], func(later *apiv1.Attempt) bool { return later.StartTime != nil })
+	if q.isRestricted && !hasRestarted {
+		from = "from its latest checkpoint, if it has one (" + notShown + ")"
+		f.Hidden = []string{"lostSteps", "lostSeconds"}
+	} else {
+		f.LostSteps, f.LostSeconds = jobreport.Loss(at, resume)
+	}
+	if q.isRestricted && f.Task != nil {
+		f.Hidden = append(f.Hidden, "lastLines")
+	}
+	f.Next = q.next(at, next, from)
 	return f
+}
+
+const notShown = "shown only to the job's owner and operators"
+
+func describeResume(resume *apiv1.ResumePoint) string {
+	switch {
+	case resume == nil:
+		return "from the beginning"
+	case resume.Path == "": // hidden from the caller
+		return fmt.Sprintf("from step %d", resume.Step)
+	}
+	return fmt.Sprintf("from step %d (%s)", resume.Step, resume.Path)
 }
 
 // firstTask is the task that ended with an error before all others of the attempt; nil if none did by itself.
@@ -197,12 +226,8 @@ func (q *inquest) firstTask(at *apiv1.Attempt) *deadTask {
 	}
 }
 
-// next says what follows on an attempt.
-func (q *inquest) next(at, next *apiv1.Attempt, resume *apiv1.ResumePoint) string {
-	from := "from the beginning"
-	if resume != nil {
-		from = fmt.Sprintf("from step %d (%s)", resume.Step, resume.Path)
-	}
+// next says what follows on an attempt. from says where a restart begins.
+func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 	switch job := q.job; {
 	case next != nil && next.StartTime != nil:
 		return fmt.Sprintf("attempt %d started at %s, %s", next.Number, describe.Timestamp(next.StartTime), from)
@@ -244,6 +269,8 @@ func (f *failure) print(a *cli.App, q *inquest) {
 		}
 	}
 	switch lost := describe.Duration(time.Duration(f.LostSeconds) * time.Second); {
+	case slices.Contains(f.Hidden, "lostSteps"):
+		p.Add("  Lost", notShown)
 	case f.LostSteps > 0:
 		p.Add("  Lost", "%d training steps, %s", f.LostSteps, lost)
 	case f.LostSeconds > 0:
@@ -251,6 +278,9 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	}
 	p.Add("  Action", "%s", f.actionTaken)
 	p.Add("  Next", "%s", f.Next)
+	if slices.Contains(f.Hidden, "lastLines") {
+		p.Add("  Last output", notShown)
+	}
 	p.Write(a.Out)
 	if f.Task != nil && f.Task.LastLines != "" {
 		fmt.Fprintf(a.Out, "  Last output:\n")

@@ -95,3 +95,23 @@ func TestWhatFollowsOnTheLastAttemptDependsOnTheJob(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatAStrangerMayNotSeeIsNotReportedAsAbsent(t *testing.T) {
+	q := tragedy()
+	q.isRestricted, q.resume = true, nil
+	q.detail.Attempts[1].Resume.Path, q.detail.Steps[0].FirstFailure.LastLines = "", ""
+	failures, err := q.attempts(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	for _, f := range failures {
+		f.print(&cli.App{Out: &out}, q)
+	}
+	text := strings.Join(strings.Fields(out.String()), " ")
+	for _, want := range []string{"Lost 10 training steps", "from step 90 Job 17", "Lost " + notShown, "if it has one (" + notShown, "Last output " + notShown} {
+		if !strings.Contains(text, want) || strings.Contains(text, "from the beginning") {
+			t.Errorf("want %q in\n%s", want, out.String())
+		}
+	}
+}
