@@ -184,7 +184,8 @@ func OverLimit(v *View, job *apiv1.Job) string { return admission.OverLimit(v, j
 // ValidateSpec says what is wrong with a specification whatever is free at the moment, or returns nil; and what its user should
 // know although it is accepted.
 func ValidateSpec(v *View, spec *apiv1.JobSpec, owner *apiv1.Principal) (*apiv1.ErrorDetail, []string) {
-	return admission.ValidateSpec(v, spec, owner)
+	refusal, warnings := admission.ValidateSpec(v, spec, owner)
+	return standardRefusalAt(v.Level(), refusal), warnings
 }
 
 // ArchiveDelay returns how long after its end a job moves to the history stores.

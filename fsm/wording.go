@@ -31,9 +31,16 @@ func (m *Machine) standardizeResult(result *logv1.Result) {
 	}
 }
 
-// standardRefusal returns a reworded copy, because several results may share one refusal.
 func (m *Machine) standardRefusal(refusal *apiv1.ErrorDetail) *apiv1.ErrorDetail {
-	message := m.standardText(refusal.GetSentence())
+	return standardRefusalAt(m.s.Level(), refusal)
+}
+
+// standardRefusalAt returns a reworded copy, because several results may share one refusal.
+func standardRefusalAt(featureLevel uint32, refusal *apiv1.ErrorDetail) *apiv1.ErrorDetail {
+	if featureLevel < level.DigestWithoutText {
+		return refusal
+	}
+	message := wording.Standard(refusal.GetSentence())
 	if message == refusal.GetSentence() {
 		return refusal
 	}

@@ -85,8 +85,6 @@ var table = []rewording{
 		"there is no %s %s; remove it from the access list of reservation %s"},
 	{"there is no quality of service %s", "there is no QOS %s"},
 	{"user %s may not use quality of service %s in account %s; allowed: %s", "user %s may not use QOS %s in account %s; allowed: %s"},
-	{"%d accounts, %d users, %d qualities of service are too many; at most %d, %d, %d are possible",
-		"%d accounts, %d users, %d QOS are too many; at most %d, %d, %d are possible"},
 	{"%d jobs that wait or run have quality of service %s; cancel them, or wait for them, before it is removed",
 		"%d pending or running jobs have QOS %s; cancel them, or wait for them, before it is removed"},
 	{"%q is no name for %s: use 1 to 64 letters, digits, and _ - . (accounts and qualities of service in lower case)",

@@ -27,6 +27,9 @@ func Standard(message string) string {
 	if message == "" {
 		return ""
 	}
+	if specific := nameExceededLimit(message); specific != "" {
+		return specific
+	}
 	for i, pattern := range patterns() {
 		if match := pattern.FindStringSubmatch(message); match != nil {
 			return fillVerbs(table[i].standard, match[1:])

@@ -86,7 +86,7 @@ const TooLong = "Batch job submission failed: Pathname of a file, directory or o
 
 func shortText(a argument) (string, error) {
 	if len(a.text) > maxTextBytes {
-		return "", refused("%s\n%d bytes were given; the most that is kept is %d", TooLong, len(a.text), maxTextBytes)
+		return "", refused("%s\n--%s has %d bytes; the limit is %d", TooLong, a.name, len(a.text), maxTextBytes)
 	}
 	return a.text, nil
 }
