@@ -7,6 +7,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sacct"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/scontrol"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/sbatch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/sinfo"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmtest"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/squeue"
 )
@@ -57,5 +59,35 @@ func TestUserTextImitatesNoFieldOfScontrol(t *testing.T) {
 	}
 	if len(tried) < 40 {
 		t.Errorf("only %d fields were found in %s", len(tried), plain)
+	}
+}
+
+func TestTheTextsOfANodeImitateNoField(t *testing.T) {
+	c := slurmtest.Recorded(t)
+	node := c.NodeList[0]
+	node.Reason, node.Comment = "a|b", "kernel=6.8"
+	if got := c.Run(t, sinfo.Run, "sinfo", "-h", "-n", "n1", "-o", "%E|%N"); strings.TrimSpace(got.Stdout) != `a\x7cb|n1` {
+		t.Errorf("sinfo: %+v", got)
+	}
+	show := func() string { return c.Run(t, scontrol.Run, "scontrol", "-o", "-d", "show", "node", "n1").Stdout }
+	plain := show()
+	keys := regexp.MustCompile(` [A-Z][A-Za-z_]*=`).FindAllString(plain, -1)
+	if len(keys) < 30 || !strings.Contains(plain, "Comment=kernel=6.8") {
+		t.Fatalf("scontrol: %s", plain)
+	}
+	for _, key := range keys {
+		node.Reason, node.Comment = "x"+key+"0", "x"+key+"0"
+		if got, want := strings.Count(show(), key), strings.Count(plain, key); got != want {
+			t.Errorf("%q appears %d times instead of %d", key, got, want)
+		}
+	}
+}
+
+func TestATextThatIsTooLongIsRefusedWithItsOption(t *testing.T) {
+	for _, option := range []string{"--job-name", "--comment", "--extra"} {
+		got := slurmtest.Recorded(t).Run(t, sbatch.Run, "sbatch", option, strings.Repeat("x", 2048), "--wrap", "true")
+		if !strings.Contains(got.Stderr, option+" has 2048 bytes; the limit is 1024") {
+			t.Errorf("%s: %+v", option, got)
+		}
 	}
 }

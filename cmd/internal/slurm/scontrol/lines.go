@@ -315,6 +315,7 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool, times value.TimeF
 		"   CurrentWatts=0 AveWatts=0",
 	)
 	record.ExplainReboot(n)
+	n = nodeWithEscapedText(n)
 	if n.GetReason() != "" {
 		lines = append(lines, fmt.Sprintf("   Reason=%s [%s@%s]", n.GetReason(), value.Null(n.GetReasonBy()), times.Stamp(record.At(n.GetReasonTime()), "Unknown")))
 	}

@@ -20,16 +20,22 @@ NumNodes NumTasks OverSubscribe Partition PreemptEligibleTime PreemptTime Priori
 Reservation Restarts ResvPorts RunTime SchedNodeList Scheduler SecsPreSuspend SegmentSize Socks/Node SrunHost:Pid StartTime State StdErr
 StdIn StdOut StepId SubmitTime SuspendTime Switches TRES Tasks TimeLimit TimeMin TresPerJob TresPerNode TresPerTask UserId WCKey WorkDir`
 
+// nodeFieldNames are the keys of "show node".
+const nodeFieldNames = `ActiveFeatures AllocMem AllocTRES Arch AvailableFeatures AveWatts Boards BootTime CPUAlloc CPUEfctv CPULoad CPUTot CfgTRES Comment
+CoresPerSocket CurrentWatts Extra FreeMem Gres GresDrain GresUsed LastBusyTime MCS_label NodeAddr NodeHostName NodeName OS Owner Partitions Port
+RealMemory Reason ReservationName ResumeAfterTime SlurmdStartTime Sockets State ThreadsPerCore TmpDisk Version Weight`
+
 var (
-	fieldInText = fieldPattern("")
+	nodeFieldInText = fieldPattern("", nodeFieldNames)
+	fieldInText     = fieldPattern("", fieldNames)
 	// fieldInPath needs a blank before the key: programs open these paths, and "/runs/Nodes=4/out" is an ordinary one.
-	fieldInPath = fieldPattern(`\pZ`)
+	fieldInPath = fieldPattern(`\pZ`, fieldNames)
 )
 
 // fieldPattern compiles on first use, because every Slurm command would pay for it at start.
-func fieldPattern(before string) func() *regexp.Regexp {
+func fieldPattern(before, names string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp {
-		anyFieldName := strings.Join(strings.Fields(fieldNames), "|")
+		anyFieldName := strings.Join(strings.Fields(names), "|")
 		return regexp.MustCompile(`(` + before + `(?:` + anyFieldName + `))=`)
 	})
 }
@@ -66,6 +72,16 @@ func stepWithEscapedText(step *apiv1.Step) *apiv1.Step {
 	escaped := proto.CloneOf(step)
 	if spec := escaped.GetSpec(); spec != nil {
 		escapeFields(fieldInText, &spec.Name, &spec.SubmitHost)
+	}
+	return escaped
+}
+
+// nodeWithEscapedText is withEscapedText for a node, whose texts come from operators and health checks.
+func nodeWithEscapedText(node *apiv1.Node) *apiv1.Node {
+	escaped := proto.CloneOf(node)
+	escapeFields(nodeFieldInText, &escaped.Reason, &escaped.Comment, &escaped.Extra)
+	for _, condition := range escaped.Conditions {
+		escapeFields(nodeFieldInText, &condition.Reason, &condition.Clears)
 	}
 	return escaped
 }
