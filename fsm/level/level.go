@@ -278,6 +278,9 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.Settings.oidc":                      Identities,
 	"muster.api.v1.Settings.max_user_token_lifetime_s": Identities,
 
+	"muster.api.v1.OidcSettings.username_domain": OidcClaims,
+	"muster.api.v1.OidcSettings.required_claims": OidcClaims,
+
 	"muster.api.v1.Configuration.node_pools":     NodePools,
 	"muster.log.v1.Configure.keep_node_pools":    NodePools,
 	"muster.api.v1.Node.power":                   NodePools,
@@ -336,8 +339,18 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.Settings.reboot_timeout_s":       8,
 	"muster.log.v1.JoinNode.reboot_failure_message": 8,
 
+	"muster.log.v1.JoinNode.silent_since_outage":   PowerCuts,
+	"muster.log.v1.LoseNode.silent_since_outage":   PowerCuts,
+	"muster.log.v1.EndAttempt.silent_since_outage": PowerCuts,
+	"muster.log.v1.StepEnded.script_unusable":      UnusableDirectories,
+
 	"muster.log.v1.Tick.outage":                 ControlPlaneFailures,
 	"muster.api.v1.FAILURE_CLASS_CONTROL_PLANE": ControlPlaneFailures,
+
+	"muster.log.v1.TaskReport.infrastructure_fault":   InfrastructureFaults,
+	"muster.log.v1.EndStep.not_prepared":              InfrastructureFaults,
+	"muster.api.v1.Attempt.infrastructure_faults":     InfrastructureFaults,
+	"muster.api.v1.JobStatus.restore_warning_message": RestoreWarnings,
 
 	"muster.log.v1.JobReason.obstacle": Obstacles,
 	"muster.api.v1.JobStatus.obstacle": Obstacles,
