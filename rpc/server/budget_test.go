@@ -79,7 +79,9 @@ func useUpShare(t *testing.T, c *cluster, token string) (end func()) {
 	for range 2 {
 		reader, writer := io.Pipe()
 		senders = append(senders, writer)
-		calls.Go(func() { rawCall{header: jsonHeader(), body: reader, length: 12<<20 + 16<<10, isHTTP2: true}.send(t, c, token) })
+		calls.Go(func() {
+			rawCall{header: jsonHeader(), body: reader, length: 12<<20 + 16<<10, isHTTP2: true}.send(t, c, token)
+		})
 		// This exceeds the stream's window, so it returns only once the controller reads.
 		if _, err := writer.Write(make([]byte, 2<<20)); err != nil {
 			t.Fatal(err)

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sacct"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/scontrol"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sbatch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/scontrol"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/sinfo"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmtest"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/squeue"
