@@ -136,3 +136,17 @@ func TestSlowSendersAreRefusedOnlyWhenTheyAreInTheWay(t *testing.T) {
 		wantCharge(t, bound(t, b, 101), maxCharge, nil)
 	})
 }
+
+// BenchmarkSmallRequest is what metering adds to an ordinary call.
+func BenchmarkSmallRequest(b *testing.B) {
+	budget, request := new(Budget), httptest.NewRequest(http.MethodPost, "/", http.NoBody)
+	for b.Loop() {
+		metered := Meter(nil, request)
+		claim := ClaimOf(metered.Context())
+		claim.Bind(budget, 1, free)
+		if _, err := metered.Body.Read(nil); err != io.EOF || claim.Charge(free) != nil {
+			b.Fatal(err)
+		}
+		claim.Release()
+	}
+}
