@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -14,11 +13,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// partSize is what an upload holds in memory. S3 allows 10,000 parts, so an archive may have 156 GiB.
-const partSize = 16 << 20
-
-// errAborted ends an upload whose producer failed. The producer's own error will not do: the S3 client takes
-// io.ErrUnexpectedEOF for the end of the data, and would complete the upload.
+// errAborted ends an upload whose producer failed. The producer's own error will not do: it may be io.EOF, which would complete
+// the upload.
 var errAborted = errors.New("the upload was aborted")
 
 // bucket is a Store under a prefix of an S3 bucket.
@@ -50,8 +46,9 @@ func (b *bucket) Location(name string) string { return s3Scheme + b.name + "/" +
 func (b *bucket) Put(ctx context.Context, name string, write func(io.Writer) error) (int64, error) {
 	content, pipe := io.Pipe()
 	uploaded := make(chan error, 1)
+	sender := &upload{core: minio.Core{Client: b.client}, bucket: b.name, key: b.prefix + name}
 	go func() {
-		err := b.upload(ctx, name, content)
+		err := sender.send(ctx, content)
 		content.CloseWithError(errAborted)
 		uploaded <- err
 	}()
@@ -62,28 +59,17 @@ func (b *bucket) Put(ctx context.Context, name string, write func(io.Writer) err
 	} else {
 		pipe.CloseWithError(errAborted)
 	}
-	uploadErr := <-uploaded
-	if uploadErr != nil && !errors.Is(uploadErr, errAborted) {
-		return 0, b.explain("write", name, uploadErr)
+	failure := writeErr
+	if err := <-uploaded; err != nil && !errors.Is(err, errAborted) {
+		failure = b.explain("write", name, err)
 	}
-	return out.count, writeErr
-}
-
-// upload sends a small archive in one request, so that a killed writer leaves no unfinished multipart upload behind.
-func (b *bucket) upload(ctx context.Context, name string, content io.Reader) error {
-	var first bytes.Buffer
-	size, err := io.CopyN(&first, content, partSize)
-	var body io.Reader = bytes.NewReader(first.Bytes())
-	switch {
-	case err == nil:
-		body, size = io.MultiReader(body, content), -1
-	case err != io.EOF:
-		return err
+	if failure == nil {
+		return out.count, nil
 	}
-	// Buckets with object lock demand the MD5.
-	options := minio.PutObjectOptions{PartSize: partSize, SendContentMd5: true, ContentType: "application/octet-stream"}
-	_, err = b.client.PutObject(ctx, b.name, b.prefix+name, body, size, options)
-	return err
+	if err := sender.abort(ctx); err != nil {
+		return 0, fmt.Errorf("%w; its parts stay in the bucket until a lifecycle rule removes them: %v", failure, b.explain("abort the upload of", name, err))
+	}
+	return 0, failure
 }
 
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
@@ -142,7 +128,7 @@ func (b *bucket) explain(action, name string, err error) error {
 	case minio.InvalidAccessKeyID, minio.SignatureDoesNotMatch:
 		err = errors.New("the server rejects the credentials; check the access key and its secret")
 	case minio.AccessDenied:
-		err = errors.New("access denied; the credentials need s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject")
+		err = errors.New("access denied; the credentials need s3:ListBucket, s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload")
 	}
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		err = errors.New("the server's certificate is signed by an unknown CA; give that CA with --s3-ca-file")
