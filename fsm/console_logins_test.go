@@ -3,11 +3,14 @@ package fsm
 import (
 	"crypto/sha256"
 	"fmt"
+	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -141,6 +144,45 @@ func TestAnOidcLoginEndsWithTheIssuer(t *testing.T) {
 	r.wantSubmission("below min_uid", login, "", "UNAUTHENTICATED")
 	r.configureSettings(&apiv1.Settings{Oidc: &apiv1.OidcSettings{Issuer: "https://other.example", Audience: "muster", UsernameClaim: "name"}})
 	r.wantSubmission("another issuer", login, "", "TOKEN_ORPHANED")
+}
+
+func TestAnOidcLoginEndsWhenTheIssuersTokensAreRestricted(t *testing.T) {
+	r := newRig(t)
+	r.bootAt(level.OidcClaims)
+	r.join("n1", 8, 0)
+	oidc := &apiv1.OidcSettings{Issuer: "https://login.example", Audience: "muster", UsernameClaim: "name"}
+	for _, restrict := range []func(){
+		func() { oidc.UsernameDomain = "example.org" },
+		func() {
+			oidc.RequiredClaims = []*apiv1.OidcRequiredClaim{{Claim: "groups", Values: []string{"a", "b"}}}
+		},
+		func() { oidc.RequiredClaims[0].Values = []string{"a"} },
+	} {
+		r.configureSettings(&apiv1.Settings{Oidc: proto.CloneOf(oidc)})
+		login := r.logIn(&apiv1.Principal{Kind: userKind, Uid: 1000, Name: "alice", OidcSubject: "a", Role: roleUser})
+		r.wantSubmission("an OIDC login", login, "", "")
+		restrict()
+		r.configureSettings(&apiv1.Settings{Oidc: proto.CloneOf(oidc)})
+		r.wantSubmission(oidc.String(), login, "", "TOKEN_ORPHANED")
+	}
+}
+
+func TestOidcRestrictionsThatNoTokenCouldMeetAreRefused(t *testing.T) {
+	r := newRig(t)
+	r.bootAt(level.OidcClaims)
+	for _, oidc := range []*apiv1.OidcSettings{
+		{UsernameDomain: "@example.org"},
+		{RequiredClaims: []*apiv1.OidcRequiredClaim{{Claim: "hd"}}},
+		{RequiredClaims: []*apiv1.OidcRequiredClaim{{Claim: "hd", Values: []string{""}}}},
+		{RequiredClaims: []*apiv1.OidcRequiredClaim{{Values: []string{"a"}}}},
+		{RequiredClaims: []*apiv1.OidcRequiredClaim{{Claim: "hd", Values: []string{strings.Repeat("a", 5000)}}}},
+	} {
+		oidc.Issuer, oidc.Audience, oidc.UsernameClaim = "https://login.example", "muster", "name"
+		configuration := testConfiguration()
+		configuration.Settings.Oidc = oidc
+		r.wantRefusal(oidc.String(), root, &logv1.Configure{Configuration: configuration}, "CONFIGURATION_INVALID")
+		newTrustRig(t).wantRefusal("at level 8", root, &logv1.Configure{Configuration: configuration}, "LEVEL_TOO_LOW")
+	}
 }
 
 func TestANewLoginDisplacesAUsersOldest(t *testing.T) {

@@ -52,6 +52,12 @@ func testOIDC(t *testing.T, c *cluster.Cluster) {
 	loggedIn("0", time.Hour).wantFailure("squeue", "", "no user named")
 	loggedIn(guest, -time.Minute).wantFailure("squeue", "", "has expired")
 
+	configure("    min_uid: 1\n    username_domain: example.org\n    required_claims: [{claim: sub, values: [4711]}]\n")
+	loggedIn(guest+"@example.org", time.Hour).wantOutput("muster whoami", "nobody (uid 65534)")
+	l.wantFailure("squeue", "", "LOGIN@example.org")
+	configure("    min_uid: 1\n    required_claims: [{claim: hd, values: [example.org]}]\n")
+	l.wantFailure("squeue", "", "required_claims")
+
 	issuer.Close()
 	configure("    min_uid: 2\n") // new settings make the controller forget the keys
 	l.wantFailure("squeue", "", "the OIDC issuer is unavailable: "+issuer.URL)

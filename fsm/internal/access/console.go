@@ -59,6 +59,13 @@ func stateOfConsoleGrant(v *state.View, token *apiv1.ServiceToken, now *timestam
 func HashOidcSettings(v *state.View) []byte {
 	settings := v.Settings().GetOidc()
 	parts := []string{settings.GetIssuer(), settings.GetAudience(), settings.GetUsernameClaim()}
+	// These two cannot be set below level 9. Unset, they add nothing, so logins outlast the raising of the level.
+	if domain := settings.GetUsernameDomain(); domain != "" {
+		parts = append(parts, domain)
+	}
+	for _, required := range settings.GetRequiredClaims() {
+		parts = append(append(parts, "", required.Claim), required.Values...)
+	}
 	hash := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 	return hash[:]
 }

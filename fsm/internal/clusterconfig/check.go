@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/containers"
@@ -20,6 +22,8 @@ const (
 	maxPartitions = 1000
 	// maxOidcTextBytes bounds the issuer, the audience and the claim's name.
 	maxOidcTextBytes = 1024
+	// maxOidcRequiredBytes bounds all required claims together. It holds a hundred UUIDs of groups.
+	maxOidcRequiredBytes = 4 << 10
 	// maxOidcCABytes holds a few certificates. The settings go to every agent.
 	maxOidcCABytes          = 16 << 10
 	minCertificateLifetimeS = 10
@@ -221,9 +225,23 @@ func checkOidcSettings(s *apiv1.OidcSettings) *apiv1.ErrorDetail {
 		return bad("ca_pem", "holds a private key, and every user can read the settings; give only the certificates")
 	case len(s.CaPem) > maxOidcCABytes, s.CaPem != "" && !strings.Contains(s.CaPem, "-----BEGIN CERTIFICATE-----"):
 		return bad("ca_pem", "must be the text of CA certificates in PEM, at most %d bytes", maxOidcCABytes)
+	case strings.ContainsFunc(s.UsernameDomain, isNotInDomain), len(s.UsernameDomain) > maxOidcTextBytes:
+		return bad("username_domain", "must be what follows the @ in users' names, such as example.org, in ASCII")
+	}
+	size := 0
+	for _, required := range s.RequiredClaims {
+		if required.Claim == "" || len(required.Values) == 0 || slices.Contains(required.Values, "") {
+			return bad("required_claims", "needs a claim and values in each entry, none of them empty, such as {claim: hd, values: [example.org]}")
+		}
+		size += proto.Size(required)
+	}
+	if size > maxOidcRequiredBytes {
+		return bad("required_claims", "has %d bytes; the limit is %d. Require a group instead of listing its members", size, maxOidcRequiredBytes)
 	}
 	return nil
 }
+
+func isNotInDomain(r rune) bool { return r <= ' ' || r > '~' || r == '@' || r == '*' || r == ',' }
 
 func checkCertificateLifetime(settings *apiv1.Settings) *apiv1.ErrorDetail {
 	lifetime := settings.GetCertificateLifetimeS()

@@ -2,13 +2,10 @@ package oidcauth
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
-	"unicode"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"google.golang.org/protobuf/proto"
@@ -44,7 +41,7 @@ type Verifier struct {
 	current atomic.Pointer[issuerKeys]
 }
 
-// Verify checks a token's signature, issuer, audience and times.
+// Verify checks a token's signature, issuer, audience, times and required claims.
 func (v *Verifier) Verify(ctx context.Context, settings *apiv1.OidcSettings, token string) (Identity, error) {
 	if len(token) > maxTokenBytes {
 		return Identity{}, fmt.Errorf("it has %d bytes; the limit is %d", len(token), maxTokenBytes)
@@ -62,7 +59,7 @@ func (v *Verifier) Verify(ctx context.Context, settings *apiv1.OidcSettings, tok
 	if err != nil {
 		return Identity{}, err
 	}
-	return readIdentity(verified, settings.UsernameClaim)
+	return readIdentity(verified, settings)
 }
 
 func (v *Verifier) keysFor(settings *apiv1.OidcSettings) *issuerKeys {
@@ -86,27 +83,4 @@ type signatureCheck struct {
 func (c *signatureCheck) VerifySignature(ctx context.Context, token string) (payload []byte, err error) {
 	payload, c.err = c.keys.verify(ctx, token)
 	return payload, c.err
-}
-
-func readIdentity(token *oidc.IDToken, usernameClaim string) (Identity, error) {
-	var claims map[string]json.RawMessage
-	if err := token.Claims(&claims); err != nil {
-		return Identity{}, err
-	}
-	identity := Identity{Subject: token.Subject, Expiry: token.Expiry}
-	if json.Unmarshal(claims[usernameClaim], &identity.Username) != nil || !isPlainText(identity.Username) {
-		return Identity{}, fmt.Errorf("its field %q is missing or holds no login name", usernameClaim)
-	}
-	if !isPlainText(identity.Subject) {
-		return Identity{}, errors.New(`its field "sub" is missing, too long or not printable`)
-	}
-	if usernameClaim == "email" && string(claims["email_verified"]) != "true" {
-		return Identity{}, errors.New("the issuer has not verified its email address")
-	}
-	return identity, nil
-}
-
-func isPlainText(text string) bool {
-	isUnprintable := func(r rune) bool { return !unicode.IsPrint(r) }
-	return text != "" && len(text) <= maxClaimBytes && !strings.ContainsFunc(text, isUnprintable)
 }
