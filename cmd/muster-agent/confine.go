@@ -31,7 +31,7 @@ func (d *declared) confinement(dir string, spec *apiv1.NodeSpec) (*cgroup.Hierar
 		spec.Limitations = append(spec.Limitations,
 			"no cgroup: process groups and rlimits only, so jobs' memory, CPU and device limits are not enforced (enable with --cgroups=on)")
 	}
-	spec.Limitations = append(spec.Limitations, hostLimitations(spec)...)
+	spec.Limitations = append(spec.Limitations, d.hostLimitations(spec)...)
 	if !d.PrivateTmp {
 		return groups, nil
 	}

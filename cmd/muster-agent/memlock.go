@@ -23,18 +23,20 @@ func raiseMemlock() {
 }
 
 // hostLimitations describes what jobs lack because of the way in which the agent was started.
-func hostLimitations(spec *apiv1.NodeSpec) []string {
+func (d *declared) hostLimitations(spec *apiv1.NodeSpec) []string {
 	var limitations []string
 	if _, err := openJobsUnit(); err != nil {
 		limitations = append(limitations, err.Error())
 	}
+	// Declared CPUs alone do not make a node a simulated one: every pod has them.
+	isSimulated := d.Memory != ""
 	var memlock unix.Rlimit
-	if spec.GetDeclared() || unix.Getrlimit(unix.RLIMIT_MEMLOCK, &memlock) != nil {
+	if isSimulated || unix.Getrlimit(unix.RLIMIT_MEMLOCK, &memlock) != nil {
 		return limitations
 	}
 	if memlock.Cur>>20 < spec.GetMemoryMb() {
 		limitations = append(limitations, fmt.Sprintf("tasks can lock only %d KiB of memory, so RDMA and NCCL may fail; start the agent "+
-			"with LimitMEMLOCK=infinity (systemd) or `ulimit -l unlimited`", memlock.Cur>>10))
+			"with LimitMEMLOCK=infinity (systemd) or `ulimit -l unlimited`, or give its pod the capability SYS_RESOURCE", memlock.Cur>>10))
 	}
 	return limitations
 }

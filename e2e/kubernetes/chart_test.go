@@ -96,6 +96,7 @@ func TestChartRefusesBadValuesWithTheReason(t *testing.T) {
 func TestChartRendersValues(t *testing.T) {
 	for setting, wanted := range map[string][]string{
 		"pools.cpu.memory=900G,pools.gpu.memory=1.5Ti": {"memory: 858050M", "memory: 1572608M"},
+		"jobImage=,pools.gpu.runsContainers=false":     {`capabilities: {add: ["SYS_RESOURCE"]}`},
 		"controller.maintenance=true":                  {"- --maintenance", "mountPath: /var/log/muster"},
 		`pools.cpu.annotations.karpenter\.sh/do-not-disrupt=no`: {
 			`do-not-disrupt: "no"`, `do-not-disrupt: "true"`, `safe-to-evict: "false"`,

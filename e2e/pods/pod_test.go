@@ -125,7 +125,7 @@ func (p *pod) start() {
 	log, err := os.Create(p.logPath())
 	must(t, err)
 	defer log.Close()
-	command := p.Command(context.Background(), "", "exec unshare --pid --fork --mount-proc "+withoutPrivileges+" muster host run "+p.arguments)
+	command := p.Command(context.Background(), "", "ulimit -l 64; exec unshare --pid --fork --mount-proc "+withoutPrivileges+" muster host run "+p.arguments)
 	command.Stdout, command.Stderr = log, log
 	must(t, command.Start())
 	exited := make(chan struct{})

@@ -24,6 +24,7 @@ pools:
     gpuType: "4090"
     features: ["no", ib]
     extraResources: {rdma/ib: 1}
+    capabilities: [SYS_RESOURCE]
     shmSize: 64Gi
     gracePeriodSeconds: 600
     image: registry.invalid/muster-cuda:1

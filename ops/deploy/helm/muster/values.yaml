@@ -92,6 +92,8 @@ poolDefaults:
   gpuResource: nvidia.com/gpu
   # Other limits of the pod, such as rdma/ib: 1.
   extraResources: {}
+  # Added to the runtime's default capabilities. With SYS_RESOURCE, jobs can lock any amount of memory, as RDMA needs.
+  capabilities: []
   # For --constraint.
   features: []
   # The bound of /dev/shm, which counts as the pod's memory; empty means all of that memory.

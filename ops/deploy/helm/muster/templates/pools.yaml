@@ -70,6 +70,9 @@ template:
           privileged: true
           {{- else }}
           allowPrivilegeEscalation: false
+          {{- with $pool.capabilities }}
+          capabilities: {add: {{ toJson . }}}
+          {{- end }}
           {{- end }}
         volumeMounts:
           {{- include "muster.userMounts" (list $ $pool) | nindent 10 }}
