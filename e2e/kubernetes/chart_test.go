@@ -163,6 +163,9 @@ func TestChartInstallsAndUpgrades(t *testing.T) {
 				t.Errorf("the limit of %s is %s, want %s", name, &got, want)
 			}
 		}
+		if used := pod.Containers[0].Resources.Claims; len(pod.ResourceClaims) != 1 || len(used) != 1 || used[0].Name != pod.ResourceClaims[0].Name {
+			t.Errorf("the pod has the claims %v, and its container uses %v", pod.ResourceClaims, used)
+		}
 		if args := pod.Containers[0].Args; !slices.Contains(args, "--agent-option=reboot-program=/opt/$$(HOME): #x") {
 			t.Errorf("an option has changed: %q", args)
 		}

@@ -25,6 +25,7 @@ pools:
     features: ["no", ib]
     extraResources: {rdma/ib: 1}
     capabilities: [SYS_RESOURCE]
+    resourceClaims: [{name: "0", resourceClaimTemplateName: imex-channel}]
     shmSize: 64Gi
     gracePeriodSeconds: 600
     image: registry.invalid/muster-cuda:1

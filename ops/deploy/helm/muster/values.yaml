@@ -92,6 +92,8 @@ poolDefaults:
   gpuResource: nvidia.com/gpu
   # Other limits of the pod, such as rdma/ib: 1.
   extraResources: {}
+  # As in a pod, such as {name: imex, resourceClaimTemplateName: imex-channel}. The node's container gets all of them.
+  resourceClaims: []
   # Added to the runtime's default capabilities. With SYS_RESOURCE, jobs can lock any amount of memory, as RDMA needs.
   capabilities: []
   # For --constraint.

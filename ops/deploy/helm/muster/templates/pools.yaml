@@ -64,6 +64,12 @@ template:
         {{- include "muster.readinessProbe" $ | nindent 8 }}
         resources:
           {{- toYaml (dict "requests" $limits "limits" $limits) | nindent 10 }}
+          {{- with $pool.resourceClaims }}
+          claims:
+            {{- range . }}
+            - name: {{ quote .name }}
+            {{- end }}
+          {{- end }}
         # The agent is root, with the runtime's default capabilities, to start jobs as their users.
         securityContext:
           {{- if $pool.runsContainers }}
