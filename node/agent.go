@@ -92,6 +92,8 @@ type Config struct {
 	Checkpoints ledger.Files
 	// Commands is a directory of commands that jobs find at the end of their PATH, absolute; empty means none.
 	Commands string
+	// TaskDefaults are variables, NAME=value, for tasks whose submission lacks them. Search paths such as PATH are merged.
+	TaskDefaults []string
 	// Containers says how containers are run; nil means that the node runs none. Spec.RunsContainers must say the same.
 	Containers *ContainerSetup
 	// RebootProgram reboots the machine when the controllers order that; empty means none. Spec.CanReboot must say the same.

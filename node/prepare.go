@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/node/internal/taskdefaults"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/wake"
@@ -387,9 +388,9 @@ func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Req
 	environments := environ.Tasks(environ.Request{
 		Node: a.cfg.Spec.GetName(), Cluster: cluster, AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
-		Order:      order, Step: order.GetSteps()[0], User: in.User, Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
+		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
 		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.reachable(gpus), GPUFailed: a.health.hasFailedGPU(),
-		Trace: traceOfStep(order).Launch,
+		Trace: traceOfStep(order).Launch, User: taskdefaults.Apply(in.User, a.cfg.TaskDefaults),
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()

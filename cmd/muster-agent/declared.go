@@ -63,6 +63,8 @@ type declared struct {
 	observer *agentmetrics.Node
 	// containers are the process's options.
 	containers *containerOptions
+	// taskVariables name the variables of this process that tasks get as defaults.
+	taskVariables []string
 	// tracer is nil unless tracing is on.
 	tracer jobtrace.Tracer
 }
@@ -208,6 +210,14 @@ func (d *declared) offeredMemoryMB(hostMB uint64) (uint64, error) {
 		return 0, fmt.Errorf("--real-memory is %d MiB but the machine has %d; lower it, or overcommit with --memory", mb, total)
 	}
 	return mb, nil
+}
+
+// taskDefaults returns those of taskVariables that are set, as NAME=value.
+func (d *declared) taskDefaults() []string {
+	return slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return !slices.Contains(d.taskVariables, name)
+	})
 }
 
 // address is the directory as an absolute path.

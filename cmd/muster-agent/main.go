@@ -111,7 +111,7 @@ func runNodes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	var wg sync.WaitGroup
 	failures := make([]error, len(opts.nodes))
 	for i, n := range opts.nodes {
-		n.tracer, n.containers = tracer, &opts.containers
+		n.tracer, n.containers, n.taskVariables = tracer, &opts.containers, opts.taskVariables
 		wg.Go(func() {
 			if failures[i] = serveNode(ctx, n, supervisors, blobs, out, log); failures[i] != nil {
 				fmt.Fprintf(stderr, "muster-agent: node %s: %v\n", n.Name, failures[i])
@@ -147,6 +147,8 @@ type options struct {
 	log        daemonlog.Options
 	version    bool
 	containers containerOptions
+	// taskVariables apply to every node of the process.
+	taskVariables []string
 	// metricsListen and gpuJobMap are empty unless they are enabled.
 	metricsListen, gpuJobMap string
 	// file has the options that were set, by flag or by --config.
@@ -205,6 +207,8 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 		"task_address, controllers, cpus, memory, gpus, gpu_type, gpu_probe, gpu_interval_s, gres, boot_id, features, block, switches, profile,\n"+
 		"cgroups, private_tmp, tmp_fs, real_memory, no_imex, socket, keeper_port, reboot_program")
 	fs.StringVar(&opts.supervisor, "supervisor", "", "`path` of muster-supervisor (default: next to this program)")
+	fs.Var((*daemonconfig.CommaList)(&opts.taskVariables), "task-variables", "comma-separated `names` of the agent's environment variables that tasks get unless\n"+
+		"their submission sets them; search paths such as PATH are merged")
 	opts.containers.addFlags(fs)
 	fs.StringVar(&opts.metricsListen, "metrics-listen", "", metrics.ListenUsage)
 	fs.StringVar(&opts.gpuJobMap, "gpu-job-map", "", "`directory` in which to write each GPU's job id for dcgm-exporter; %n is the node's name (default: none)")

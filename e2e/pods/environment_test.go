@@ -3,6 +3,8 @@ package pods
 import (
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/e2e/hosts"
 )
 
 func TestAPodPassesOnWhatItsJobsNeed(t *testing.T) {
@@ -11,8 +13,24 @@ func TestAPodPassesOnWhatItsJobsNeed(t *testing.T) {
 	r.startControllers()
 	c0 := r.controllers[0]
 	node := r.newNodePod("n1", r.createNodeToken())
+	node.Env = append(node.Env, "MUSTER_IMAGE_VARIABLES=CUDA_HOME", "MUSTER_POD_VARIABLES=NCCL_IB_HCA,-PASSWORD",
+		"CUDA_HOME=/cuda", "NCCL_IB_HCA=mlx5", "LD_LIBRARY_PATH=/driver", "PASSWORD=hunter2", "INJECTED=hunter2")
 	node.start()
 	r.awaitReady(node)
+
+	t.Log("Tasks get the variables of image and pod as defaults, and no others.")
+	const show = " --mem=10 printenv CUDA_HOME NCCL_IB_HCA LD_LIBRARY_PATH | xargs"
+	for srun, want := range map[string]string{
+		"srun": "/cuda mlx5 /driver",
+		"NCCL_IB_HCA=own LD_LIBRARY_PATH=/own srun": "/cuda own /own:/driver",
+	} {
+		if got := c0.MustAs(hosts.OrdinaryUser, srun+show); got != want {
+			t.Errorf("%s: got %q, want %q", srun, got, want)
+		}
+	}
+	if all := c0.MustAs(hosts.OrdinaryUser, "srun --mem=10 env"); strings.Contains(all, "hunter2") || strings.Contains(all, "MUSTER_CPU_LIMIT") {
+		t.Errorf("a task has variables of the agent:\n%s", all)
+	}
 
 	t.Log("The node says that it could not raise the limit on locked memory.")
 	if shown := c0.Must("muster nodes show n1"); !strings.Contains(shown, "can lock only 64 KiB") || !strings.Contains(shown, "SYS_RESOURCE") {

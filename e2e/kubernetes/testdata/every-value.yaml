@@ -26,6 +26,11 @@ pools:
     extraResources: {rdma/ib: 1}
     capabilities: [SYS_RESOURCE]
     resourceClaims: [{name: "0", resourceClaimTemplateName: imex-channel}]
+    env:
+      - {name: NCCL_IB_HCA, value: mlx5}
+      - {name: PASSWORD, valueFrom: {secretKeyRef: {name: site, key: password}}}
+      - {name: URL, value: "https://me:$(PASSWORD)@site.invalid"}
+      - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
     shmSize: 64Gi
     gracePeriodSeconds: 600
     image: registry.invalid/muster-cuda:1

@@ -15,6 +15,9 @@ import (
 
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+// variableList begins the variable that tells `muster host run node` which others are the image's, and so may be given to jobs.
+const variableList = "MUSTER_IMAGE_VARIABLES="
+
 // ociLayerTypes renames Docker's layer types: some tools refuse an OCI manifest that has them.
 var ociLayerTypes = map[types.MediaType]types.MediaType{
 	types.DockerLayer:             types.OCILayer,
@@ -61,11 +64,13 @@ func assemble(r recipe, base v1.Image, top v1.Layer) (v1.Image, error) {
 
 // processConfig keeps the base's variables and labels, which CUDA images need, but not its user or entry point.
 func processConfig(r recipe, base v1.Config) v1.Config {
-	config := v1.Config{Cmd: []string{"bash"}, Env: slices.Clone(base.Env), Labels: map[string]string{}}
+	config := v1.Config{Cmd: []string{"bash"}, Labels: map[string]string{}}
+	config.Env = slices.DeleteFunc(slices.Clone(base.Env), func(variable string) bool { return strings.HasPrefix(variable, variableList) })
 	hasPath := slices.ContainsFunc(config.Env, func(variable string) bool { return strings.HasPrefix(variable, "PATH=") })
 	if !hasPath {
 		config.Env = append(config.Env, defaultPath)
 	}
+	config.Env = append(config.Env, listVariables(config.Env))
 	maps.Copy(config.Labels, base.Labels)
 	maps.Copy(config.Labels, map[string]string{
 		"org.opencontainers.image.title":       "Muster",
@@ -77,4 +82,13 @@ func processConfig(r recipe, base v1.Config) v1.Config {
 		"org.opencontainers.image.created":     r.created.Format(time.RFC3339),
 	})
 	return config
+}
+
+func listVariables(environment []string) string {
+	var names []string
+	for _, variable := range environment {
+		name, _, _ := strings.Cut(variable, "=")
+		names = append(names, name)
+	}
+	return variableList + strings.Join(names, ",")
 }

@@ -120,7 +120,7 @@ func TestEveryKindOfBaseGivesAnOCIImageWithItsFiles(t *testing.T) {
 			file, err := image.ConfigFile()
 			must(t, err)
 			config := file.Config
-			if !slices.Equal(config.Env, []string{test.path}) || config.User != "" || config.Entrypoint != nil {
+			if !slices.Equal(config.Env, []string{test.path, "MUSTER_IMAGE_VARIABLES=PATH"}) || config.User != "" || config.Entrypoint != nil {
 				t.Errorf("want %s, root and no entry point; got %+v", test.path, config)
 			}
 			want := []string{"muster-slurm -rwxr-xr-x", "sbatch Lrwxrwxrwx", "shell -rwxr-xr-x"}

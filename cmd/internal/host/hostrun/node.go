@@ -105,6 +105,10 @@ func (r *runner) describeContainer() error {
 		return err
 	}
 	r.defaultAgentOption("boot-id", bootID)
+	if err := searchMountedDriver(mountedDriverDir); err != nil {
+		return err
+	}
+	r.defaultAgentOption("task-variables", strings.Join(listTaskVariables(os.Getenv), ","))
 	// Declared CPUs also turn off CPU binding, which suits shared CPUs, and cgroups, which could lie outside the container's own.
 	r.defaultAgentOption("cpus", strconv.Itoa(limits.offeredCPUs()))
 	if limits.memoryMB > 0 && !r.hasAgentOption("memory") && !r.hasAgentOption("real-memory") {

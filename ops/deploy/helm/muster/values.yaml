@@ -116,9 +116,10 @@ poolDefaults:
   affinity: {}
   priorityClassName: ""
   runtimeClassName: ""
-  env: []
   volumes: []
   volumeMounts: []
+  # Jobs get these as defaults, except values from Secrets and the agent's own settings.
+  env: []
 
 # The container image of jobs that name none. Every pool then needs runsContainers.
 jobImage: ""

@@ -71,6 +71,23 @@ labels:
 {{- end }}
 {{- end }}
 
+{{/* A container's env as the list of MUSTER_POD_VARIABLES. A "-" withholds a variable from jobs: its value comes from a Secret. */}}
+{{- define "muster.podVariables" -}}
+{{- $names := list }}
+{{- $secrets := list "MUSTER_JOIN_TOKEN" }}
+{{- range $variable := . }}
+{{- $isSecret := hasKey ($variable.valueFrom | default dict) "secretKeyRef" }}
+{{- range $secrets }}
+{{- $isSecret = or $isSecret (contains (printf "$(%s)" .) (toString $variable.value)) }}
+{{- end }}
+{{- if $isSecret }}
+{{- $secrets = append $secrets $variable.name }}
+{{- end }}
+{{- $names = append $names (printf "%s%s" (ternary "-" "" $isSecret) $variable.name) }}
+{{- end }}
+{{- join "," $names }}
+{{- end }}
+
 {{/* (list $ VALUES): the settings that every pod has, from the values of its kind. */}}
 {{- define "muster.podSettings" -}}
 # A Service's variables, such as MUSTER_API_PORT, would pass for Muster's own.

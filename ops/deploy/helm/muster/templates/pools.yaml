@@ -55,6 +55,7 @@ template:
           - {name: NVIDIA_VISIBLE_DEVICES, value: void}
           {{- end }}
           {{- with $pool.env }}
+          - {name: MUSTER_POD_VARIABLES, value: {{ include "muster.podVariables" . | quote }}}
           {{- toYaml . | nindent 10 }}
           {{- end }}
         {{- if $.Values.metrics.enabled }}

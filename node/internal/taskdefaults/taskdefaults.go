@@ -1,0 +1,58 @@
+package taskdefaults
+
+import (
+	"slices"
+	"strings"
+)
+
+// searchPaths are the lists of directories that are merged. Every submission has a PATH, so a mere default would never apply.
+var searchPaths = []string{"PATH", "LD_LIBRARY_PATH", "LIBRARY_PATH", "CPATH", "PYTHONPATH"}
+
+// Apply returns submitted with the defaults that it lacks. Entries are NAME=value, and the last value of a name counts.
+func Apply(submitted, defaults []string) []string {
+	if len(defaults) == 0 {
+		return submitted
+	}
+	merged := slices.Clone(submitted)
+	for _, entry := range defaults {
+		name, value, _ := strings.Cut(entry, "=")
+		own, isSet := lookUp(submitted, name)
+		switch {
+		case !isSet:
+			merged = append(merged, entry)
+		case slices.Contains(searchPaths, name):
+			merged = append(merged, name+"="+mergePaths(own, value))
+		}
+	}
+	return merged
+}
+
+func lookUp(environment []string, name string) (value string, isSet bool) {
+	for _, entry := range slices.Backward(environment) {
+		if value, isSet = strings.CutPrefix(entry, name+"="); isSet {
+			return value, true
+		}
+	}
+	return "", false
+}
+
+// mergePaths inserts each missing directory of the node before those that the node searches later. So an image's /opt/conda/bin
+// comes before /usr/bin, and after a virtual environment that the user has activated.
+func mergePaths(own, node string) string {
+	var dirs []string
+	if own != "" {
+		dirs = strings.Split(own, ":")
+	}
+	nodeDirs := strings.Split(node, ":")
+	for i, dir := range nodeDirs {
+		if dir == "" || slices.Contains(dirs, dir) {
+			continue
+		}
+		at := slices.IndexFunc(dirs, func(present string) bool { return slices.Contains(nodeDirs[i+1:], present) })
+		if at < 0 {
+			at = len(dirs)
+		}
+		dirs = slices.Insert(dirs, at, dir)
+	}
+	return strings.Join(dirs, ":")
+}
