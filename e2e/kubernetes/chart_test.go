@@ -98,6 +98,7 @@ func TestChartRendersValues(t *testing.T) {
 		"pools.cpu.memory=900G,pools.gpu.memory=1.5Ti": {"memory: 858050M", "memory: 1572608M"},
 		"jobImage=,pools.gpu.runsContainers=false":     {`capabilities: {add: ["SYS_RESOURCE"]}`},
 		"pools.cpu.env[0].name=A":                      {`value: "A"}`, `MUSTER_POD_VARIABLES, value: "NCCL_IB_HCA,-PASSWORD,-URL,POD_IP"`},
+		"pools.gpu.runsContainers=true":                {"MUSTER_GENERATE_CDI"},
 		"controller.maintenance=true":                  {"- --maintenance", "mountPath: /var/log/muster"},
 		`pools.cpu.annotations.karpenter\.sh/do-not-disrupt=no`: {
 			`do-not-disrupt: "no"`, `do-not-disrupt: "true"`, `safe-to-evict: "false"`,

@@ -50,6 +50,9 @@ func RunNode(ctx context.Context, host *hostctl.Host, o NodeOptions) error {
 		if err := r.describeContainer(); err != nil {
 			return err
 		}
+		if err := r.describeDriver(ctx); err != nil {
+			return err
+		}
 		agent, err := r.startAgent(ctx, func(ctx context.Context, tlsDir string) error { return r.joinAsNode(ctx, token, tlsDir) })
 		if err != nil {
 			return err

@@ -102,7 +102,7 @@ poolDefaults:
   shmSize: ""
   # The time that an evicted pod has. Its jobs must save within it.
   gracePeriodSeconds: 120
-  # Lets jobs use --container-image. This makes the pods privileged.
+  # Lets jobs use --container-image. This makes the pods privileged. With NVIDIA GPUs, their image needs nvidia-ctk.
   runsContainers: false
   # Another image than the one above, such as one with CUDA and PyTorch as its base.
   image: ""

@@ -54,6 +54,9 @@ template:
           # CUDA images set this to "all", with which NVIDIA's runtime gives a pod every GPU of its machine.
           - {name: NVIDIA_VISIBLE_DEVICES, value: void}
           {{- end }}
+          {{- if and $pool.gpus $pool.runsContainers (hasPrefix "nvidia.com/" $pool.gpuResource) }}
+          - {name: MUSTER_GENERATE_CDI, value: "1"}
+          {{- end }}
           {{- with $pool.env }}
           - {name: MUSTER_POD_VARIABLES, value: {{ include "muster.podVariables" . | quote }}}
           {{- toYaml . | nindent 10 }}
