@@ -107,9 +107,10 @@ type attempts struct {
 	u       *unary
 	ctx     context.Context
 	answers chan answer
-	running map[*target]bool  // tries whose answer is not in yet
-	round   []*target         // still to be tried in this round
-	said    map[string]string // last error by address
+	running map[*target]bool // tries whose answer is not in yet
+	round   []*target        // still to be tried in this round
+	said    map[string]error // last error by address
+	full    []string         // controllers that said that their disk is full
 	wrong   map[*target]bool
 	renewed bool
 	hinted  int // hints followed in this round, so that two controllers that name each other end it
@@ -139,7 +140,7 @@ func (u *unary) run() ([]byte, error) {
 		return data, err
 	}
 	a := &attempts{u: u, ctx: ctx, unclear: outcome == agentsocket.Unknown, answers: make(chan answer), running: map[*target]bool{},
-		said: map[string]string{}, wrong: map[*target]bool{}, refused: map[*target]bool{}, backoff: firstBackoff}
+		said: map[string]error{}, wrong: map[*target]bool{}, refused: map[*target]bool{}, backoff: firstBackoff}
 	data, err = a.loop()
 	cancel()
 	for range a.running { // the losers end at once, by cancellation
@@ -226,7 +227,10 @@ func (a *attempts) try(t *target) answer {
 
 // failed decides what follows a try that failed; an error ends the call.
 func (a *attempts) failed(got answer) error {
-	a.said[got.target.address] = rpc.Sentence(got.err)
+	a.said[got.target.address] = got.err
+	if detail := rpc.Detail(got.err); detail.GetReason() == rpc.ReasonDiskFull && !slices.Contains(a.full, detail.Subject) {
+		a.full = append(a.full, detail.Subject)
+	}
 	a.u.balancer.log.Debug("a call failed at one controller", "procedure", a.u.spec.Procedure,
 		"address", got.target.address, "error", got.err)
 	a.unclear = a.unclear || !nothingDone(got.err)
@@ -295,26 +299,34 @@ func (a *attempts) giveUp(began time.Time) error {
 	}
 	for t := range a.running {
 		if _, ok := a.said[t.address]; !ok {
-			a.said[t.address] = "silence"
+			a.said[t.address] = errSilent
 		}
 	}
-	var tried []string
+	var tried failures
 	for _, t := range a.u.balancer.order() {
 		if said, ok := a.said[t.address]; ok {
-			tried = append(tried, t.address+": "+said)
+			tried.add(t.address, said)
 		}
 	}
 	name := a.u.balancer.cluster
 	if name != "" {
 		name = " of cluster " + name
 	}
-	sentence := fmt.Sprintf("no controller%s responded within %s (%s)", name, time.Since(began).Round(100*time.Millisecond), strings.Join(tried, "; "))
+	verb := "responded"
+	if tried.hasRefusal {
+		verb = "could serve the request"
+	}
+	sentence := fmt.Sprintf("no controller%s %s within %s (%s)", name, verb, time.Since(began).Round(100*time.Millisecond), &tried)
 	reason := "NO_ANSWER"
 	switch {
 	case a.allRefused():
 		sentence = fmt.Sprintf("no controller%s answers: nothing listens at %s; running jobs are not affected", name, strings.Join(a.u.balancer.addresses(), ", "))
 	case a.quorum != nil:
 		reason, sentence = rpc.ReasonNoQuorum, rpc.Sentence(a.quorum)
+	case len(a.full) > 0:
+		slices.Sort(a.full)
+		reason, sentence = rpc.ReasonDiskFull, "nothing can be stored, because the disk is full on "+strings.Join(a.full, ", ")+
+			"; an operator must free space in the data directory"
 	}
 	switch {
 	case a.u.reads():

@@ -162,7 +162,7 @@ func TestDeadlineNamesEverybodyAndWhatTheySaid(t *testing.T) {
 	if connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Fatalf("got %v", err)
 	}
-	for _, part := range []string{"cluster test", dead, "refused", paused, "silence", busy, "there is no leader here"} {
+	for _, part := range []string{"cluster test", dead, "refused", paused, "no answer", busy, "there is no leader here"} {
 		if !strings.Contains(rpc.Sentence(err), part) {
 			t.Errorf("%q is missing in: %s", part, rpc.Sentence(err))
 		}

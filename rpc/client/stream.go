@@ -54,7 +54,7 @@ func (s *serverStream) Receive(msg any) error {
 	if s.inner != nil {
 		return s.inner.Receive(msg)
 	}
-	var said []string
+	var said failures
 	var noQuorum error
 	unimplemented := 0
 	renewed := false
@@ -80,7 +80,7 @@ func (s *serverStream) Receive(msg any) error {
 		if rpc.Reason(err) == rpc.ReasonNoQuorum {
 			noQuorum = err
 		}
-		said = append(said, t.address+": "+rpc.Sentence(err))
+		said.add(t.address, err)
 		switch judge(err) {
 		case final:
 			// During a rolling upgrade another controller may have the procedure.
@@ -103,7 +103,7 @@ func (s *serverStream) Receive(msg any) error {
 		return rpc.Local(noQuorum)
 	}
 	return rpc.Refuse(connect.CodeUnavailable, "NO_ANSWER", strings.TrimPrefix(s.spec.Procedure, "/"),
-		"no controller accepted the stream ("+strings.Join(said, "; ")+"); the request is read-only and safe to retry")
+		"no controller accepted the stream ("+said.String()+"); the request is read-only and safe to retry")
 }
 
 // open begins the stream at one controller and waits for its first message.
@@ -117,7 +117,7 @@ func (s *serverStream) open(t *target, token string, msg any) error {
 		err = stream.Receive(msg)
 	}
 	if !late.Stop() && s.ctx.Err() == nil {
-		err = connect.NewError(connect.CodeUnavailable, "silence")
+		err = connect.NewError(connect.CodeUnavailable, errSilent.Error())
 	}
 	if err != nil {
 		cancel()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,6 +55,18 @@ func TestALeaderIsNotChosenWhoseDiskIsFull(t *testing.T) {
 		if m.Leader != (m.Name == "c3") || m.AppliedIndex == 0 || (m.Name == "c2") != slices.Contains(m.Troubles, diskFull) {
 			t.Errorf("after the transfer: %v", m)
 		}
+	}
+}
+
+func TestWithoutALeaderAFullControllerSaysSoAtOnce(t *testing.T) {
+	c := newCluster(t, 3)
+	c.elect(nil)
+	c.members[1].full.Store(true)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	_, err := c.members[1].server.core.Propose(ctx, &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}}, true)
+	if rpc.Reason(err) != rpc.ReasonDiskFull || ctx.Err() != nil {
+		t.Errorf("got %v", err)
 	}
 }
 

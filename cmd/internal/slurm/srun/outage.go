@@ -29,7 +29,7 @@ func (r *run) requestStep(ctx context.Context, cluster session.Cluster, step *ap
 	deadline := time.Now().Add(outagePatience)
 	for try := 1; ; try++ {
 		created, err := cluster.Jobs().CreateStep(ctx, step)
-		isOutage := rpc.Reason(err) == "NO_ANSWER" || rpc.Reason(err) == rpc.ReasonNoQuorum
+		isOutage := rpc.Reason(err) == "NO_ANSWER" || rpc.Reason(err) == rpc.ReasonNoQuorum || rpc.Reason(err) == rpc.ReasonDiskFull
 		if !isOutage || !isPatient || time.Now().After(deadline) {
 			return created, err
 		}

@@ -47,6 +47,7 @@ type Replica interface {
 	LeaderChanged() <-chan struct{}
 	Servers() []replica.Server
 	Quarantined() string
+	DiskFull() bool
 }
 
 // Config describes a controller; server.Config documents the fields.

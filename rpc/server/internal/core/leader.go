@@ -119,6 +119,12 @@ func unclear(err error) bool {
 	return errors.As(err, &e)
 }
 
+// isLeaderlessAndFull reports whether full disks may be why no leader is known. If all are full, each new leader steps down at once,
+// and a caller who waited for one would learn nothing.
+func (c *Controller) isLeaderlessAndFull(err error) bool {
+	return errors.Is(err, errNoLeader) && c.Replica.DiskFull() && c.withoutQuorum() == nil
+}
+
 // MayRetry is OnLeader's test for an action that may be done twice.
 func (c *Controller) MayRetry(err error) bool { return c.unsent(err) || unclear(err) }
 
@@ -141,9 +147,9 @@ func (c *Controller) Translate(err error) error {
 			"leadership changed while the request was being committed: it may or may not take effect. Check, or repeat it with the same request id")
 	case errors.Is(err, replica.ErrQuarantined):
 		return rpc.Refuse(connect.CodeUnavailable, rpc.ReasonQuarantined, "controller "+name, err.Error())
-	case errors.Is(err, replica.ErrDiskFull):
+	case errors.Is(err, replica.ErrDiskFull), c.isLeaderlessAndFull(err):
 		return rpc.Refuse(connect.CodeResourceExhausted, rpc.ReasonDiskFull, "controller "+name,
-			fmt.Sprintf("the disk of controller %s is full, so nothing new can be stored: an operator must free disk space (%v)", name, err))
+			fmt.Sprintf("the disk of controller %s is full, so nothing new can be stored: an operator must free space in its data directory", name))
 	case errors.Is(err, replica.ErrBusy):
 		return rpc.Refuse(connect.CodeResourceExhausted, rpc.ReasonBusy, "controller "+name, err.Error()+"; try again in a moment")
 	case errors.Is(err, replica.ErrTooLarge):

@@ -26,7 +26,9 @@ func (c *Controller) Propose(ctx context.Context, command *logv1.Command, repeat
 	repeatable = repeatable || command.RequestId != ""
 	var result *logv1.Result
 	err := c.OnLeader(ctx, "the request",
-		func(err error) bool { return c.unsent(err) || repeatable && unclear(err) },
+		func(err error) bool {
+			return c.unsent(err) && !c.isLeaderlessAndFull(err) || repeatable && unclear(err)
+		},
 		func(ctx context.Context) (err error) {
 			result, err = c.Apply(ctx, command)
 			return err
