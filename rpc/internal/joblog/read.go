@@ -88,7 +88,10 @@ func askNode(ctx context.Context, agents Agents, node *apiv1.Node, request *node
 	piece, err := agents.ReadTaskLog(ctx, node.Spec.AgentAddress, request)
 	isAgentAway := err != nil && rpc.Detail(err) == nil && !isTooOld(err)
 	if isAgentAway && node.Spec.KeeperAddress != "" {
-		return agents.ReadTaskLog(ctx, node.Spec.KeeperAddress, request)
+		// A lease keeper listens only while its agent is away, so its absence would hide why the agent cannot be reached.
+		if kept, keeperErr := agents.ReadTaskLog(ctx, node.Spec.KeeperAddress, request); keeperErr == nil || rpc.Detail(keeperErr) != nil {
+			return kept, keeperErr
+		}
 	}
 	return piece, err
 }

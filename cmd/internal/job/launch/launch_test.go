@@ -248,6 +248,40 @@ func TestAPartitionIsNotOutwaitedWhereTheExitCodeDoesNotDependOnIt(t *testing.T)
 	}
 }
 
+// unreachable fails as a connection does: without a refusal.
+type unreachable struct {
+	nodev1connect.NodeServiceClient
+	address string
+}
+
+func (u unreachable) ReadOutput(context.Context, *nodev1.ReadOutputRequest) (nodev1connect.NodeServiceReadOutputClientStream, error) {
+	var none nodev1connect.NodeServiceReadOutputClientStream
+	return none, errors.New("dial " + u.address)
+}
+
+type firewalled struct{ *slurmtest.Cluster }
+
+func (c firewalled) Node(address string) nodev1connect.NodeServiceClient {
+	return unreachable{c.Cluster.Node(address), address}
+}
+
+func TestAnUnreachableNodeIsReportedWithItsAgentsAddress(t *testing.T) {
+	for delay := range 4 { // The reader alternates between the two addresses, and the step may end at either.
+		synctest.Test(t, func(t *testing.T) {
+			c := cluster(t, &slurmtest.Agent{})
+			c.Shares[6][0].KeeperAddress = "keeper"
+			c.StepList[0].State, c.StepList[0].StartTime = apiv1.StepState_STEP_STATE_COMPLETED, timestamppb.Now()
+			leaving := make(chan struct{})
+			time.AfterFunc(20*time.Second+time.Duration(delay)*time.Second, func() { close(leaving) })
+			stderr := &slurmtest.Buffer{}
+			options := launch.Options{Job: 6, Attempt: 1, Stdout: io.Discard, Stderr: stderr, StdinRank: -1, Launcher: true, Leaving: leaving}
+			if _, err := launch.Attach(t.Context(), firewalled{c}, options); err != nil || !strings.Contains(stderr.String(), "dial a1") {
+				t.Errorf("stderr %q, %v", stderr.String(), err)
+			}
+		})
+	}
+}
+
 func TestTheFirstEndIsThatOfOneTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})

@@ -27,7 +27,12 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 	for ctx.Err() == nil {
 		placed := a.placing.Err() != nil
 		exits, progress, err := a.readOnce(ctx, reader, offsets)
-		reader.contact.broke(err)
+		// A lease keeper listens only while its agent is away, so its absence would hide why the agent cannot be reached.
+		if isKeeperAbsent := reader.atKeeper.Load() && !progress && err != nil && rpc.Detail(err) == nil; isKeeperAbsent {
+			reader.contact.waits()
+		} else {
+			reader.contact.broke(err)
+		}
 		switch {
 		case exits != nil && !placed && !reader.started.Load() && (exits[0].GetEndedBySupervisor() || unprepared(exits[0])):
 			// Another node may take the place of this one, or this one prepare again beside another.
