@@ -114,8 +114,8 @@ func checkDaemons(ctx context.Context, c *check, host *hostctl.Host) (daemons []
 		case !status.Running:
 			c.fail(kind.Program()+" is not running", "run `muster host start`; its log is "+host.LogLocation(kind))
 		}
-		if closed := hostctl.FindClosedDir(config); kind == hostctl.Agent && closed != "" {
-			c.warn("other users cannot reach the agent's socket through "+closed, "run `chmod o+x "+closed+"`")
+		if kind == hostctl.Agent {
+			checkSocketAccess(c, config)
 		}
 		running = append(running, kind.Program())
 		daemons = append(daemons, daemon{Config: config, kind: kind, status: status})

@@ -81,7 +81,7 @@ func checkDataDir(d Daemon, dir string) error {
 
 // FindClosedDir returns a directory above the agent's socket that other users cannot enter; empty if there is none.
 func FindClosedDir(agent Config) string {
-	for _, path := range []string{agent.Dir, agent.Socket} {
+	for _, path := range []string{agent.SocketFile(), agent.Socket} {
 		for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 			if info, err := os.Stat(dir); err == nil && info.Mode()&0o001 == 0 {
 				return dir

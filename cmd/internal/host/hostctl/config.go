@@ -28,6 +28,9 @@ type Config struct {
 // TLSDir returns the directory with the daemon's certificates.
 func (c Config) TLSDir() string { return filepath.Join(c.Dir, "tls") }
 
+// SocketFile returns the path of an agent's socket, to which Socket is a link.
+func (c Config) SocketFile() string { return filepath.Join(c.Dir, "agent.sock") }
+
 // LocalAddress returns the HOST:PORT at which this host itself reaches the daemon, whatever the host's address is.
 func (c Config) LocalAddress() string {
 	if host, port, err := net.SplitHostPort(c.Listen); err == nil && hostaddress.IsWildcard(host) {
