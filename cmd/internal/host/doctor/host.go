@@ -35,6 +35,10 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 	endpoints := listHostEndpoints(daemons, members)
 	probeAll(ctx, endpoints)
 	r.run("ports", func(c *check) string {
+		if len(daemons) == 0 && host.CheckHasConfigFiles(hostctl.Controller, hostctl.Agent) != nil {
+			c.skip("no configuration file names the daemons' ports", hostctl.ConversionRemedy)
+			return ""
+		}
 		if len(host.Configured()) == 0 {
 			return checkDefaultPortsAreFree(c)
 		}
@@ -120,7 +124,9 @@ func checkDaemons(ctx context.Context, c *check, host *hostctl.Host) (daemons []
 		running = append(running, kind.Program())
 		daemons = append(daemons, daemon{Config: config, kind: kind, status: status})
 	}
-	if len(host.Configured()) == 0 {
+	if err := host.CheckHasConfigFiles(hostctl.Controller, hostctl.Agent); err != nil {
+		c.skip(err.Error(), hostctl.ConversionRemedy)
+	} else if len(host.Configured()) == 0 {
 		c.skip("there is no configuration in "+host.Layout.ConfigDir(), "run `muster init` or `muster join`")
 	}
 	return daemons, "configured and running: " + strings.Join(running, ", ")

@@ -47,7 +47,7 @@ func (h *Host) HasCompleteConfig(ctx context.Context, d Daemon) bool {
 // CheckConfigFile returns the error with which the installed daemon would refuse its configuration file.
 func (h *Host) CheckConfigFile(ctx context.Context, d Daemon) error {
 	if !h.IsConfigured(d) {
-		return fmt.Errorf("this host has no %s: %s does not exist; set the host up with `muster init` or `muster join`", d, h.ConfigPath(d))
+		return h.ExplainMissingConfig(d)
 	}
 	_, err := h.printConfig(ctx, d, "--config", h.ConfigPath(d))
 	return err

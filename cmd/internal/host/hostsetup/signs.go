@@ -52,6 +52,9 @@ func (s *setup) checkHostIsBare(ctx context.Context) error {
 	isController := hasState(s.controller)
 	isOtherMember := exists(filepath.Join(s.agent.TLSDir(), "cert.pem")) && !s.host.IsConfigured(hostctl.Controller)
 	if isController || isOtherMember {
+		if err := s.host.CheckHasConfigFiles(hostctl.Controller, hostctl.Agent); err != nil {
+			return fmt.Errorf("this host already belongs to a cluster; %w: %s. %s", err, hostctl.ConversionRemedy, startOverRemedy)
+		}
 		return fmt.Errorf("this host already belongs to a cluster; `muster host start` starts its daemons. %s", startOverRemedy)
 	}
 	signs := []string{

@@ -84,11 +84,11 @@ func selectDaemons(host *hostctl.Host, args []string) ([]hostctl.Daemon, error) 
 	}
 	configured := host.Configured()
 	if len(configured) == 0 {
-		return nil, fmt.Errorf("this host is not set up: %s has no configuration; run `muster init` or `muster join`", host.Layout.ConfigDir())
+		return nil, host.ExplainMissingConfig(hostctl.Controller, hostctl.Agent)
 	}
 	for _, d := range daemons {
 		if !slices.Contains(configured, d) {
-			return nil, fmt.Errorf("this host has no %s: %s does not exist", d, host.ConfigPath(d))
+			return nil, host.ExplainMissingConfig(d)
 		}
 	}
 	if len(daemons) == 0 {
