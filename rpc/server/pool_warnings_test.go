@@ -50,6 +50,14 @@ func TestApplyWarnsOfPoolProgramsThatCannotRun(t *testing.T) {
 	}
 }
 
+func TestAMissingProgramOfManyPoolsIsOneWarning(t *testing.T) {
+	programs := &apiv1.NodePool_Programs{Programs: &apiv1.ProgramsProvider{Resume: "/missing/up", Suspend: "/missing/down", ResumeFail: "/missing/down"}}
+	pools := []*apiv1.NodePool{{Name: "a", Provider: programs}, {Name: "b", Provider: programs}}
+	if warnings := newSite(t, 1, fsm.MaxLevel).members[0].server.poolWarnings(t.Context(), pools); len(warnings) != 2 {
+		t.Errorf("two missing programs give the warnings %v", warnings)
+	}
+}
+
 func TestApplyWarnsOfAPoolWithoutTheCAKey(t *testing.T) {
 	warnings := previewPool(t, newCluster(t, 1).user(0, "root"), &apiv1.ProgramsProvider{Resume: "/bin/sh", Suspend: "/bin/sh"})
 	if !strings.Contains(warnings, "muster certs import-key") {

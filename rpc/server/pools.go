@@ -147,14 +147,16 @@ func (s *Server) poolWarnings(ctx context.Context, configs []*apiv1.NodePool) []
 	if _, err := s.identity.LoadCA(ctx); err != nil {
 		warnings = append(warnings, &apiv1.ErrorDetail{Subject: "pool " + configs[0].Name, Sentence: "no pool can start a node: " + rpc.Sentence(err)})
 	}
+	isChecked := map[string]bool{"": true} // Pools share their programs, and one warning is enough for each.
 	for _, config := range configs {
 		programs := config.GetPrograms()
 		for _, program := range []struct{ key, path string }{
 			{"resume", programs.GetResume()}, {"suspend", programs.GetSuspend()}, {"resume_fail", programs.GetResumeFail()},
 		} {
-			if program.path == "" {
+			if isChecked[program.path] {
 				continue
 			}
+			isChecked[program.path] = true
 			if _, err := exec.LookPath(program.path); err != nil {
 				warnings = append(warnings, &apiv1.ErrorDetail{Subject: "pool " + config.Name, Sentence: fmt.Sprintf(
 					"controller %s cannot execute %s, the %s program of pool %s (%v); correct the path, or install it on every controller",
