@@ -53,7 +53,9 @@ func (im *importer) convertEnforcement() {
 		return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(some, word) })
 	}
 	switch {
+	case f == nil:
 	case !has("associations", "limits", "qos", "safe", "wckeys", "all", "1", "2", "yes"):
+		im.note(NotNeeded, f, "accounts are not enforced without enforce_accounts")
 	case im.sources.Dump == "":
 		im.note(NotCarried, f, "without accounts it would refuse every job; give them with --sacctmgr-dump")
 	default:

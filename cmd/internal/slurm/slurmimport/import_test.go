@@ -2,6 +2,7 @@ package slurmimport
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -52,6 +53,12 @@ func TestEachLineIsCarriedOrNamed(t *testing.T) {
 		{conf: "\ufeffKillWait=7\r\nPartitionName=p Nodes=n1,\\\r\nn2\r\n", inFile: "nodes: n[1-2]"},
 		{conf: "SelectType=select/linear\nPartitionName=p Nodes=ALL", inFile: "exclusive: true"},
 		{conf: "PreemptType=preempt/partition_prio\nPreemptMode=SUSPEND,GANG", inFile: "preempt_mode: suspend", inReport: ":2: PreemptMode=SUSPEND,GANG: GANG"},
+		{conf: "SelectType=select/cons_tres", inReport: ":1: SelectType: Muster behaves so"},
+		{conf: "SelectType=select/cray_aries", inReport: ":1: SelectType=select/cray_aries: jobs share"},
+		{conf: "TopologyPlugin=topology/none", inReport: ":1: TopologyPlugin: "},
+		{conf: "PreemptType=preempt/none", inReport: ":1: PreemptType: "},
+		{conf: "PriorityType=priority/basic", inReport: ":1: PriorityType: "},
+		{conf: "UsePAM=1", inReport: "no PAM session"},
 		{conf: "PrivateData=jobs,usage", inFile: "private_jobs: true", inReport: "only jobs can be private"},
 		{conf: "MpiDefault=pmix_v4", inFile: "mpi_default: pmix"},
 		{conf: "MpiDefault=none", inFile: "mpi_default: none"},
@@ -78,6 +85,36 @@ func TestEachLineIsCarriedOrNamed(t *testing.T) {
 		result := importFiles(t, sources)
 		if !strings.Contains(result.YAML(), c.inFile) || !strings.Contains(result.Report(), c.inReport) {
 			t.Errorf("%+v gives\n%s\n%s", c, result.YAML(), result.Report())
+		}
+	}
+}
+
+// keys.txt has the global keys of Slurm 22.05.
+func TestEveryKeyOfSlurmIsKnownAndAccountedFor(t *testing.T) {
+	keys, err := os.ReadFile("testdata/keys.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const partition = "PartitionName=p Nodes=ALL\n"
+	plain := importText(t, partition).YAML()
+	for key := range strings.FieldsSeq(string(keys)) {
+		result := importText(t, partition+key+"=77")
+		isNamed := strings.Contains(result.Report(), ":2: "+key)
+		if strings.Contains(result.Report(), "misspelt") || !isNamed && result.YAML() == plain {
+			t.Errorf("%s is called misspelt, or is in neither the file nor the report", key)
+		}
+	}
+}
+
+func TestALineForEachNodeIsNotANoteForEachNode(t *testing.T) {
+	var conf strings.Builder
+	for n := range 100 {
+		fmt.Fprintf(&conf, "NodeName=n%d NodeHostname=h%[1]d CPUs=8 Weight=%d\n", n, 2+n/99)
+	}
+	report := importText(t, conf.String()).Report()
+	for part, want := range map[string]int{"CPUs:": 1, "NodeHostname": 1, "99 more lines": 2, "Weight=2": 1, "Weight=3": 1} {
+		if got := strings.Count(report, part); got != want {
+			t.Errorf("%q appears %d times, want %d, in\n%s", part, got, want, report)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 func (im *importer) convertPartitions(statements []statement) {
 	im.sets = im.nodeSets(statements)
-	selectType := im.globals.take("SelectType")
+	isLinear := strings.HasSuffix(im.globals.find("SelectType").text(), "linear")
 	memory := im.globals.take("DefMemPerCPU")
 	for _, s := range withDefaults(statements, "PartitionName", partitionScope) {
 		p := &apiv1.Partition{Name: s[0].value}
@@ -29,7 +29,10 @@ func (im *importer) convertPartitions(statements []statement) {
 				im.setPartitionField(p, f)
 			}
 		}
-		if strings.HasSuffix(selectType.text(), "linear") || strings.EqualFold(s.find("Exclusive").text(), "NODE") {
+		if isLinear {
+			im.globals.take("SelectType")
+		}
+		if isLinear || strings.EqualFold(s.find("Exclusive").text(), "NODE") {
 			s.take("Exclusive")
 			p.Exclusive = true
 		}
@@ -133,7 +136,7 @@ func (im *importer) convertTopology(statements []statement) {
 	case plugin == nil:
 	case isUsed && len(statements) == 0:
 		im.note(NotCarried, plugin, "there is no topology.conf; name it with --topology-conf")
-	case isUsed || slices.Contains([]string{"none", "flat", "default"}, kind):
+	case isUsed:
 		plugin.taken = true
 	}
 	for _, s := range statements {

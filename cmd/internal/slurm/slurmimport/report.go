@@ -49,16 +49,39 @@ var headings = map[Kind]string{
 	NotNeeded:  "Not needed",
 }
 
+// maxRepeats is how many lines with the same note are listed. Some sites have a line for each node.
+const maxRepeats = 3
+
 // Report returns the notes for people, one on each line.
 func (r *Result) Report() string {
+	counts := map[Note]int{}
+	for _, note := range r.Notes {
+		counts[note.topic()]++
+	}
 	var b strings.Builder
+	isSummarised := map[Note]bool{}
 	for i, note := range r.Notes {
 		if i == 0 || note.Kind != r.Notes[i-1].Kind {
 			fmt.Fprintf(&b, "%s:\n", headings[note.Kind])
 		}
-		fmt.Fprintf(&b, "  %s\n", note)
+		switch topic := note.topic(); {
+		case counts[topic] <= maxRepeats:
+			fmt.Fprintf(&b, "  %s\n", note)
+		case !isSummarised[topic]:
+			isSummarised[topic] = true
+			fmt.Fprintf(&b, "  %s (and %d more lines; --json lists them)\n", note, counts[topic]-1)
+		}
 	}
 	return b.String()
+}
+
+// topic is equal for notes that repeat each other. Each value that is lost remains a topic of its own.
+func (n Note) topic() Note {
+	n.Line = 0
+	if n.Kind != NotCarried {
+		n.Value = ""
+	}
+	return n
 }
 
 // String writes the note as "FILE:LINE: KEY=VALUE: REASON".

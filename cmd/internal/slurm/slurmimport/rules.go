@@ -49,6 +49,10 @@ var rules = map[scope][]rule{
 			neutral: "0 acct_gather_energy/none acct_gather_profile/none acct_gather_interconnect/none acct_gather_filesystem/none"},
 		{keys: "SchedulerType", kind: NotCarried, reason: "backfill is always on", neutral: "sched/backfill"},
 		{keys: "SchedulerParameters SchedulerTimeSlice", kind: NotCarried, reason: "the scheduler has no tuning parameters and no time slicing"},
+		{keys: "SelectType", kind: NotCarried, reason: "jobs share nodes, except in partitions with exclusive: true", neutral: "select/cons_tres select/cons_res"},
+		{keys: "TopologyPlugin", kind: NotCarried, reason: "only trees and blocks are supported", neutral: "topology/none topology/flat topology/default"},
+		{keys: "HealthCheck*", kind: NotNeeded, reason: "no HealthCheckProgram runs periodically"},
+		{keys: "RebootProgram", kind: NotCarried, reason: "the files name no node; set the agents' reboot-program"},
 		{keys: "SelectTypeParameters", kind: NotCarried, reason: "CPUs, and the memory that jobs ask for, are always allocated", neutral: "cr_cpu_memory cr_core_memory"},
 		{keys: "SuspendRate ResumeRate", kind: NotCarried, reason: "only a pool's max_nodes limits how many nodes are powered at once", neutral: "0"},
 		{keys: "SuspendExcStates", kind: NotCarried, reason: "a node's state does not exempt it; list it in its pool's keep_nodes"},
@@ -56,7 +60,10 @@ var rules = map[scope][]rule{
 		{keys: "JobSubmitPlugins CliFilterPlugins", kind: NotCarried, reason: "move the site's rules into a submit_hook"},
 		{keys: "PlugStackConfig", kind: NotCarried, reason: "SPANK plugins are not loaded"},
 		{keys: "DefMem* MaxMem* DefCpuPerGPU", kind: NotCarried, reason: "the only memory rule is a partition's default_memory_per_cpu; use a submit_hook", neutral: offValues},
-		{keys: "PrologFlags UsePAM", kind: NotCarried, reason: `the prolog always runs at allocation; for SSH to nodes see "muster pam-check"`, neutral: "0 no alloc"},
+		{keys: "PrologFlags", kind: NotCarried, reason: `the prolog always runs at allocation; for SSH to nodes see "muster pam-check"`, neutral: "0 no alloc"},
+		{keys: "UsePAM", kind: NotCarried, reason: "tasks run in no PAM session; they inherit the agent's resource limits", neutral: "0 no"},
+		{keys: "RequeueExit*", kind: NotCarried, reason: "no exit code requeues a job by itself; use --on-failure=user-code:requeue, or scontrol requeue in the script"},
+		{keys: "UnkillableStepTimeout", kind: NotCarried, reason: "the time after which a process counts as unkillable cannot be set"},
 		{keys: "JobContainerType", kind: NotCarried, reason: "for a private /tmp set the agents' private-tmp", neutral: "job_container/none"},
 		{keys: "PropagateResourceLimits*", kind: NotCarried, reason: "there is no cluster-wide default; use --propagate"},
 		{keys: "JobRequeue", kind: NotCarried, reason: "a batch job can be requeued unless it has --no-requeue", neutral: "1"},
@@ -64,6 +71,13 @@ var rules = map[scope][]rule{
 			reason: "priority is made of age, fair share, job size, partition and QOS, and usage only decays", neutral: "0 none fair_tree"},
 		{keys: "InactiveLimit WaitTime OverTimeLimit CompleteWait KillOnBadExit DisableRootJobs TrackWCKey VSizeFactor ResvOverRun " +
 			"JobFileAppend PropagatePrioProcess", kind: NotCarried, reason: "Muster has no such setting", neutral: "0 no"},
+		// The other keys of Slurm 22.05 to 24.11, so that only an unknown key is called misspelt.
+		{keys: "AllowSpecResourcesUsage Bcast* BurstBuffer* CoreSpecPlugin CpuFreq* DataParserParameters DependencyParameters ExtSensors* " +
+			"FairShareDampeningFactor FederationParameters FirstJobId GpuFreqDef HashPlugin InteractiveStepOptions " +
+			"LaunchParameters MaxBatchRequeue MaxDBDMsgs MaxJobId MaxNodeCount MaxStepCount MaxTasksPerNode MCS* MpiParams NodeFeaturesPlugins " +
+			"PowerParameters PowerPlugin PreemptParameters PrEpP* PriorityParameters ReconfigFlags ScronParameters " +
+			"SrunPortRange SwitchParameters TopologyParam X11Parameters",
+			kind: NotCarried, reason: "Muster has no equivalent"},
 	},
 	nodeScope: {
 		{keys: "CPUs Procs Boards Sockets SocketsPerBoard CoresPerSocket ThreadsPerCore", kind: NotNeeded, reason: "the agent detects the CPUs"},

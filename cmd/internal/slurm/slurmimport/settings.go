@@ -79,11 +79,11 @@ func (im *importer) convertLicenses() {
 }
 
 func (im *importer) convertHealthCheck() {
-	interval := im.number(im.globals.take("HealthCheckInterval"))
 	program := im.takeSetting("HealthCheckProgram", "health_checks")
 	if program.text() == "" {
 		return
 	}
+	interval := im.number(im.globals.take("HealthCheckInterval"))
 	if interval == 0 {
 		im.note(NotNeeded, program, "Slurm does not run it periodically without a HealthCheckInterval")
 		return
@@ -124,6 +124,7 @@ func (im *importer) convertPriority() {
 	g := im.globals
 	kind := g.take("PriorityType")
 	if strings.HasSuffix(kind.text(), "basic") {
+		im.note(NotNeeded, kind, "without priority weights, jobs start in the order of their submission")
 		im.noteWithoutEffect("Priority", "it has no effect with priority/basic")
 		return
 	}
@@ -135,6 +136,9 @@ func (im *importer) convertPriority() {
 		QosWeight:       im.number(g.take("PriorityWeightQOS")),
 	}
 	hasWeights := proto.Size(p) > 0
+	if !hasWeights && kind != nil {
+		im.note(NotNeeded, kind, "it has no effect without priority weights")
+	}
 	if hasWeights && kind == nil {
 		im.note(Default, &field{key: "PriorityType"}, "before 23.11 Slurm ignores the priority weights without it; they were carried over")
 	}
@@ -249,8 +253,10 @@ func (im *importer) preemptMode(f *field) apiv1.PreemptMode {
 // convertPreemption carries over only what Slurm's PreemptType uses, because Muster preempts by tier and by QOS at once.
 func (im *importer) convertPreemption() {
 	kind := im.preemptType()
-	if f := im.globals.find("PreemptType"); kind != "" || strings.HasSuffix(f.text(), "none") {
-		f.taken = true
+	if kind != "" {
+		im.globals.take("PreemptType")
+	} else if f := im.globals.find("PreemptType"); strings.HasSuffix(f.text(), "none") {
+		im.note(NotNeeded, f, "nothing is preempted without a preempt_mode")
 	}
 	for _, p := range im.cluster.Partitions {
 		f := im.partitionLines[p.Name].take("PreemptMode")
