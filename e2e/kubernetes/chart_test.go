@@ -96,6 +96,9 @@ func TestChartRefusesBadValuesWithTheReason(t *testing.T) {
 func TestChartRendersValues(t *testing.T) {
 	for setting, wanted := range map[string][]string{
 		"pools.cpu.memory=900G,pools.gpu.memory=1.5Ti": {"memory: 858050M", "memory: 1572608M"},
+		"jobImage=,pools.gpu.runsContainers=false":     {`capabilities: {add: ["SYS_RESOURCE"]}`},
+		"pools.cpu.env[0].name=A":                      {`value: "A"}`, `MUSTER_POD_VARIABLES, value: "NCCL_IB_HCA,-PASSWORD,-URL,POD_IP"`},
+		"pools.gpu.runsContainers=true":                {"MUSTER_GENERATE_CDI"},
 		"controller.maintenance=true":                  {"- --maintenance", "mountPath: /var/log/muster"},
 		`pools.cpu.annotations.karpenter\.sh/do-not-disrupt=no`: {
 			`do-not-disrupt: "no"`, `do-not-disrupt: "true"`, `safe-to-evict: "false"`,
@@ -161,6 +164,9 @@ func TestChartInstallsAndUpgrades(t *testing.T) {
 			if got := pod.Containers[0].Resources.Limits[name]; got.String() != want {
 				t.Errorf("the limit of %s is %s, want %s", name, &got, want)
 			}
+		}
+		if used := pod.Containers[0].Resources.Claims; len(pod.ResourceClaims) != 1 || len(used) != 1 || used[0].Name != pod.ResourceClaims[0].Name {
+			t.Errorf("the pod has the claims %v, and its container uses %v", pod.ResourceClaims, used)
 		}
 		if args := pod.Containers[0].Args; !slices.Contains(args, "--agent-option=reboot-program=/opt/$$(HOME): #x") {
 			t.Errorf("an option has changed: %q", args)

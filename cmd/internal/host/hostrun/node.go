@@ -50,6 +50,9 @@ func RunNode(ctx context.Context, host *hostctl.Host, o NodeOptions) error {
 		if err := r.describeContainer(); err != nil {
 			return err
 		}
+		if err := r.describeDriver(ctx); err != nil {
+			return err
+		}
 		agent, err := r.startAgent(ctx, func(ctx context.Context, tlsDir string) error { return r.joinAsNode(ctx, token, tlsDir) })
 		if err != nil {
 			return err
@@ -105,6 +108,10 @@ func (r *runner) describeContainer() error {
 		return err
 	}
 	r.defaultAgentOption("boot-id", bootID)
+	if err := searchMountedDriver(mountedDriverDir); err != nil {
+		return err
+	}
+	r.defaultAgentOption("task-variables", strings.Join(listTaskVariables(os.Getenv), ","))
 	// Declared CPUs also turn off CPU binding, which suits shared CPUs, and cgroups, which could lie outside the container's own.
 	r.defaultAgentOption("cpus", strconv.Itoa(limits.offeredCPUs()))
 	if limits.memoryMB > 0 && !r.hasAgentOption("memory") && !r.hasAgentOption("real-memory") {

@@ -92,13 +92,17 @@ poolDefaults:
   gpuResource: nvidia.com/gpu
   # Other limits of the pod, such as rdma/ib: 1.
   extraResources: {}
+  # As in a pod, such as {name: imex, resourceClaimTemplateName: imex-channel}. The node's container gets all of them.
+  resourceClaims: []
+  # Added to the runtime's default capabilities. With SYS_RESOURCE, jobs can lock any amount of memory, as RDMA needs.
+  capabilities: []
   # For --constraint.
   features: []
   # The bound of /dev/shm, which counts as the pod's memory; empty means all of that memory.
   shmSize: ""
   # The time that an evicted pod has. Its jobs must save within it.
   gracePeriodSeconds: 120
-  # Lets jobs use --container-image. This makes the pods privileged.
+  # Lets jobs use --container-image. This makes the pods privileged. With NVIDIA GPUs, their image needs nvidia-ctk.
   runsContainers: false
   # Another image than the one above, such as one with CUDA and PyTorch as its base.
   image: ""
@@ -112,9 +116,10 @@ poolDefaults:
   affinity: {}
   priorityClassName: ""
   runtimeClassName: ""
-  env: []
   volumes: []
   volumeMounts: []
+  # Jobs get these as defaults, except values from Secrets and the agent's own settings.
+  env: []
 
 # The container image of jobs that name none. Every pool then needs runsContainers.
 jobImage: ""

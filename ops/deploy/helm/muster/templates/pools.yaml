@@ -54,7 +54,11 @@ template:
           # CUDA images set this to "all", with which NVIDIA's runtime gives a pod every GPU of its machine.
           - {name: NVIDIA_VISIBLE_DEVICES, value: void}
           {{- end }}
+          {{- if and $pool.gpus $pool.runsContainers (hasPrefix "nvidia.com/" $pool.gpuResource) }}
+          - {name: MUSTER_GENERATE_CDI, value: "1"}
+          {{- end }}
           {{- with $pool.env }}
+          - {name: MUSTER_POD_VARIABLES, value: {{ include "muster.podVariables" . | quote }}}
           {{- toYaml . | nindent 10 }}
           {{- end }}
         {{- if $.Values.metrics.enabled }}
@@ -64,12 +68,21 @@ template:
         {{- include "muster.readinessProbe" $ | nindent 8 }}
         resources:
           {{- toYaml (dict "requests" $limits "limits" $limits) | nindent 10 }}
+          {{- with $pool.resourceClaims }}
+          claims:
+            {{- range . }}
+            - name: {{ quote .name }}
+            {{- end }}
+          {{- end }}
         # The agent is root, with the runtime's default capabilities, to start jobs as their users.
         securityContext:
           {{- if $pool.runsContainers }}
           privileged: true
           {{- else }}
           allowPrivilegeEscalation: false
+          {{- with $pool.capabilities }}
+          capabilities: {add: {{ toJson . }}}
+          {{- end }}
           {{- end }}
         volumeMounts:
           {{- include "muster.userMounts" (list $ $pool) | nindent 10 }}
