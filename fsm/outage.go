@@ -65,3 +65,22 @@ func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, no
 			m.s.Node(node).Spec.Name, outage.EndTime.Seconds-outage.StartTime.Seconds),
 	})
 }
+
+// isAboutOutageLoss reports whether the command is about a node that went away while the cluster was down, as all do in a power cut.
+func (m *Machine) isAboutOutageLoss() bool {
+	c := m.cmd
+	return c.GetJoinNode().GetSilentSinceOutage() || c.GetLoseNode().GetSilentSinceOutage() || c.GetEndAttempt().GetSilentSinceOutage()
+}
+
+// spareUnstarted makes a node's failure a failed launch for an attempt that has not started. Nothing of it has run, so the job waits
+// again even if it may not be repeated. A job that recovers automatically follows its own rules, which keep its other nodes.
+func (m *Machine) spareUnstarted(a *apiv1.Attempt, e ending) ending {
+	if m.s.Level() < level.PowerCuts || a.State != attemptPreparing {
+		return e
+	}
+	if e.class == classHardware && !m.s.Job(a.JobId).Spec.AutomaticRecovery {
+		e.class, e.fault = classLaunch, 0
+	}
+	e.isOutage = e.isOutage || m.isAboutOutageLoss()
+	return e
+}

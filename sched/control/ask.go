@@ -160,7 +160,7 @@ func (r *leaderTerm) lookAround(ctx context.Context) *around {
 	if memory := r.memory(ctx); memory != nil {
 		a.m.View().Recall(memory)
 	}
-	for node := range r.silentNodes() {
+	for node := range r.unavailableNodes() {
 		a.m.View().SetSuspect(sched.NodeID(node), true)
 	}
 	return a

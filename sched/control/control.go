@@ -166,7 +166,7 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 		suspects: wake.NewSignal(), ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
 		asking: make(chan struct{}, 1), remember: make(chan chan *sched.Memory),
 	}
-	r.nodes = liveness.New(r.began, c.cfg.Replica.View().StateTime())
+	r.trackNodes(c.cfg.Replica.View())
 	r.commits.wake = wake.NewSignal()
 	r.rollbackCheck.confirmed, r.rollbackCheck.checking = make(chan struct{}), make(chan struct{}, 1)
 	c.mu.Lock()

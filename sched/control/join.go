@@ -132,6 +132,7 @@ func (r *leaderTerm) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) 
 	}
 	op := &logv1.JoinNode{Spec: spec, Instance: join.Instance, TakesOver: takesOver, HighestJobId: join.HighestJobId, AfterEpoch: follows}
 	n := v.NodeByName(spec.Name)
+	op.SilentSinceOutage = r.nodes.SilentSinceOutage(v, n)
 	if n.GetReboot() != nil && join.GetRebootFailure().GetEpoch() == n.Epoch {
 		op.RebootFailureMessage = join.RebootFailure.Message
 	}

@@ -76,7 +76,7 @@ func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*pe
 }
 
 // Silent returns the nodes that are up but were not heard for a whole lease, by number; nothing on a controller that does not lead.
-// For a node that this term has not heard, the time counts from the term's beginning.
+// For a node that this term has not heard, the time counts from the term's beginning. After a cold start a fifth of a lease is enough.
 func (c *Control) Silent() []*apiv1.SilentNode {
 	r, err := c.current()
 	if err != nil {
@@ -89,7 +89,7 @@ func (c *Control) Silent() []*apiv1.SilentNode {
 		if n.State != apiv1.NodeState_NODE_STATE_UP {
 			continue
 		}
-		if silence := r.nodes.SilenceOf(n, now); silence >= lease {
+		if silence := r.nodes.SilenceOf(n, now); silence >= lease || silence >= lease/5 && r.nodes.IsUnreported(n) {
 			list = append(list, &apiv1.SilentNode{Node: n.Number, SilentMs: uint64(silence.Milliseconds())})
 		}
 	}
@@ -230,10 +230,24 @@ func (r *leaderTerm) askWitness(ctx context.Context, question liveness.Question,
 	calls.Wait()
 }
 
-// silentNodes returns the nodes on which nothing new is placed. The map must not be changed.
-func (r *leaderTerm) silentNodes() map[uint32]bool {
-	nodes, _ := r.nodes.SilentNodes()
+// unavailableNodes returns the nodes on which nothing new is placed. The map must not be changed.
+func (r *leaderTerm) unavailableNodes() map[uint32]bool {
+	nodes, _ := r.nodes.UnavailableNodes()
 	return nodes
+}
+
+// wasLeaderless reports whether this term follows a start of the controllers, or more time without a leader than a failover takes.
+func (r *leaderTerm) wasLeaderless() bool {
+	return r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter
+}
+
+// trackNodes begins the term's knowledge of nodes. Leadership may move while nodes still return from an outage, so that counts as cold too.
+func (r *leaderTerm) trackNodes(v *fsm.View) {
+	r.nodes = liveness.New(r.began, v.StateTime())
+	followsOutage := v.Outage() != nil && r.began.Sub(v.Outage().EndTime.AsTime()) < liveness.TimingOf(v).Deadline()
+	if r.wasLeaderless() || followsOutage {
+		r.nodes.BeginCold(v)
+	}
 }
 
 // withheld says which nodes checks would drain if not too many were drained within the hour; empty if there are none.

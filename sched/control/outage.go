@@ -29,12 +29,12 @@ func (w *waiting) waitsForAgent(agentsAway map[uint32]bool, at time.Time) bool {
 	return away
 }
 
-// blameworthy returns the late nodes that are charged a launch failure: not those whose agents are away or silent, which never tried.
+// blameworthy returns the late nodes that are charged a launch failure: not those whose agents are away or unheard, which never tried.
 // In a mass outage the controllers may not have heard them.
 func (g *launchBarrier) blameworthy(v *fsm.View, late []uint32) []uint32 {
 	if g.r.nodes.IsMassOutage() {
 		return nil
 	}
-	silent := g.r.silentNodes()
+	silent := g.r.unavailableNodes()
 	return slices.DeleteFunc(slices.Clone(late), func(n uint32) bool { return silent[n] || outage.AgentAway(v.Node(n)) })
 }

@@ -142,12 +142,12 @@ func (p *planning) needsPass(at sched.Time, clock time.Time) bool {
 	return view.Dirty() || view.NextWake() <= at || isRecheckDue
 }
 
-// followState brings the planner's view up to v, and keeps new work off the nodes that are silent.
+// followState brings the planner's view up to v, and keeps new work off the nodes that are silent or unreported.
 func (p *planning) followState(v *fsm.View) {
 	if p.mirror.Follow(v) {
 		p.last, p.suspects = nil, nil
 	}
-	silent, changes := p.r.nodes.SilentNodes()
+	silent, changes := p.r.nodes.UnavailableNodes()
 	if p.suspects != nil && changes == p.suspectsAt {
 		return
 	}

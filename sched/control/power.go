@@ -130,7 +130,7 @@ func (r *leaderTerm) switchOff(ctx context.Context, v *fsm.View, program string,
 	}
 	epoch := n.Epoch
 	if n.State == apiv1.NodeState_NODE_STATE_UP {
-		result, err := r.decide(ctx, liveness.LoseNodeCommand(n, "powered off by the power fence"))
+		result, err := r.decide(ctx, r.nodes.LoseNodeCommand(r.cfg.Replica.View(), n, "powered off by the power fence"))
 		switch {
 		case err != nil:
 			return fmt.Errorf("record that node %s is powered off: %w", n.Spec.Name, err)

@@ -70,7 +70,7 @@ func (g *launchBarrier) replaceFailedNodes(v *fsm.View, key workKey, w *waiting,
 func (g *launchBarrier) replaceSilentNodes(v *fsm.View, key workKey, w *waiting, nodes []uint32) *logv1.Command {
 	var gone map[uint32]bool
 	if !g.r.nodes.IsMassOutage() {
-		gone = g.r.silentNodes()
+		gone = g.r.nodes.SilentNodes()
 	}
 	if key.isStep || len(gone)+len(g.agentsAway) == 0 {
 		return nil
@@ -98,7 +98,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 	for _, n := range leave {
 		r.Leave = append(r.Leave, sched.NodeID(n))
 	}
-	for n := range g.r.silentNodes() {
+	for n := range g.r.unavailableNodes() {
 		r.Avoid[sched.NodeID(n)] = true
 	}
 	for n := range g.r.promises() {

@@ -85,7 +85,7 @@ func (p *pass) loseAfterLongSilence(n *absentNode) {
 	if len(n.Owners) == 0 { // An idle node has no lease keeper that could tell which it is.
 		message = "agent or node is down: " + message
 	}
-	p.decide(n.Node, "lost", LoseNodeCommand(n.Node, message))
+	p.decide(n.Node, "lost", p.tracker.LoseNodeCommand(p.view, n.Node, message))
 }
 
 // endUnreachableAttempts ends the attempts whose other nodes cannot reach a suspect node. Once nothing else runs there, the node is lost.
@@ -103,7 +103,7 @@ func (p *pass) endUnreachableAttempts(n *absentNode) {
 		}
 	}
 	if hasFailedAttempt && !hasLiveAttempt {
-		p.decide(n.Node, "lost", LoseNodeCommand(n.Node, fmt.Sprintf("not responding for %v, which failed its jobs", p.timing.Lease)))
+		p.decide(n.Node, "lost", p.tracker.LoseNodeCommand(p.view, n.Node, fmt.Sprintf("not responding for %v, which failed its jobs", p.timing.Lease)))
 	}
 }
 
@@ -188,7 +188,7 @@ func (p *pass) confirmUnstartedAttempts(n *absentNode) {
 func (p *pass) endAttempt(n *absentNode, a *apiv1.Attempt, class apiv1.FailureClass, message string) {
 	end := &logv1.EndAttempt{JobId: a.JobId, Fence: a.Fence, Failure: class, FaultTime: timestamppb.New(n.lastSign), Sentence: message}
 	if class == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
-		end.FaultNode = n.Number
+		end.FaultNode, end.SilentSinceOutage = n.Number, p.tracker.SilentSinceOutage(p.view, n.Node)
 	}
 	p.decide(n.Node, fmt.Sprintf("failed for job %d", a.JobId), &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: end}})
 }
@@ -199,8 +199,9 @@ func (p *pass) confirmCleanup(n *absentNode, a *apiv1.Attempt) {
 }
 
 // LoseNodeCommand marks a node as down.
-func LoseNodeCommand(n *apiv1.Node, message string) *logv1.Command {
-	return &logv1.Command{Op: &logv1.Command_LoseNode{LoseNode: &logv1.LoseNode{Node: n.Number, Epoch: n.Epoch, Sentence: message}}}
+func (t *Tracker) LoseNodeCommand(v *fsm.View, n *apiv1.Node, message string) *logv1.Command {
+	lose := &logv1.LoseNode{Node: n.Number, Epoch: n.Epoch, Sentence: message, SilentSinceOutage: t.SilentSinceOutage(v, n)}
+	return &logv1.Command{Op: &logv1.Command_LoseNode{LoseNode: lose}}
 }
 
 // fenceLostNodeCommand confirms the cleanup of the self-fencing attempts that a node had before it went down.

@@ -22,6 +22,7 @@
 //
 // Invariants:
 //   - A new leader assumes that every lease was granted when its term began.
+//   - After a cold start nothing is placed on a node until it has reported, and no failure is charged to it.
 //   - Only in SelfFenced does the passing of time confirm the cleanup of tasks that have started.
 //   - While more nodes are overdue than Settings.lost_limit_percent allows, and for a lease and a fence window afterwards, no node is
 //     suspected, lost or fenced, and no witness is asked.

@@ -13,7 +13,8 @@ import (
 type Survey struct {
 	// Overdue counts the nodes that count towards the outage limit, which is Limit.
 	Overdue, Limit int
-	// Silent counts the nodes that are up and were not heard for a lease. SilentChanged says that they are others than before.
+	// Silent counts the nodes that are up and were not heard for a lease. SilentChanged says that the silent or the unreported
+	// nodes are others than before.
 	Silent        int
 	SilentChanged bool
 	// LeastLease is the least that was left of a lease at its renewal since the last survey; nil if none was renewed.
@@ -54,6 +55,8 @@ type pass struct {
 	returned []*apiv1.Node
 	silent   map[uint32]bool
 	decided  map[decisionKey]bool
+	// unavailable is as in Tracker.
+	unavailable map[uint32]bool
 	// gangs caches the nodes of attempts, which would otherwise be searched once for each of their absent nodes.
 	gangs map[*apiv1.Attempt]map[uint32]bool
 }
@@ -62,7 +65,7 @@ type pass struct {
 func (t *Tracker) Survey(v *fsm.View, at time.Time) Survey {
 	p := &pass{
 		tracker: t, view: v, timing: TimingOf(v), at: at,
-		silent: map[uint32]bool{}, decided: map[decisionKey]bool{}, gangs: map[*apiv1.Attempt]map[uint32]bool{},
+		silent: map[uint32]bool{}, unavailable: map[uint32]bool{}, decided: map[decisionKey]bool{}, gangs: map[*apiv1.Attempt]map[uint32]bool{},
 	}
 	maps.DeleteFunc(t.postponed, func(_ decisionKey, until time.Time) bool { return !at.Before(until) })
 	if fsm.OpenRestore(v) != nil {
@@ -98,6 +101,9 @@ func (p *pass) classify() {
 		state, silence := r.stateByTime(p.timing, p.at), p.at.Sub(r.heard)
 		if isUp(n) && n.Suspect && silence <= p.timing.Lease && r.heard.After(t.termBegan) {
 			p.returned = append(p.returned, n)
+		}
+		if isUp(n) && (silence > p.timing.Lease || t.unreported[n.Number]) {
+			p.unavailable[n.Number] = true
 		}
 		if isUp(n) && state == Healthy {
 			continue
@@ -140,11 +146,11 @@ func (p *pass) publish(isMassOutage bool) {
 	t := p.tracker
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p.Silent, p.SilentChanged = len(p.silent), !maps.Equal(p.silent, t.silent)
+	p.Silent, p.SilentChanged = len(p.silent), !maps.Equal(p.silent, t.silent) || !maps.Equal(p.unavailable, t.unavailable)
 	if p.SilentChanged {
-		t.silentChanges++
+		t.unavailableChanges++
 	}
-	t.silent, t.isMassOutage = p.silent, isMassOutage
+	t.silent, t.unavailable, t.isMassOutage = p.silent, p.unavailable, isMassOutage
 }
 
 func hasSelfFencingWork(v *fsm.View, n *apiv1.Node) bool {

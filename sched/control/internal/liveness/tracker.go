@@ -24,9 +24,13 @@ type Tracker struct {
 	joining map[string]join
 	// silent has the nodes that were up and not heard for a lease at the last survey. It is replaced, never changed.
 	silent map[uint32]bool
-	// silentChanges counts the changes of that set.
-	silentChanges uint64
-	isMassOutage  bool
+	// unreported has the nodes that were not heard since a cold start.
+	unreported map[uint32]bool
+	// unavailable has the nodes that were up, and silent or unreported, at the last survey. It is replaced, never changed.
+	unavailable map[uint32]bool
+	// unavailableChanges counts the changes of that set.
+	unavailableChanges uint64
+	isMassOutage       bool
 	// leastLease is the least that was left of a lease at its renewal since the last survey; nil if none was renewed.
 	leastLease *time.Duration
 
@@ -85,6 +89,7 @@ func (t *Tracker) Joining(name string, instance *apiv1.Instance, at time.Time) {
 func (t *Tracker) Joined(number, epoch uint32, instance *apiv1.Instance, at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	delete(t.unreported, number)
 	old := t.records[number]
 	switch {
 	case old == nil:
@@ -106,6 +111,7 @@ func (t *Tracker) Hear(v *fsm.View, b *peerv1.Beat, at time.Time) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	delete(t.unreported, b.Node)
 	r := t.recordOf(n)
 	if r.epoch != b.Epoch || !IsSameInstance(r.instance, b.Instance) {
 		r = &record{epoch: b.Epoch, instance: b.Instance, heard: at, granted: r.granted, confirmed: at}
@@ -177,11 +183,18 @@ func (t *Tracker) noteLeaseLeft(left time.Duration) {
 	}
 }
 
-// SilentNodes returns the nodes on which nothing new is placed, and a number that changes with them. The map must not be changed.
-func (t *Tracker) SilentNodes() (nodes map[uint32]bool, version uint64) {
+// SilentNodes returns the nodes that are up and were not heard for a lease. The map must not be changed.
+func (t *Tracker) SilentNodes() map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.silent, t.silentChanges
+	return t.silent
+}
+
+// UnavailableNodes returns the nodes on which nothing new is placed, and a number that changes with them. The map must not be changed.
+func (t *Tracker) UnavailableNodes() (nodes map[uint32]bool, version uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.unavailable, t.unavailableChanges
 }
 
 // IsMassOutage reports whether so many nodes are overdue, or just were, that nothing is decided about any.

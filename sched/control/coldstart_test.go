@@ -1,0 +1,87 @@
+package control
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// restartCold begins a term as the first leader after a start of the controllers.
+func (r *rig) restartCold() {
+	r.depose()
+	r.control.cfg.Leaderless = func() time.Duration { return time.Hour }
+	r.lead()
+}
+
+func TestAfterAColdStartNothingIsPlacedOnANodeThatHasNotReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		agents := r.cluster(3)
+		time.Sleep(time.Second)
+		agents[2].stop()
+		r.restartCold()
+		gang := spec(3)
+		gang.Requeue = false
+		job := r.submit(gang)
+		time.Sleep(8 * time.Second)
+		if status := r.job(job).Status; status.Attempt != 0 {
+			t.Fatalf("before n3 has reported, the job is %v", status)
+		}
+		if silent := r.control.Silent(); len(silent) != 1 || silent[0].Node != agents[2].number {
+			t.Errorf("the nodes that are shown as not responding are %v", silent)
+		}
+		if _, err := r.join("n3", "next boot", "x"); err != nil {
+			t.Fatal(err)
+		}
+		r.eventually(time.Second, "the job runs", r.running(job))
+		if status := r.job(job).Status; status.Attempt != 1 {
+			t.Errorf("the job is %v", status)
+		}
+	})
+}
+
+func TestAFailoverWaitsForNoNodeToReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		r.cluster(1)[0].mute.Store(true)
+		r.depose()
+		r.control.cfg.Leaderless = func() time.Duration { return time.Second }
+		r.lead()
+		job := r.submit(spec(1))
+		r.eventually(50*time.Millisecond, "the job is placed", func() bool { return r.job(job).Status.Attempt == 1 })
+	})
+}
+
+func TestOnlyANodeThatReportedAfterAColdStartIsChargedAFailure(t *testing.T) {
+	for _, c := range []struct{ hasReported, returns bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, nil, Faults{})
+			defer r.end()
+			agents := r.cluster(1)
+			s := spec(1)
+			s.AutomaticRecovery = true
+			job := r.submit(s)
+			r.eventually(time.Second, "the job runs", r.running(job))
+			agents[0].mute.Store(!c.hasReported)
+			r.restartCold()
+			time.Sleep(4 * time.Second)
+			agents[0].stop()
+			time.Sleep(8 * time.Second)
+			if c.returns {
+				if _, err := r.join("n1", "next boot", "x"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			r.eventually(2*time.Minute, "the attempt fails", func() bool {
+				return r.log.View().Attempt(job, 1).Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE
+			})
+			if faults := r.log.View().Node(1).Faults; (len(faults) > 0) != c.hasReported {
+				t.Errorf("%+v: the node has the faults %v", c, faults)
+			}
+		})
+	}
+}
