@@ -330,6 +330,15 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 	case *apiv1.UpdateNodesRequest_Extra:
 		change, on = func(n *apiv1.Node) { m.changeNode(n, func(n *apiv1.Node) { n.Extra = c.Extra }) }, true
 	}
+	if isBySiteScript(&m.s.View, m.cmd) {
+		change = func(n *apiv1.Node) {
+			if r.GetDrain() {
+				m.drainBySiteScript(n, r.Reason)
+			} else if refusal := m.resumeBySiteScript(n); refusal != nil {
+				result.Refusals = append(result.Refusals, refusal)
+			}
+		}
+	}
 	if !on {
 		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to do with the nodes"))
 	}

@@ -60,7 +60,7 @@ func boundNodeRefusals(refusals []*apiv1.ErrorDetail) []*apiv1.ErrorDetail {
 
 // hasLastingDrain reports whether a node has a drain that only a resume ends.
 func hasLastingDrain(n *apiv1.Node) bool {
-	return n.Drain && !n.DrainedByHealth && n.ResumeTime == nil && n.DrainCause == noDrainCause
+	return n.Drain && !n.DrainedByHealth && n.ResumeTime == nil && (n.DrainCause == noDrainCause || n.DrainCause == siteScriptCause)
 }
 
 const noDrainCause = apiv1.DrainCause_DRAIN_CAUSE_UNSPECIFIED

@@ -18,7 +18,8 @@ import (
 func (m *Machine) refitted(n *apiv1.Node, before *apiv1.NodeSpec) *apiv1.Node {
 	for _, share := range n.GresAllocated {
 		moved := func(unit int) bool { return gresFile(before, share.Name, unit) != gresFile(n.Spec, share.Name, unit) }
-		if !hasLastingDrain(n) && slices.ContainsFunc(notation.Mask(share.Mask).Devices(), moved) {
+		waitsForOperator := hasLastingDrain(n) && n.DrainCause != siteScriptCause
+		if !waitsForOperator && slices.ContainsFunc(notation.Mask(share.Mask).Devices(), moved) {
 			n = m.drain(n, fmt.Sprintf("its %s devices were declared anew while jobs have them; resume it when these have ended, or the agent has its former --gres", share.Name))
 		}
 	}

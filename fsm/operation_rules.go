@@ -24,8 +24,8 @@ func coordinators(v *View, cmd *logv1.Command) bool {
 	return access.RoleOf(v, cmd.Principal) >= apiv1.Role_ROLE_COORDINATOR
 }
 
-func operatorsAndEvictedNode(v *View, cmd *logv1.Command) bool {
-	return operators(v, cmd) || isEvictionNotice(v, cmd.Principal, cmd.GetUpdateNodes().GetRequest())
+func operatorsAndOwnNode(v *View, cmd *logv1.Command) bool {
+	return operators(v, cmd) || isEvictionNotice(v, cmd.Principal, cmd.GetUpdateNodes().GetRequest()) || isBySiteScript(v, cmd)
 }
 
 // powerChangers allows controllers every step, and operators to request and release nodes in their own name.

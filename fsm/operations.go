@@ -64,7 +64,7 @@ var operations = map[protoreflect.Name]operation{
 	"suspect_node":     {apply: method((*Machine).suspectNode), callers: controllers},
 	"lose_node":        {apply: method((*Machine).loseNode), callers: controllers},
 	"fence_node":       {apply: method((*Machine).fenceNode), callers: operators},
-	"update_nodes":     {apply: method((*Machine).updateNodes), callers: operatorsAndEvictedNode, forward: forUsersAndNodes},
+	"update_nodes":     {apply: method((*Machine).updateNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsersAndNodes},
 	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operators, forward: forUsers},
 	"change_power":     {apply: method((*Machine).changePower), callers: powerChangers, forward: forUsers},
 

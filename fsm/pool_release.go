@@ -222,7 +222,7 @@ func isDrainedForRelease(n *apiv1.Node) bool {
 }
 
 func isDrainedByOperator(n *apiv1.Node) bool {
-	return hasLastingDrain(n) && n.ReasonBy != "muster" && !isDrainedForRelease(n)
+	return hasLastingDrain(n) && n.DrainCause != siteScriptCause && n.ReasonBy != "muster" && !isDrainedForRelease(n)
 }
 
 // isEvictionNotice reports whether a node's agent drains that node with a deadline, as it does when its machine is being taken away.

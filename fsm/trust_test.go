@@ -18,9 +18,11 @@ import (
 const notTrusted = "HOST_NOT_TRUSTED"
 
 // newTrustRig requires trust. Of its nodes n1, n2 and n3, the last is trusted. uid 500 is an admin, and olga an operator.
-func newTrustRig(t *testing.T) *rig {
+func newTrustRig(t *testing.T) *rig { return newTrustRigAt(t, level.Hosts) }
+
+func newTrustRigAt(t *testing.T, featureLevel uint32) *rig {
 	r := newRig(t)
-	r.bootAt(level.Hosts)
+	r.bootAt(featureLevel)
 	configuration := testConfiguration()
 	configuration.Settings = &apiv1.Settings{OperatorUids: []uint32{500}}
 	r.must(member, &logv1.Configure{Configuration: configuration})

@@ -48,7 +48,7 @@ var (
 	adminsAndMembers = Rule{Kinds: []apiv1.PrincipalKind{user, member}, Operator: true, Admin: true}
 
 	operatorsAndOwnNode = Rule{Kinds: []apiv1.PrincipalKind{user, node}, Operator: true,
-		Finer: "a node may only drain itself, with a deadline: Apply"}
+		Finer: "a node may only drain itself, with a deadline, and root on an untrusted one only drain it and end that drain: Apply"}
 )
 
 // HealthCheckProcedure is gRPC's own health check, which probes call without credentials.

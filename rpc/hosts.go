@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 )
 
 const (
@@ -97,6 +98,9 @@ func (g *Guard) checkCredential(ctx context.Context, spec connect.Spec, stream c
 func (g *Guard) authorizeCaller(procedure string, principal *apiv1.Principal) (operator bool, err error) {
 	if g.Hosts != nil {
 		if untrusted := g.Hosts.CheckOperatorHost(principal); untrusted != nil {
+			if procedure == apiv1connect.ClusterServiceUpdateNodesProcedure && principal.Uid == 0 {
+				return false, authorize(procedure, principal, true, false) // Apply lets it drain and resume only its own node.
+			}
 			if table[procedure].Operator {
 				return false, untrusted
 			}

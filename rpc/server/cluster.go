@@ -68,6 +68,10 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 
 // UpdateNodes drains, resumes or declares nodes dead.
 func (s clusterService) UpdateNodes(ctx context.Context, request *apiv1.UpdateNodesRequest) (*apiv1.UpdateNodesResponse, error) {
+	untrusted := fsm.CheckOperatorHost(s.core.Replica.View(), rpc.PrincipalOf(ctx))
+	if mayBeOwnDrain := len(request.Names) == 1 && (request.GetDrain() || request.GetResume()); untrusted != nil && !mayBeOwnDrain {
+		return nil, rpc.FromDetail(untrusted)
+	}
 	if err := intake.CheckCount("node names", len(request.Names), intake.MaxNames); err != nil {
 		return nil, err
 	}

@@ -68,6 +68,8 @@ func classifyFault(n *apiv1.Node) (patience time.Duration, isFaulty bool) {
 	switch {
 	case n.Reboot != nil:
 		return 0, false
+	case n.DrainCause == apiv1.DrainCause_DRAIN_CAUSE_SITE_SCRIPT:
+		return healthPatience, true
 	case n.DrainedByHealth:
 		return healthPatience, slices.ContainsFunc(n.Conditions, drainsForGood)
 	case n.ReasonBy != automatic:
