@@ -185,10 +185,12 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 	case next.Drain: // by somebody else: it stays theirs
 		next.HealthDrainWithheld = false
 	case next.State != nodeUp: // nothing is placed there; it is judged again when it joins
-	case !m.mayDrainByHealth():
+	case !m.mayDrainByHealth() && !m.hasUnusableDirectory(next):
 		next.HealthDrainWithheld = true
 	default:
-		m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
+		if !m.hasUnusableDirectory(next) {
+			m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
+		}
 		next.Drain, next.DrainedByHealth, next.HealthDrainWithheld = true, true, false
 		next.Reason, next.ReasonBy, next.ReasonTime = conditionSentence(drains), "muster", m.now()
 	}

@@ -39,6 +39,7 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 		var refusal *apiv1.ErrorDetail
 		switch event := line.Event.(type) {
 		case *logv1.TaskReport_StepEnded:
+			m.requeueIfScriptUnusable(n, line, event.StepEnded)
 			refusal = m.stepEnded(n.Number, line, event.StepEnded)
 		case *logv1.TaskReport_AttemptReaped:
 			m.attemptReaped(n.Number, line)

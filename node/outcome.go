@@ -132,6 +132,7 @@ func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
 		end.Publications = a.publicationsToReport(s)
 	}
 	a.mu.Unlock()
+	a.attributeToScript(s, report.GetStepEnded())
 	a.attributeToStorage(ctx, s, report)
 	a.attributeToNetwork(ctx, s, report)
 	id, ok := a.append(ctx, report)

@@ -106,6 +106,7 @@ func (a *Agent) prepareAndFollow(ctx, prepareCtx context.Context, s *step) {
 			state = &supervisorv1.StepState{Version: run.Version, Phase: supervisorv1.Phase_PHASE_ENDED}
 		} else {
 			a.log.Warn("a step could not be prepared", "step", label(s.key, s.id), "users_fault", state.GetUsersFault(), "err", err)
+			a.health.selfCheck.CheckAfterFailure()
 		}
 		if state.GetUsersFault() { // After any other failure the job is tried again.
 			a.writeLaunchFailure(ctx, s, state.GetSentence())
@@ -182,6 +183,9 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 			return nil, fmt.Errorf("fetch the batch script: %w", err)
 		}
 		if script, err = writeScript(s.dir, text, who); err != nil {
+			return nil, err
+		}
+		if err := a.checkScript(s.dir, order); err != nil {
 			return nil, err
 		}
 	}

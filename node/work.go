@@ -2,7 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -180,6 +183,11 @@ func (a *Agent) append(ctx context.Context, report *logv1.TaskReport) (uint64, b
 		id, err := a.journal.Append(report)
 		if err == nil {
 			return id, true
+		}
+		if errors.Is(err, unix.EROFS) || errors.Is(err, unix.EIO) { // Waiting does not cure these, and the job would wait too.
+			a.log.Error("the journal cannot be written; a report is sent from memory", "job", report.GetJobId(), "err", err)
+			a.health.selfCheck.CheckAfterFailure()
+			return a.journal.AppendInMemory(report), true
 		}
 		a.log.Error("a report could not be written to the journal; it is kept and tried again, free some space on the disk",
 			"job", report.GetJobId(), "dir", a.cfg.Dir, "retry_in", wait, "err", err)

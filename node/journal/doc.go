@@ -2,7 +2,7 @@
 //
 // The file is a header and records, each with length and checksum, only ever appended to; when it has grown and little
 // of it still waits, it is written anew beside the old one and renamed. A record is on disk (fsync) before it may be
-// reported. Appends that arrive during an fsync share the next one.
+// reported, unless the file system has failed. Appends that arrive during an fsync share the next one.
 //
 // Invariants:
 //   - Append returns nil only when the record survives a crash of the machine.

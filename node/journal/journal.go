@@ -222,6 +222,19 @@ func (j *Journal) Append(report *logv1.TaskReport) (uint64, error) {
 	return report.JournalId, nil
 }
 
+// AppendInMemory is Append for a file system that has failed. The report is lost if the process ends before it is acknowledged.
+func (j *Journal) AppendInMemory(report *logv1.TaskReport) uint64 {
+	j.fileMu.Lock()
+	defer j.fileMu.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	report.JournalId = j.next
+	j.next++
+	j.waiting = append(j.waiting, report)
+	j.bytes += int64(frame + proto.Size(report))
+	return report.JournalId
+}
+
 // commitQueued writes all queued reports with one fsync. fileMu is held.
 func (j *Journal) commitQueued() {
 	j.mu.Lock()

@@ -1,6 +1,6 @@
 // Package conditions holds the node conditions that the agent reports in each Sync, and runs the agent's built-in checks.
 //
-// A Set has the current conditions of each owner (the agent, GPUs, storage, and so on). SelfCheck is the owner "agent": free space,
+// A Set has the current conditions of each owner (the agent, GPUs, storage, and so on). SelfCheck is the owner "agent": its directory,
 // clock skew, missing cgroups and unkillable processes. Retest runs the checks that the controllers ask for after a failure was
 // charged to the node. The site's own check programs are in package node/health.
 //

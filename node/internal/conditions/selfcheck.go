@@ -25,15 +25,16 @@ const OwnerAgent = "agent"
 const (
 	codeStuck     = "TASK_STUCK"
 	codeReadOnly  = "DATA_DIR_READ_ONLY"
+	codeNoExec    = "DATA_DIR_NOEXEC"
 	codeSpoolFull = "SPOOL_FULL"
 	codeClockSkew = "CLOCK_OFF"
 	codeNoCgroups = "NO_CGROUPS"
 )
 
 const (
-	// checkInterval is the time between checks. stuckCheckInterval replaces it while unkillable processes hold devices.
-	checkInterval      = time.Minute
-	stuckCheckInterval = 5 * time.Second
+	// checkInterval is the time between checks. failedCheckInterval replaces it while a failure keeps devices or the node out of use.
+	checkInterval       = time.Minute
+	failedCheckInterval = 5 * time.Second
 	// Below minSpoolBytes free the node gets no work, as a step needs space for its records; below lowSpoolBytes other nodes are preferred.
 	minSpoolBytes = 32 << 20
 	lowSpoolBytes = 512 << 20
@@ -74,8 +75,8 @@ func (s *SelfCheck) Run(ctx context.Context) {
 	for {
 		s.Check()
 		interval := checkInterval
-		if !s.stuck.isEmpty() {
-			interval = stuckCheckInterval
+		if s.cfg.Set.HasFailure(OwnerAgent) {
+			interval = failedCheckInterval
 		}
 		if !wake.SleepOrWake(ctx, interval, s.due) {
 			return
@@ -94,6 +95,12 @@ func (s *SelfCheck) Check() {
 		}
 	}
 	s.cfg.Set.Replace(OwnerAgent, found)
+}
+
+// CheckAfterFailure is Check for work that has just failed here. What it finds reaches the controllers with the failure, or before.
+func (s *SelfCheck) CheckAfterFailure() {
+	s.Check()
+	s.due.Notify() // Run chooses its interval anew.
 }
 
 // ObserveClock takes the controller's time from a response, and the node's time at its arrival.
@@ -138,20 +145,24 @@ func (s *SelfCheck) checkCgroups() *apiv1.Condition {
 	}
 }
 
-// checkSpool checks that the agent's directory is writable and has free space.
+// checkSpool checks that the agent's directory is writable, has free space, and allows programs.
 func checkSpool(dir string) *apiv1.Condition {
 	probe := filepath.Join(dir, "probe")
 	err := os.WriteFile(probe, []byte("x\n"), 0o600)
 	_ = os.Remove(probe) // the next check overwrites a leftover
 	switch {
-	case errors.Is(err, unix.EROFS), errors.Is(err, unix.EIO):
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		return spoolFull(Failed, "no space is left for the agent's directory "+dir)
+	case errors.Is(err, unix.EMFILE), errors.Is(err, unix.ENFILE), errors.Is(err, unix.ENOMEM): // no fault of the directory
+	case err != nil:
 		return &apiv1.Condition{
 			Code: codeReadOnly, Severity: Failed,
 			Reason: "the agent's directory is not writable: " + err.Error(),
 			Clears: "repair the file system, mount it writable, and restart the agent",
 		}
-	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
-		return spoolFull(Failed, "no space is left for the agent's directory "+dir)
+	}
+	if c := CheckExecutable(dir); c != nil {
+		return c
 	}
 	var stat unix.Statfs_t
 	if unix.Statfs(dir, &stat) != nil {
@@ -164,6 +175,20 @@ func checkSpool(dir string) *apiv1.Condition {
 		return spoolFull(Degraded, fmt.Sprintf("the file system of the agent's directory %s is nearly full", dir))
 	}
 	return nil
+}
+
+// CheckExecutable returns the condition of an agent's directory that is mounted noexec, and nil for any other. Batch scripts, the lease
+// keeper and the jobs' private /tmp are there.
+func CheckExecutable(dir string) *apiv1.Condition {
+	var stat unix.Statfs_t
+	if unix.Statfs(dir, &stat) != nil || stat.Flags&unix.ST_NOEXEC == 0 {
+		return nil
+	}
+	return &apiv1.Condition{
+		Code: codeNoExec, Severity: Failed,
+		Reason: fmt.Sprintf("the agent's directory %s is mounted noexec, so batch scripts cannot run", dir),
+		Clears: fmt.Sprintf("run `mount --bind %s %[1]s && mount -o remount,bind,exec %[1]s`, and add that mount to /etc/fstab", dir),
+	}
 }
 
 func spoolFull(severity apiv1.ConditionSeverity, reason string) *apiv1.Condition {

@@ -81,12 +81,6 @@ func (l *stuckList) add(processes []StuckProcess) error {
 	return atomicfile.Write(l.path, data, 0o600)
 }
 
-func (l *stuckList) isEmpty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.processes) == 0
-}
-
 // check drops the processes that have exited, and returns the condition that fails the devices of the rest; nil if none is left.
 func (l *stuckList) check() *apiv1.Condition {
 	l.mu.Lock()

@@ -7,7 +7,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"os/exec"
 	"sync"
+
+	"golang.org/x/sys/unix"
 )
 
 // Program installs copies of a program as the keepers of the nodes of one process. A copy, unlike a hard link or an open descriptor,
@@ -57,6 +60,28 @@ func copyProgram(from, to string) error {
 	}
 	_, err = io.Copy(target, source)
 	return errors.Join(err, target.Close())
+}
+
+// startFromMemory starts a command from a copy of its program in memory.
+func startFromMemory(cmd *exec.Cmd) error {
+	source, err := os.Open(cmd.Path)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	fd, err := unix.MemfdCreate(ProgramName, unix.MFD_CLOEXEC)
+	if err != nil {
+		return fmt.Errorf("%s cannot be executed, nor copied to memory: %w", cmd.Path, err)
+	}
+	memory := os.NewFile(uintptr(fd), ProgramName)
+	defer memory.Close()
+	if _, err := io.Copy(memory, source); err != nil {
+		return err
+	}
+	const firstExtraFile = 3
+	cmd.Path = fmt.Sprintf("/proc/self/fd/%d", firstExtraFile+len(cmd.ExtraFiles))
+	cmd.ExtraFiles = append(cmd.ExtraFiles, memory)
+	return cmd.Start()
 }
 
 func removeIfPresent(path string) error {

@@ -117,19 +117,29 @@ func canRun(pid int) bool {
 func (w *watchdog) startKeeper() {
 	limitLog()
 	w.log.Warn("the agent is down; starting a lease keeper", "silent_for", w.silent)
-	cmd := exec.Command(filepath.Join(w.dir, ProgramName), KeeperVerb, "--dir", filepath.Dir(w.dir))
-	cmd.Env = []string{searchPath}
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
-	cmd.ExtraFiles = []*os.File{w.board.file}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	w.board.page.keeperFor.Store(w.heartbeat)
-	if err := cmd.Start(); err != nil {
+	cmd := w.keeperCommand()
+	err := cmd.Start()
+	if errors.Is(err, unix.EACCES) { // The directory was remounted noexec under running jobs.
+		cmd = w.keeperCommand()
+		err = startFromMemory(cmd)
+	}
+	if err != nil {
 		w.log.Error("could not start the lease keeper; retrying", "error", err)
 		w.forgetKeeper()
 		return
 	}
 	w.keeper = cmd
 	go func() { w.exited <- cmd.Wait() }()
+}
+
+func (w *watchdog) keeperCommand() *exec.Cmd {
+	cmd := exec.Command(filepath.Join(w.dir, ProgramName), KeeperVerb, "--dir", filepath.Dir(w.dir))
+	cmd.Env = []string{searchPath}
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.ExtraFiles = []*os.File{w.board.file}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
 }
 
 // stopKeeper kills the keeper. Like the agent, the keeper may be killed at any moment.

@@ -1,9 +1,7 @@
 package doctor
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,23 +38,17 @@ func checkDisks(c *check, host *hostctl.Host, daemons []daemon) string {
 	}
 	var verified []string
 	for _, d := range daemons {
-		stat, err := statNearest(d.Dir)
+		stat, err := hostctl.StatNearest(d.Dir)
 		if err != nil {
 			c.fail(fmt.Sprintf("cannot examine %s: %v", d.Dir, err), "repair or mount the file system")
 			continue
 		}
+		if cause, remedy := hostctl.FindNoExec(d.Config); d.kind == hostctl.Agent && cause != "" {
+			c.fail(cause, remedy)
+		}
 		verified = append(verified, checkDisk(c, d, stat))
 	}
 	return strings.Join(verified, "; ")
-}
-
-// statNearest describes the file system of dir, or of the parent in which it would be created.
-func statNearest(dir string) (stat unix.Statfs_t, err error) {
-	err = unix.Statfs(dir, &stat)
-	if hidden := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission); hidden && dir != filepath.Dir(dir) {
-		return statNearest(filepath.Dir(dir))
-	}
-	return stat, err
 }
 
 func checkDisk(c *check, d daemon, stat unix.Statfs_t) string {

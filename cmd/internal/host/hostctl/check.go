@@ -32,6 +32,9 @@ func (h *Host) Check(ctx context.Context, s Settings, daemons ...Daemon) error {
 		if err := checkDataDir(d, config.Dir); err != nil {
 			return err
 		}
+		if cause, remedy := FindNoExec(config); d == Agent && cause != "" {
+			return fmt.Errorf("%s: %s", cause, remedy)
+		}
 		status, err := h.Status(ctx, d)
 		if err != nil {
 			return err
@@ -62,6 +65,9 @@ func checkWritable(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return checkWritable(filepath.Dir(dir))
 	}
+	if errors.Is(err, unix.EROFS) {
+		return fmt.Errorf("cannot write to %s: %w; see `dmesg` for disk errors, and mount it writable", dir, err)
+	}
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w; run this command as root, or set %s to a directory of your own", dir, err, hostlayout.RootVariable)
 	}
@@ -77,6 +83,25 @@ func checkDataDir(d Daemon, dir string) error {
 			socket, len(socket), maxSocketPath, hostlayout.RootVariable)
 	}
 	return checkWritable(dir)
+}
+
+// StatNearest describes the file system of dir, or of the parent in which it would be created.
+func StatNearest(dir string) (stat unix.Statfs_t, err error) {
+	err = unix.Statfs(dir, &stat)
+	if hidden := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission); hidden && dir != filepath.Dir(dir) {
+		return StatNearest(filepath.Dir(dir))
+	}
+	return stat, err
+}
+
+// FindNoExec says why a node could execute nothing from its agent's directory, and what to do; both are empty if it can.
+func FindNoExec(agent Config) (cause, remedy string) {
+	if stat, err := StatNearest(agent.Dir); err != nil || agent.Login || stat.Flags&unix.ST_NOEXEC == 0 {
+		return "", ""
+	}
+	return agent.Dir + " is mounted noexec, but batch scripts and the lease keeper run from there",
+		fmt.Sprintf("run `mkdir -p -m 755 %s %s && mount --bind %[2]s %[2]s && mount -o remount,bind,exec %[2]s`, and add that mount to /etc/fstab",
+			filepath.Dir(agent.Dir), agent.Dir)
 }
 
 // FindClosedDir returns a directory above the agent's socket that other users cannot enter; empty if there is none.
