@@ -7,6 +7,9 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
+// awaitedLevel is the feature level from which controllers accept ActualAttempt.runs_prolog and awaited.
+const awaitedLevel = 9
+
 // actual describes everything on the node that is not settled. a.mu is held.
 func (a *Agent) actual() []*nodev1.ActualAttempt {
 	var all []*nodev1.ActualAttempt
@@ -22,6 +25,9 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 		var looked bool
 		if actual.Resume, looked = a.resumable(at, orders[key]); !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
 			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
+		}
+		if orders[key].GetFeatureLevel() >= awaitedLevel {
+			actual.RunsProlog, actual.Awaited = at.slowPrologs > 0, at.describeAwaited(actual.State, looked)
 		}
 		for _, s := range at.steps {
 			if s.phase.over() && s.reported && s.settled != 0 {
@@ -41,6 +47,31 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 		return cmp.Or(cmp.Compare(x.JobId, y.JobId), CompareFences(x.Fence, y.Fence))
 	})
 	return all
+}
+
+// describeAwaited says what the preparation of an attempt or of one of its steps waits for. a.mu is held.
+func (at *attempt) describeAwaited(state nodev1.WorkState, hasCheckedResume bool) string {
+	if at.slowPrologs > 0 {
+		return "the prolog or a health check"
+	}
+	for _, s := range at.steps {
+		switch {
+		case s.phase != PhasePreparing:
+		case s.stages.indexOf(stageFetched) >= 0:
+			return "the step's supervisor"
+		case s.stages.indexOf(stageRecorded) >= 0:
+			return "the job's directories, script and environment"
+		default:
+			return "the user lookup or the agent's directory"
+		}
+	}
+	switch {
+	case state != nodev1.WorkState_WORK_STATE_PREPARING:
+		return ""
+	case !hasCheckedResume:
+		return "the check of the job's checkpoints"
+	}
+	return "the user lookup or the job's directories"
 }
 
 // state is how far the attempt is under its order, nil if none is known: prepared when all steps that the order names are

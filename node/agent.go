@@ -236,6 +236,8 @@ type attempt struct {
 	// vetted: what a site wants before a job was done, though no step begins here with the job. stopVetting ends that and waits; nil if it has not begun.
 	vetted      bool
 	stopVetting func()
+	// slowPrologs counts the preparations that have waited for the prolog for longer than progressDelay.
+	slowPrologs int
 	// unchecked: it was reported that its checkpoints cannot be looked at here.
 	unchecked bool
 }

@@ -78,7 +78,8 @@ func (a *Agent) beginPrepare(ctx context.Context, at *attempt, action Action) {
 	s.orderedAt = a.boot()
 	at.steps[s.id] = s
 	timeout := cmp.Or(time.Duration(a.control.settings.GetPrepareTimeoutMs())*time.Millisecond, defaultPrepareTimeout)
-	prepareCtx, cancel := context.WithTimeout(ctx, timeout+a.fetchTime(order))
+	s.prepareTime = timeout + a.fetchTime(order)
+	prepareCtx, cancel := context.WithCancel(ctx)
 	s.stop = cancel
 	a.wg.Go(func() {
 		defer cancel()
@@ -117,8 +118,7 @@ func (a *Agent) prepareAndFollow(ctx, prepareCtx context.Context, s *step) {
 		a.finish(ctx, s, state)
 		return
 	}
-	deadline, _ := prepareCtx.Deadline()
-	watchdog := time.AfterFunc(time.Until(deadline), func() { a.giveUp(s) })
+	watchdog := time.AfterFunc(time.Until(s.readyBy), func() { a.giveUp(s) })
 	defer watchdog.Stop()
 	a.follow(ctx, s, handle)
 }
@@ -156,7 +156,9 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if err := a.findPort(s); err != nil {
 		return nil, err
 	}
-	if err := a.makeDir(ctx, s); err != nil {
+	dirCtx, cancelDir := context.WithTimeout(ctx, s.prepareTime)
+	defer cancelDir()
+	if err := a.makeDir(dirCtx, s); err != nil {
 		return nil, err
 	}
 	a.fault("recorded")
@@ -164,6 +166,9 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if err := a.beforeJob(ctx, order); err != nil {
 		return nil, err
 	}
+	s.readyBy = time.Now().Add(s.prepareTime) // The prolog has a time limit of its own.
+	ctx, cancel := context.WithDeadline(ctx, s.readyBy)
+	defer cancel()
 	if err := a.checkStepStorage(ctx, order, &src); err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/muster-hpc/muster/node/health"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -21,9 +22,27 @@ func (a *Agent) busyNow() {
 
 // beforeJob runs what a site wants before the first step of an attempt.
 func (a *Agent) beforeJob(ctx context.Context, order *nodev1.DesiredAttempt) error {
-	err := a.health.site.BeforeJob(ctx, order)
+	err := a.runProlog(ctx, order)
 	if errors.Is(err, health.ErrRefused) {
 		return &prepareError{sentence: err.Error()}
+	}
+	return err
+}
+
+// runProlog runs the prolog and the checks before a job. If they take a while, it tells the controllers, which then wait for them.
+func (a *Agent) runProlog(ctx context.Context, order *nodev1.DesiredAttempt) error {
+	count := func(change int) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]; at != nil {
+			at.slowPrologs += change
+			a.announce()
+		}
+	}
+	slow := time.AfterFunc(progressDelay, func() { count(1) })
+	err := a.health.site.BeforeJob(ctx, order)
+	if !slow.Stop() {
+		count(-1)
 	}
 	return err
 }
@@ -40,7 +59,7 @@ func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttem
 	a.wg.Go(func() {
 		defer close(done)
 		defer cancel()
-		err := a.health.site.BeforeJob(ctx, order)
+		err := a.runProlog(ctx, order)
 		if err == nil {
 			err = a.checkAttemptStorage(ctx, order)
 		}

@@ -43,6 +43,9 @@ type step struct {
 	forced bool
 	// stop ends its preparation; nil when none is under way.
 	stop context.CancelFunc
+	// prepareTime is how long its preparation may take after the prolog, and readyBy when that ends. They belong to its goroutine.
+	prepareTime time.Duration
+	readyBy     time.Time
 	// imageProgress is ActualStep.image_progress.
 	imageProgress string
 	// port is the listener that keeps the rendezvous port until the start.

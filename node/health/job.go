@@ -139,6 +139,8 @@ func (c *Checks) prolog(ctx context.Context, program string, env []string, timeo
 	switch {
 	case r.cut:
 		return fmt.Errorf("the prolog %s timed out: %w", program, ctx.Err())
+	case r.why != nil && r.took >= timeout:
+		return fmt.Errorf("the prolog %s did not finish within %v; repair it, or raise prolog_timeout_s", program, timeout)
 	case r.why != nil:
 		return fmt.Errorf("the prolog %s was inconclusive: %w", program, r.why)
 	}

@@ -62,6 +62,7 @@ type waiting struct {
 	// agentWasAway is set if a node of the step had a lease keeper in place of its agent at the last look.
 	agentWasAway bool
 	fetch        imageFetch
+	prolog       prologWait
 }
 
 // launchBarrier is the memory of the barrier.
@@ -160,6 +161,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 		return nil, barrierIdle // The agent's return is a change, and wakes the barrier.
 	}
 	if missing > 0 {
+		g.followProlog(v, key, w, at, timeout)
 		if cmd := g.replaceSilentNodes(v, key, w, nodes); cmd != nil {
 			return cmd, 0
 		}
@@ -405,7 +407,7 @@ func (g *launchBarrier) timeoutCommand(v *fsm.View, key workKey, w *waiting, nod
 			late = append(late, n)
 		}
 	}
-	sentence := g.describeLateNodes(v, late, timeout)
+	sentence := g.describeLateNodes(v, key, w, late, timeout)
 	if key.isStep {
 		return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
 			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: sentence}}}

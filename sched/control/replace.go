@@ -53,7 +53,7 @@ func (g *launchBarrier) replaceFailedNodes(v *fsm.View, key workKey, w *waiting,
 	place := &logv1.Place{}
 	if late && len(unready) > 0 {
 		leave = append(leave, unready...)
-		place.Unprepared, place.Sentence = g.blameworthy(v, unready), g.describeLateNodes(v, unready, timeout)
+		place.Unprepared, place.Sentence = g.blameworthy(v, unready), g.describeLateNodes(v, key, w, unready, timeout)
 	}
 	if cmd := g.replace(v, key, w, len(nodes), leave, place); cmd != nil {
 		return cmd, 0
@@ -124,7 +124,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 }
 
 // describeLateNodes says which nodes did not get ready in time.
-func (g *launchBarrier) describeLateNodes(v *fsm.View, late []uint32, timeout time.Duration) string {
+func (g *launchBarrier) describeLateNodes(v *fsm.View, key workKey, w *waiting, late []uint32, timeout time.Duration) string {
 	var names []string
 	for _, n := range late[:min(namedNodes, len(late))] {
 		names = append(names, v.Node(n).GetSpec().GetName())
@@ -136,7 +136,7 @@ func (g *launchBarrier) describeLateNodes(v *fsm.View, late []uint32, timeout ti
 			who += fmt.Sprintf(" and %d more", more)
 		}
 	}
-	return fmt.Sprintf("%s did not become ready within %v", who, timeout)
+	return fmt.Sprintf("%s did not become ready within %v (prepare_timeout_ms)%s", who, timeout, g.describeAwaited(v, key, w, late[0]))
 }
 
 // failLaunchCommand is the command that ends an attempt which could not be launched.

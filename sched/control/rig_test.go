@@ -230,6 +230,8 @@ type agent struct {
 	shy atomic.Bool
 	// scanning: its last scan for checkpoints is pending.
 	scanning atomic.Bool
+	// says is what it waits for instead of getting ready; nil if nothing.
+	says atomic.Pointer[nodev1.ActualAttempt]
 }
 
 const script = "#!/bin/sh\ntrue\n"
@@ -393,6 +395,12 @@ func (a *agent) sync() {
 	for at := range v.NodeAttempts(a.number) {
 		a.report(at)
 		if a.broken.Load() || !slices.Contains(flat(at.Placement), a.number) {
+			continue
+		}
+		if said := a.says.Load(); said != nil {
+			b.Actual = append(b.Actual, &nodev1.ActualAttempt{
+				JobId: at.JobId, Fence: at.Fence, State: nodev1.WorkState_WORK_STATE_PREPARING, RunsProlog: said.RunsProlog, Awaited: said.Awaited,
+			})
 			continue
 		}
 		if at.State != apiv1.AttemptState_ATTEMPT_STATE_PREPARING || a.lazy.Load() {

@@ -108,7 +108,7 @@ func (im *importer) noteDefaults() {
 			"unless the partition has default_memory_per_cpu")
 	}
 	if c.Settings.Prolog != "" || c.Settings.Epilog != "" {
-		unset("PrologEpilogTimeout", "Slurm waits for ever; Muster allows 300 s (prolog_timeout), and 60 s for all of a job's preparation (prepare_timeout)")
+		unset("PrologEpilogTimeout", "Slurm waits for ever; Muster allows 300 s (prolog_timeout)")
 	}
 	if im.preemptType() != "" {
 		im.note(Default, &field{key: "GraceTime"}, "where it is unset or 0, Slurm preempts at once, and Muster after 120 s (preempt_grace)")

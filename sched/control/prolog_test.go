@@ -1,0 +1,52 @@
+package control
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
+
+func TestAPrologGetsItsOwnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, &apiv1.Settings{PrologTimeoutS: 600}, Faults{})
+		defer r.end()
+		agents := r.cluster(2)
+		for _, a := range agents {
+			a.says.Store(&nodev1.ActualAttempt{RunsProlog: true})
+		}
+		job := r.submit(spec(2))
+		for _, a := range agents {
+			time.Sleep(4 * time.Minute)
+			a.says.Store(&nodev1.ActualAttempt{})
+			time.Sleep(50 * time.Second)
+			a.says.Store(nil)
+		}
+		r.eventually(5*time.Second, "the job runs", r.running(job))
+		if status := r.job(job).Status; status.Attempt != 1 {
+			t.Errorf("the job is %v", status)
+		}
+	})
+}
+
+func TestALateNodeIsGivenUpAndTheReasonSaysWhatItWaitedFor(t *testing.T) {
+	for limit, said := range map[time.Duration]*nodev1.ActualAttempt{
+		61 * time.Second:  {Awaited: "the step's supervisor"},
+		361 * time.Second: {Awaited: "the prolog", RunsProlog: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, nil, Faults{})
+			defer r.end()
+			r.cluster(1)[0].says.Store(said)
+			job := r.submit(spec(1))
+			time.Sleep(limit)
+			want := "within 1m0s (prepare_timeout_ms): n1 waits for " + said.Awaited
+			if a := r.log.View().Attempt(job, 1); !strings.HasSuffix(a.EndSentence, want) {
+				t.Errorf("after %v the attempt is %v", limit, a)
+			}
+		})
+	}
+}
