@@ -56,6 +56,9 @@ type Checks struct {
 	endIdle  context.CancelFunc
 	idleOver chan struct{}
 	prologs  map[attemptKey]*prolog
+	// checkedBoot is the last boot on which all periodic checks have run; empty if none ever has. checked are those that have run since New.
+	checkedBoot string
+	checked     map[string]bool
 }
 
 // New returns the programs of a node, with what they found before. It starts nothing: that is Run's matter.
@@ -67,6 +70,7 @@ func New(cfg Config) *Checks {
 	if err := c.load(); err != nil {
 		cfg.Log.Warn("earlier health check results are lost", "error", err)
 	}
+	c.loadCheckedBoot()
 	c.tidy()
 	return c
 }
@@ -169,6 +173,9 @@ func (c *Checks) next(now time.Time) (first *apiv1.HealthCheck, idle bool, wait 
 			due = now.Add(Jitter(c.cfg.Node+"\x00"+h.Name, interval(h)))
 			c.due[h.Name] = due
 		}
+		if c.isStale(h) {
+			due = now
+		}
 		if !periodic {
 			if c.busy {
 				continue // Busy says when to look again
@@ -229,6 +236,9 @@ func (c *Checks) interval(ctx context.Context, h *apiv1.HealthCheck, idle bool) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next := time.Now()
+	if c.due[h.Name].After(next) {
+		return // It ran early after a boot. Nodes that booted together keep their different times.
+	}
 	if !cut { // what had to make room for work is still due
 		next = next.Add(interval(h))
 	}
@@ -257,10 +267,11 @@ func (c *Checks) check(ctx context.Context, h *apiv1.HealthCheck, word string, m
 	timeout := cmp.Or(time.Duration(h.TimeoutS)*time.Second, defaultTimeout)
 	env := append(c.environment(), "MUSTER_CHECK="+h.Name, "MUSTER_CHECK_TIME="+word)
 	r := c.run.run(ctx, h.Name, h.Command, append(env, more...), timeout)
-	switch {
-	case r.cut:
+	if r.cut {
 		return true
-	case r.why != nil:
+	}
+	defer c.noteChecked(h.Name)
+	if r.why != nil {
 		c.unknown(h.Name, r.why)
 		return false
 	}

@@ -52,7 +52,7 @@ func (c *Checks) BeforeJob(ctx context.Context, order *nodev1.DesiredAttempt) er
 	c.mu.Lock()
 	p := c.prologs[key]
 	if p == nil {
-		if c.settings.Prolog == "" && c.settings.Epilog == "" && len(c.checksAt(apiv1.CheckTime_CHECK_TIME_BEFORE_JOB)) == 0 && c.endIdle == nil {
+		if c.settings.Prolog == "" && c.settings.Epilog == "" && len(c.checksBeforeJob()) == 0 && c.endIdle == nil {
 			c.mu.Unlock()
 			return nil
 		}
@@ -91,7 +91,7 @@ func (c *Checks) prepare(ctx context.Context, key attemptKey, order *nodev1.Desi
 		return err
 	}
 	c.mu.Lock()
-	program, timeout, checks := c.settings.Prolog, c.prologTimeout(), c.checksAt(apiv1.CheckTime_CHECK_TIME_BEFORE_JOB)
+	program, timeout, checks := c.settings.Prolog, c.prologTimeout(), c.checksBeforeJob()
 	c.mu.Unlock()
 	env := c.jobEnvironment(order)
 	if program != "" {
