@@ -155,14 +155,20 @@ func (s Shares) Plus(o Shares) Shares {
 	return Shares{s.Allocated + o.Allocated, s.Idle + o.Idle, s.Other + o.Other, s.Total + o.Total}
 }
 
-// CPUShares is what a node's CPUs do: idle ones of a drained or lost node are "other".
+// CPUShares is what a node's CPUs do: idle ones of a drained or lost node are "other", and so are unusable ones.
 func CPUShares(n *apiv1.Node) Shares {
 	total, used := n.GetSpec().GetCpus(), n.GetCpusAllocated()
 	free := total - min(used, total)
 	if HasFailed(n) || n.GetDrain() {
 		return Shares{Allocated: used, Other: free, Total: total}
 	}
-	return Shares{Allocated: used, Idle: free, Total: total}
+	unusable := uint32(0)
+	for _, cpu := range notation.Mask(n.GetCpusUnusableMask()).Devices() {
+		if cpu < int(total) && unusable < free && !notation.Mask(n.GetCpusAllocatedMask()).Has(cpu) {
+			unusable++
+		}
+	}
+	return Shares{Allocated: used, Idle: free - unusable, Other: unusable, Total: total}
 }
 
 // NodeShares is what a node does.

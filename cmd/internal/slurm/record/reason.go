@@ -11,7 +11,7 @@ import (
 // The state has one reason for a node: why it is drained or down. These functions add to the reason of a fetched node what else an
 // operator looks for there.
 
-// ExplainHardware adds unusable GPUs, and a hardware shortfall that another drain hides.
+// ExplainHardware adds unusable GPUs and CPUs, a drain that the hourly cap withholds, and a hardware shortfall that another drain hides.
 func ExplainHardware(n *apiv1.Node) {
 	if n.Shortfall != nil && n.DrainCause != apiv1.DrainCause_DRAIN_CAUSE_HARDWARE {
 		n.Reason += "; less hardware: " + n.Shortfall.Message
@@ -30,11 +30,21 @@ func ExplainHardware(n *apiv1.Node) {
 				unusable = append(unusable, index)
 			}
 		}
-		if c.Severity == apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED && len(unusable) > 0 {
+		cpus := notation.Mask(c.CpuMask).Devices()
+		switch {
+		case c.Severity != apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED:
+			continue
+		case len(unusable) > 0:
 			n.Reason = fmt.Sprintf("GPU %s unusable: %s", notation.FoldIndexes(unusable), c.Reason)
-			n.ReasonBy, n.ReasonTime = "muster", c.Since
-			return
+		case len(cpus) > 0:
+			n.Reason = fmt.Sprintf("CPU %s unusable: %s", notation.FoldIndexes(cpus), c.Reason)
+		case n.HealthDrainWithheld && len(c.GpuMask) == 0:
+			n.Reason = fmt.Sprintf("drain withheld: %s: %s", c.Owner, c.Reason)
+		default:
+			continue
 		}
+		n.ReasonBy, n.ReasonTime = "muster", c.Since
+		return
 	}
 }
 

@@ -24,6 +24,23 @@ func TestUnusableGPUsAreANodesReason(t *testing.T) {
 	}
 }
 
+func TestUnusableCPUsAndWithheldDrainsAreANodesReason(t *testing.T) {
+	failed, spec := apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED, &apiv1.NodeSpec{Cpus: 4}
+	for want, n := range map[string]*apiv1.Node{
+		"CPU 1 unusable: stuck 0/3/1/4": {
+			Spec: spec, CpusUnusableMask: []uint64{0b10}, Conditions: []*apiv1.Condition{{Severity: failed, CpuMask: []uint64{0b10}, Reason: "stuck"}},
+		},
+		"drain withheld: fabric: down 0/4/0/4": {
+			Spec: spec, HealthDrainWithheld: true, Conditions: []*apiv1.Condition{{Severity: failed, Owner: "fabric", Reason: "down"}},
+		},
+	} {
+		ExplainHardware(n)
+		if got := n.Reason + " " + CPUShares(n).String(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 // The expected words are those that Slurm 22.05.8 prints.
 func TestRebootStatesHaveSlurmsNames(t *testing.T) {
 	requested := &apiv1.NodeReboot{State: apiv1.RebootState_REBOOT_STATE_REQUESTED}
