@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -169,6 +170,12 @@ func CPUShares(n *apiv1.Node) Shares {
 		}
 	}
 	return Shares{Allocated: used, Idle: free - unusable, Other: unusable, Total: total}
+}
+
+// NodeAddress returns the host at which a node's tasks are reached, and its agent's port.
+func NodeAddress(n *apiv1.Node) (host, port string) {
+	host, port, _ = net.SplitHostPort(n.GetSpec().GetAgentAddress()) // A pool's node without a machine has none.
+	return cmp.Or(n.GetSpec().GetTaskAddress(), host), port
 }
 
 // NodeShares is what a node does.

@@ -57,3 +57,11 @@ func TestRebootStatesHaveSlurmsNames(t *testing.T) {
 		}
 	}
 }
+
+func TestANodesAddressMayBeIPv6(t *testing.T) {
+	for address, want := range map[string]string{"[fd00::1]:7802": "fd00::1 7802", "n1:7802": "n1 7802", "": " "} {
+		if host, port := NodeAddress(&apiv1.Node{Spec: &apiv1.NodeSpec{AgentAddress: address}}); host+" "+port != want {
+			t.Errorf("%q is split into %q and %q", address, host, port)
+		}
+	}
+}

@@ -265,11 +265,6 @@ func stepLines(job *apiv1.Job, step *apiv1.Step, times value.TimeFormat) []strin
 	return lines
 }
 
-func nodeAddress(n *apiv1.Node) (host, port string) {
-	host, port, _ = strings.Cut(n.GetSpec().GetAgentAddress(), ":")
-	return cmp.Or(n.GetSpec().GetTaskAddress(), host), port
-}
-
 func partitionsOf(n *apiv1.Node, list *fetch.Nodes) (names []string) {
 	for _, p := range list.Partitions {
 		if len(record.Members(p, []*apiv1.Node{n})) > 0 {
@@ -283,7 +278,7 @@ func partitionsOf(n *apiv1.Node, list *fetch.Nodes) (names []string) {
 func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool, times value.TimeFormat) []string {
 	spec := n.GetSpec()
 	state, load := list.State(n), list.Loads[n.GetNumber()]
-	host, port := nodeAddress(n)
+	host, port := record.NodeAddress(n)
 	features := value.Null(strings.Join(spec.GetFeatures(), ","))
 	lines := []string{
 		fmt.Sprintf("NodeName=%s Arch=%s CoresPerSocket=%d ", spec.GetName(), spec.GetArchitecture(), spec.GetCoresPerSocket()),
@@ -412,7 +407,7 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 // nodeObject writes a node in the dialect of 24.11.
 func nodeObject(n *apiv1.Node, list *fetch.Nodes) document.Object {
 	spec := n.GetSpec()
-	host, port := nodeAddress(n)
+	host, port := record.NodeAddress(n)
 	number, _ := strconv.Atoi(port) // 0 for an address without a port
 	partitions := partitionsOf(n, list)
 	features := document.List(spec.GetFeatures()...)

@@ -154,8 +154,8 @@ func coreShape(g *group) string {
 func hostName(n *apiv1.Node) string { return n.GetSpec().GetName() }
 
 func address(n *apiv1.Node) string {
-	host, _, _ := strings.Cut(n.GetSpec().GetAgentAddress(), ":")
-	return cmp.Or(n.GetSpec().GetTaskAddress(), host)
+	host, _ := record.NodeAddress(n)
+	return host
 }
 
 var (
@@ -236,7 +236,7 @@ var ownNames = map[string]field{
 	"extra":    {Header: "EXTRA", Value: first(func(n *apiv1.Node) string { return value.Null(n.GetExtra()) })},
 	"gresused": {Header: "GRES_USED", Value: first(func(n *apiv1.Node) string { return value.Null(record.GresUsed(n)) })},
 	"port": {Header: "PORT", Value: first(func(n *apiv1.Node) string {
-		_, port, _ := strings.Cut(n.GetSpec().GetAgentAddress(), ":")
+		_, port := record.NodeAddress(n)
 		return port
 	})},
 	"statecomplete": {Header: "STATECOMPLETE", Value: stateText(func(s record.NodeState) string { return strings.ToLower(strings.Join(s.Words(), "+")) })},
