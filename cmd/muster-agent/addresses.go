@@ -57,8 +57,8 @@ func (d *declared) linkSocket(dir string) error {
 	if current, _ := os.Readlink(link); current == target || link == target {
 		return nil
 	}
-	if info, err := os.Lstat(link); err == nil && info.Mode()&(fs.ModeSymlink|fs.ModeSocket) == 0 {
-		return fmt.Errorf("--socket: %s exists and is neither a socket nor a link: remove it, or choose another path", link)
+	if err := checkSocketPath(link); err != nil {
+		return err
 	}
 	err = makeReachableDir(filepath.Dir(link))
 	if err == nil {
@@ -67,6 +67,14 @@ func (d *declared) linkSocket(dir string) error {
 	}
 	if err != nil {
 		return fmt.Errorf("--socket: %w", err)
+	}
+	return nil
+}
+
+// checkSocketPath refuses a --socket that would replace a file.
+func checkSocketPath(path string) error {
+	if info, err := os.Lstat(path); err == nil && info.Mode()&(fs.ModeSymlink|fs.ModeSocket) == 0 {
+		return fmt.Errorf("--socket: %s exists and is neither a socket nor a link: remove it, or choose another path", path)
 	}
 	return nil
 }

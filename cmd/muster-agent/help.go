@@ -11,6 +11,7 @@ import (
 )
 
 const commandList = `Commands:
+  check       Check that the agent can start on this machine with the given options
   config      Print a commented configuration file with the given options
   containers  Print whether the node can run containers
   leave       Remove the node's cluster membership, so that it can join another cluster

@@ -29,7 +29,7 @@ func TestHelpListsEveryCommandAndEachHasItsOwn(t *testing.T) {
 		t.Errorf("an unknown command exits with %d", code)
 	}
 	overviews := []string{helpPage(t, "--help"), helpPage(t, "-h"), helpPage(t, "help"), unknown.String()}
-	for _, name := range []string{"config", "leave", "witness", "keeper", "version"} {
+	for _, name := range []string{"check", "config", "leave", "witness", "keeper", "version"} {
 		for _, overview := range overviews {
 			if !strings.Contains(overview, "\n  "+name+" ") {
 				t.Errorf("%s is not listed in:\n%s", name, overview)

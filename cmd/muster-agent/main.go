@@ -52,6 +52,8 @@ func runAgents(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		return runNodes(ctx, args, stdout, stderr)
 	case configVerb:
 		return runConfig(args, stdout, stderr)
+	case checkVerb:
+		return runCheck(ctx, args, stdout, stderr)
 	case containersVerb:
 		return runContainers(args, stdout, stderr)
 	case witnessVerb:

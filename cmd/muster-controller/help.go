@@ -13,6 +13,7 @@ import (
 var errUsage = errors.New("usage error")
 
 const commandList = `Commands:
+  check     Check that the controller can start on this machine with the given options
   config    Print a commented configuration file with the given options
   rejoin    Move damaged state aside and rejoin the cluster as a new member
   verify    Check the data directory of a stopped controller
@@ -34,6 +35,10 @@ the leader schedules jobs. Start the first controller with --bootstrap and the o
 transfers leadership and exits. See docs/operator/controllers.md.
 
 ` + commandList,
+	"check": `Usage: muster-controller check [--config FILE] [options]
+
+Check that a controller with these options can start on this machine. It opens no port, so it can run beside the controller.
+`,
 	"config": `Usage: muster-controller config [--config FILE] [options]
 
 Check the options and print them as a configuration file for --config, with every other option as a comment.

@@ -19,6 +19,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +28,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/gctune"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/sysmon"
 	"github.com/muster-hpc/muster/ops/version"
 	"github.com/muster-hpc/muster/rpc"
@@ -75,6 +77,11 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return err
 	}
 	switch verb {
+	case "check":
+		if _, err := pki.Open(filepath.Join(o.dir, "tls"), o.name, pki.RoleController); err != nil {
+			return err
+		}
+		return o.completeAddresses(ctx, o.listen)
 	case "config":
 		return o.file.Print(stdout, configHeader)
 	case "verify":

@@ -15,12 +15,14 @@ import (
 type Config struct {
 	Dir, Name         string
 	Listen, Advertise string
+	MetricsListen     string
 	// Raft and RaftAdvertise are a controller's.
 	Raft, RaftAdvertise string
 	// Controllers is an agent's `controllers` or a controller's `join`.
 	Controllers []string
-	// Login, Socket and KeeperPort are an agent's.
+	// Login, Socket, KeeperPort and ImageCache are an agent's.
 	Login      bool
+	ImageCache string
 	Socket     string
 	KeeperPort uint16
 }
@@ -56,6 +58,8 @@ func configOf(entries []daemonconfig.Entry) Config {
 		Name:          values["name"],
 		Listen:        values["listen"],
 		Advertise:     values["advertise"],
+		MetricsListen: values["metrics-listen"],
+		ImageCache:    values["image-cache"],
 		Raft:          values["raft"],
 		RaftAdvertise: values["raft-advertise"],
 		Controllers:   slices.Clip(controllers),

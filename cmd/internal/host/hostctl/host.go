@@ -109,9 +109,9 @@ func (h *Host) Start(ctx context.Context, d Daemon) error {
 // Stop stops a daemon and returns when it has exited. Jobs keep running.
 func (h *Host) Stop(ctx context.Context, d Daemon) error { return h.manager().stop(ctx, d) }
 
-// Restart is Stop and Start. It leaves the daemon running if the installed program refuses the configuration file.
+// Restart is Stop and Start. It leaves the daemon running if the installed program could not start with the configuration file.
 func (h *Host) Restart(ctx context.Context, d Daemon) error {
-	if err := h.CheckConfigFile(ctx, d); err != nil {
+	if err := h.checkRestart(ctx, d); err != nil {
 		return err
 	}
 	if err := h.Stop(ctx, d); err != nil {

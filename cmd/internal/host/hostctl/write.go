@@ -55,7 +55,12 @@ func (h *Host) CheckConfigFile(ctx context.Context, d Daemon) error {
 
 // printConfig lets the daemon check options and print them. Only the daemon knows all of its flags.
 func (h *Host) printConfig(ctx context.Context, d Daemon, args ...string) ([]byte, error) {
-	text, err := exec.CommandContext(ctx, h.Program(d), append([]string{"config"}, args...)...).Output()
+	return h.askDaemon(ctx, d, "config", args...)
+}
+
+// askDaemon runs a command of a daemon's program, and returns what it prints or its refusal.
+func (h *Host) askDaemon(ctx context.Context, d Daemon, verb string, args ...string) ([]byte, error) {
+	text, err := exec.CommandContext(ctx, h.Program(d), append([]string{verb}, args...)...).Output()
 	var refusal *exec.ExitError
 	switch {
 	case errors.As(err, &refusal) && len(refusal.Stderr) > 0:
