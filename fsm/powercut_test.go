@@ -10,7 +10,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-func rebootOfN1(sinceOutage bool) *logv1.JoinNode {
+func joinOfRebootedN1(sinceOutage bool) *logv1.JoinNode {
 	return &logv1.JoinNode{Spec: nodeSpec("n1", 8, 4), Instance: instance("next", "x"), TakesOver: true, SilentSinceOutage: sinceOutage}
 }
 
@@ -30,7 +30,7 @@ func TestAJobThatNeverRanWaitsWhenItsNodeReboots(t *testing.T) {
 		spec.Requeue = false
 		job := r.submit(alice, spec)
 		r.must(member, &logv1.Place{JobId: job, Attempt: 1, PlacementNumber: 1, Partition: "main", Placement: r.placement(1, 0, 1)})
-		r.must(member, rebootOfN1(c.sinceOutage))
+		r.must(member, joinOfRebootedN1(c.sinceOutage))
 		status, n := r.check().Job(job).Status, r.check().Node(1)
 		if status.State != c.state || int(status.LaunchFailures) != c.launches || len(n.Faults) != c.faults || n.LaunchFailures != 0 {
 			t.Errorf("%s: the job is %s, and the node %s", c.name, text(status), text(n))
@@ -41,7 +41,7 @@ func TestAJobThatNeverRanWaitsWhenItsNodeReboots(t *testing.T) {
 func TestWorkLostInAPowerCutIsNotChargedToItsNode(t *testing.T) {
 	for _, sinceOutage := range []bool{true, false} {
 		for name, loss := range map[string]func(uint32, *apiv1.Fence) proto.Message{
-			"a reboot": func(uint32, *apiv1.Fence) proto.Message { return rebootOfN1(sinceOutage) },
+			"a reboot": func(uint32, *apiv1.Fence) proto.Message { return joinOfRebootedN1(sinceOutage) },
 			"silence": func(uint32, *apiv1.Fence) proto.Message {
 				return &logv1.LoseNode{Node: 1, Epoch: 1, SilentSinceOutage: sinceOutage}
 			},
