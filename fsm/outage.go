@@ -73,12 +73,12 @@ func (m *Machine) isAboutOutageLoss() bool {
 }
 
 // spareUnstarted makes a node's failure a failed launch for an attempt that has not started. Nothing of it has run, so the job waits
-// again even if it may not be repeated. A job that recovers automatically follows its own rules, which keep its other nodes.
+// again even if it may not be repeated. Any other job follows its recovery rules, which may keep its other nodes.
 func (m *Machine) spareUnstarted(a *apiv1.Attempt, e ending) ending {
 	if m.s.Level() < level.PowerCuts || a.State != attemptPreparing {
 		return e
 	}
-	if e.class == classHardware && !m.s.Job(a.JobId).Spec.AutomaticRecovery {
+	if e.class == classHardware && !m.s.Job(a.JobId).Spec.Requeue {
 		e.class, e.fault = classLaunch, 0
 	}
 	e.isOutage = e.isOutage || m.isAboutOutageLoss()
