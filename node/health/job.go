@@ -52,7 +52,7 @@ func (c *Checks) BeforeJob(ctx context.Context, order *nodev1.DesiredAttempt) er
 	c.mu.Lock()
 	p := c.prologs[key]
 	if p == nil {
-		if c.settings.Prolog == "" && c.settings.Epilog == "" && len(c.checksAt(apiv1.CheckTime_CHECK_TIME_BEFORE_JOB)) == 0 && c.endIdle == nil {
+		if c.settings.Prolog == "" && c.settings.Epilog == "" && len(c.checksBeforeJob()) == 0 && c.endIdle == nil {
 			c.mu.Unlock()
 			return nil
 		}
@@ -91,7 +91,7 @@ func (c *Checks) prepare(ctx context.Context, key attemptKey, order *nodev1.Desi
 		return err
 	}
 	c.mu.Lock()
-	program, timeout, checks := c.settings.Prolog, c.prologTimeout(), c.checksAt(apiv1.CheckTime_CHECK_TIME_BEFORE_JOB)
+	program, timeout, checks := c.settings.Prolog, c.prologTimeout(), c.checksBeforeJob()
 	c.mu.Unlock()
 	env := c.jobEnvironment(order)
 	if program != "" {
@@ -139,6 +139,8 @@ func (c *Checks) prolog(ctx context.Context, program string, env []string, timeo
 	switch {
 	case r.cut:
 		return fmt.Errorf("the prolog %s timed out: %w", program, ctx.Err())
+	case r.why != nil && r.took >= timeout:
+		return fmt.Errorf("the prolog %s did not finish within %v; repair it, or raise prolog_timeout_s", program, timeout)
 	case r.why != nil:
 		return fmt.Errorf("the prolog %s was inconclusive: %w", program, r.why)
 	}

@@ -53,7 +53,7 @@ func (g *launchBarrier) replaceFailedNodes(v *fsm.View, key workKey, w *waiting,
 	place := &logv1.Place{}
 	if late && len(unready) > 0 {
 		leave = append(leave, unready...)
-		place.Unprepared, place.Sentence = g.blameworthy(v, unready), g.describeLateNodes(v, unready, timeout)
+		place.Unprepared, place.Sentence = g.blameworthy(v, unready), g.describeLateNodes(v, key, w, unready, timeout)
 	}
 	if cmd := g.replace(v, key, w, len(nodes), leave, place); cmd != nil {
 		return cmd, 0
@@ -70,7 +70,7 @@ func (g *launchBarrier) replaceFailedNodes(v *fsm.View, key workKey, w *waiting,
 func (g *launchBarrier) replaceSilentNodes(v *fsm.View, key workKey, w *waiting, nodes []uint32) *logv1.Command {
 	var gone map[uint32]bool
 	if !g.r.nodes.IsMassOutage() {
-		gone = g.r.silentNodes()
+		gone = g.r.nodes.SilentNodes()
 	}
 	if key.isStep || len(gone)+len(g.agentsAway) == 0 {
 		return nil
@@ -98,7 +98,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 	for _, n := range leave {
 		r.Leave = append(r.Leave, sched.NodeID(n))
 	}
-	for n := range g.r.silentNodes() {
+	for n := range g.r.unavailableNodes() {
 		r.Avoid[sched.NodeID(n)] = true
 	}
 	for n := range g.r.promises() {
@@ -124,7 +124,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 }
 
 // describeLateNodes says which nodes did not get ready in time.
-func (g *launchBarrier) describeLateNodes(v *fsm.View, late []uint32, timeout time.Duration) string {
+func (g *launchBarrier) describeLateNodes(v *fsm.View, key workKey, w *waiting, late []uint32, timeout time.Duration) string {
 	var names []string
 	for _, n := range late[:min(namedNodes, len(late))] {
 		names = append(names, v.Node(n).GetSpec().GetName())
@@ -136,7 +136,7 @@ func (g *launchBarrier) describeLateNodes(v *fsm.View, late []uint32, timeout ti
 			who += fmt.Sprintf(" and %d more", more)
 		}
 	}
-	return fmt.Sprintf("%s did not become ready within %v", who, timeout)
+	return fmt.Sprintf("%s did not become ready within %v (prepare_timeout_ms)%s", who, timeout, g.describeAwaited(v, key, w, late[0]))
 }
 
 // failLaunchCommand is the command that ends an attempt which could not be launched.
