@@ -141,7 +141,7 @@ func run(ctx context.Context, o *options, stdout, stderr io.Writer) error {
 func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io.Writer) error {
 	var group sync.WaitGroup
 	failed := make(chan error, 16) // more than there are parts
-	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	background, stop := context.WithCancel(c.control.ReportPanics(context.WithoutCancel(ctx)))
 	defer stop()
 	part := func(what string, f func() error) {
 		group.Go(func() {

@@ -6,6 +6,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/jobtrace"
 	"github.com/muster-hpc/muster/ops/jobtrace/statespans"
+	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/proto/tracecontext"
 )
 
@@ -15,7 +16,7 @@ func (c *controller) recordSpans(ctx context.Context) {
 		return
 	}
 	follower := statespans.Follower{View: c.member.View, Leads: func() bool { return c.member.Leader().IsSelf }, Tracer: c.tracer}
-	follower.Run(ctx)
+	wake.Supervise(ctx, "traces", follower.Run)
 }
 
 // findTraceIn looks up traces in the replica's current view, which takes no lock.

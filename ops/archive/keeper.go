@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/archive/store"
+	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -74,8 +75,8 @@ func (k *Keeper) Run(ctx context.Context, cluster Cluster) {
 	k.cluster = cluster
 	k.mu.Unlock()
 	var group sync.WaitGroup
-	group.Go(func() { k.follow(ctx) })
-	group.Go(func() { k.lead(ctx) })
+	group.Go(func() { wake.Supervise(ctx, "history store", k.follow) })
+	group.Go(func() { wake.Supervise(ctx, "archiving", k.lead) })
 	group.Wait()
 	k.closeStore()
 }

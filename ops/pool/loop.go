@@ -66,7 +66,7 @@ func (l *Loop) Run(ctx context.Context) {
 			}
 			workerCtx, stop := context.WithCancel(ctx)
 			workers[pool.GetName()] = stop
-			group.Go(func() { newWorker(l, pool.GetName(), leaderSince).run(workerCtx) })
+			group.Go(func() { l.servePool(workerCtx, pool.GetName(), leaderSince) })
 		}
 		if !wake.Sleep(ctx, configurationPause) {
 			return
@@ -77,6 +77,14 @@ func (l *Loop) Run(ctx context.Context) {
 		case <-changed:
 		}
 	}
+}
+
+// servePool runs a pool's worker. After a panic another one takes over, as it would under a new leader.
+func (l *Loop) servePool(ctx context.Context, pool string, since time.Time) {
+	wake.Supervise(ctx, "pool "+pool, func(ctx context.Context) {
+		defer func() { since = decisionTime(l.Cluster.View()) }()
+		newWorker(l, pool, since).run(ctx)
+	})
 }
 
 func (l *Loop) setAlarms(pool string, messages []string) {

@@ -68,6 +68,8 @@ func newWorker(loop *Loop, name string, leaderSince time.Time) *worker {
 func (w *worker) run(ctx context.Context) {
 	defer w.loop.setAlarms(w.name, nil)
 	defer w.group.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // After a panic, calls in flight would wait for ever to deliver their results.
 	for {
 		changed := w.loop.Cluster.Changed()
 		pause := w.runRound(ctx)
@@ -205,8 +207,12 @@ func (w *worker) propose(ctx context.Context, command *logv1.ChangePower, first 
 // runInBackground runs work beside the rounds, and then the function that work returns between two rounds.
 func (w *worker) runInBackground(ctx context.Context, work func() (record func())) {
 	w.group.Go(func() {
+		var record func()
+		if err := wake.Catch(func() { record = work() }); err != nil {
+			record = func() { panic(err) } // on the worker's goroutine, which is supervised
+		}
 		select {
-		case w.results <- work():
+		case w.results <- record:
 		case <-ctx.Done():
 		}
 	})

@@ -148,8 +148,13 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		response.Scheduler = s.control.Status()
 	}
 	response.Members = s.core.Members(view)
-	if leaders := s.askMembers(ctx, response.Members); response.Scheduler == nil {
+	leaders, followerAlarms := s.askMembers(ctx, response.Members)
+	if response.Scheduler == nil {
 		response.Scheduler = leaders
+		followerAlarms = append(followerAlarms, s.control.Status().GetAlarms()...)
+	}
+	if response.Scheduler != nil {
+		response.Scheduler.Alarms = append(response.Scheduler.Alarms, followerAlarms...)
 	}
 	if request.WithCalls {
 		response.Calls = s.gatherCalls(ctx, view, response.Members)
@@ -160,16 +165,17 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 }
 
 // askMembers fills in what only the members themselves know, and what is wrong with them. It returns what the leader
-// says of its scheduler; nil if that is this member, or did not answer.
-func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (scheduler *apiv1.SchedulerStatus) {
+// says of its scheduler, which is nil if that is this member or did not answer, and the alarms of the other followers.
+func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (scheduler *apiv1.SchedulerStatus, followerAlarms []string) {
 	ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
 	defer cancel()
 	reached := map[string]string{} // where Raft reaches each
 	for _, server := range s.replica.Servers() {
 		reached[server.ID] = server.Address
 	}
+	alarms := make([][]string, len(members))
 	var group sync.WaitGroup
-	for _, member := range members {
+	for i, member := range members {
 		if member.Id == s.replica.ID() {
 			member.AppliedIndex = s.replica.View().Revision().GetIndex()
 			member.Quarantine = s.replica.Quarantined()
@@ -201,6 +207,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 				if member.Leader { // only one is
 					scheduler = status.Scheduler
 				}
+				alarms[i] = status.Alarms
 				member.AppliedIndex = status.Member.AppliedIndex
 				member.Quarantine = status.Member.Quarantine
 				// A controller that was rolled back may not have announced that yet.
@@ -225,7 +232,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 			member.Troubles = append(member.Troubles, fmt.Sprintf("%d entries behind", lacks))
 		}
 	}
-	return scheduler
+	return scheduler, slices.Concat(alarms...)
 }
 
 const diskFull = "disk full"

@@ -253,6 +253,8 @@ func (s peerService) Status(ctx context.Context, request *peerv1.StatusRequest) 
 		if request.GetNodeLoads() {
 			response.Loads = s.ownNodeLoads()
 		}
+	} else {
+		response.Alarms = s.control.Status().GetAlarms()
 	}
 	if request.GetCalls() {
 		response.Calls = s.calls.Statistics()

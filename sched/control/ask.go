@@ -39,7 +39,14 @@ type told struct {
 }
 
 // AskPlan answers a question about the plan. Questions never stop the planner: they are looked into on a view of their own.
-func (c *Control) AskPlan(ctx context.Context, q *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error) {
+func (c *Control) AskPlan(ctx context.Context, q *peerv1.AskPlanRequest) (answer *peerv1.AskPlanResponse, err error) {
+	if c.catch("questions", func() { answer, err = c.answerQuestion(ctx, q) }) {
+		return nil, &RefusedError{refuseAfterPanic("answering this question")}
+	}
+	return answer, err
+}
+
+func (c *Control) answerQuestion(ctx context.Context, q *peerv1.AskPlanRequest) (*peerv1.AskPlanResponse, error) {
 	r, err := c.current()
 	if err != nil {
 		return nil, err
@@ -152,7 +159,7 @@ type around struct {
 }
 
 func (r *leaderTerm) lookAround(ctx context.Context) *around {
-	a := &around{r: r, ctx: ctx, v: r.cfg.Replica.View(), m: &mirror.Mirror{}}
+	a := &around{r: r, ctx: ctx, v: r.cfg.Replica.View(), m: &mirror.Mirror{LeavesOut: r.setAside.has}}
 	a.now = sched.Time(now(a.v).UnixMilli())
 	for a.m.Follow(a.v); a.m.IsReading() && ctx.Err() == nil; {
 		a.m.ReadOn(a.v)
@@ -193,6 +200,9 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 	}
 	if job.Status.State != apiv1.JobState_JOB_STATE_PENDING {
 		return &apiv1.ExplainJobResponse{Sentence: "it is not pending: it is " + stateWord(job), Reason: job.Status.Reason}, nil
+	}
+	if mirror.IsSetAside(job) || a.r.setAside.has(job) {
+		return &apiv1.ExplainJobResponse{Sentence: "it is " + setAsideMessage, Reason: apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN}, nil
 	}
 	switch s := job.Status; s.Reason { // The planner knows only that it may not start.
 	case apiv1.WaitReason_WAIT_REASON_DEPENDENCY:

@@ -62,6 +62,8 @@ type waiting struct {
 	// agentWasAway is set if a node of the step had a lease keeper in place of its agent at the last look.
 	agentWasAway bool
 	fetch        imageFetch
+	// panics counts the looks at it that have panicked.
+	panics int
 }
 
 // launchBarrier is the memory of the barrier.
@@ -122,14 +124,40 @@ func (g *launchBarrier) checkAll(ctx context.Context) time.Duration {
 			next = min(next, wait)
 			continue
 		}
-		g.followImageFetch(ctx, v, key, w, at)
-		if cmd, wait := g.nextCommand(v, key, w, at); cmd != nil {
+		var cmd *logv1.Command
+		var wait time.Duration
+		if g.r.c.catch("barrier", func() {
+			g.followImageFetch(ctx, v, key, w, at)
+			cmd, wait = g.nextCommand(v, key, w, at)
+		}, "job", key.job) {
+			cmd, wait = g.recoverWork(key, w, at)
+		}
+		if cmd != nil {
 			g.propose(ctx, key, w, cmd)
 		} else {
 			next = min(next, wait)
 		}
 	}
 	return next
+}
+
+// recoverWork follows on a panic in nextCommand, and answers in its place. The work is tried once more with new memory. Then a step
+// fails, and an attempt is given up and its job set aside, so that its nodes become free.
+func (g *launchBarrier) recoverWork(key workKey, w *waiting, at time.Time) (*logv1.Command, time.Duration) {
+	const message = "the scheduler failed on its launch, which is a bug in Muster"
+	g.spares = mirror.Mirror{NodesOnly: true}
+	*w = waiting{fence: w.fence, since: w.since, tries: w.tries, panics: w.panics + 1}
+	switch {
+	case w.panics == 1 || key.isNotice:
+		w.backOff(at)
+		return nil, w.notUntil.Sub(at)
+	case key.isStep:
+		return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
+			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: message}}}, 0
+	default:
+		g.r.setAside.add(key.job)
+		return failLaunchCommand(key, w, message, 0), 0
+	}
 }
 
 // nextCommand returns the command that starts something, replaces nodes of it or gives it up, or nil and when to look again.

@@ -115,11 +115,15 @@ type Control struct {
 	status  apiv1.SchedulerStatus // of the last term; guarded by mu
 	fit     fit.Checker
 	standby standby
+	panics  panics
 }
 
 // New returns a Control that does not lead yet. It starts nothing.
 func New(cfg Config) *Control {
-	return &Control{cfg: cfg, limits: sched.DefaultLimits(), standby: standby{fromJobs: standbyFromJobs}}
+	return &Control{
+		cfg: cfg, limits: sched.DefaultLimits(), standby: standby{fromJobs: standbyFromJobs},
+		panics: panics{byPart: map[string]panicTimes{}, ignoredUntil: map[uint32]time.Time{}},
+	}
 }
 
 // leaderTerm is one term of leadership and all that is remembered in it.
@@ -131,6 +135,11 @@ type leaderTerm struct {
 	began time.Time
 	ctx   context.Context
 	group *errgroup.Group
+	// abandon ends ctx while the member still leads; see guardLiveness.
+	abandon func()
+	// surveyPause is the time before the first survey of the nodes.
+	surveyPause time.Duration
+	setAside    setAside
 
 	nodes         *liveness.Tracker
 	commits       commits
@@ -160,8 +169,30 @@ type leaderTerm struct {
 
 // Lead does the leader's duties in a term until ctx ends; it returns when all of them have ended. It is given to replica.Lead.
 func (c *Control) Lead(ctx context.Context, term uint64) error {
+	var surveyPause time.Duration
+	for restarts := 1; ; restarts++ {
+		began := time.Now()
+		if err := c.runLoops(ctx, term, surveyPause); err != nil || ctx.Err() != nil {
+			return err
+		}
+		// Liveness has panicked. Leases are granted again well before they end, but a survey that may panic again waits longer.
+		if time.Since(began) > panicAlarmFor {
+			restarts = 1
+		}
+		surveyPause = backoff(restarts, time.Second, time.Minute)
+		if !wake.Sleep(ctx, backoff(restarts, failedWait, time.Second)) {
+			return nil
+		}
+	}
+}
+
+// runLoops runs the control loops with new memory, until ctx ends or that memory is abandoned. A loop that panics starts again.
+func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Duration) error {
+	ctx, abandon := context.WithCancel(c.ReportPanics(ctx))
+	defer abandon()
 	group, ctx := errgroup.WithContext(ctx)
 	r := &leaderTerm{
+		abandon: abandon, surveyPause: surveyPause,
 		c: c, cfg: &c.cfg, log: c.cfg.Log.With("term", term), term: term, began: time.Now(), ctx: ctx, group: group,
 		suspects: wake.NewSignal(), ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
 		asking: make(chan struct{}, 1), remember: make(chan chan *sched.Memory),
@@ -190,9 +221,12 @@ func (c *Control) Lead(ctx context.Context, term uint64) error {
 		{"charge", r.charge},
 		{"digests", r.digests},
 		{"members", r.members},
+		{"set aside", r.tendSetAside},
 	} {
 		group.Go(func() error {
-			if err := duty.do(ctx); err != nil && ctx.Err() == nil {
+			var err error
+			wake.Supervise(ctx, duty.name, func(ctx context.Context) { err = duty.do(ctx) })
+			if err != nil && ctx.Err() == nil {
 				return fmt.Errorf("control loop %s of term %d: %w", duty.name, term, err)
 			}
 			return nil
@@ -217,15 +251,20 @@ func (c *Control) current() (*leaderTerm, error) {
 	return c.term, nil
 }
 
-// Status returns counters of the last pass and what keeps the leader from deciding; zero on a controller that never led.
+// Status returns counters of the last pass and what keeps the leader from deciding. A controller that never led has only its panics.
 func (c *Control) Status() *apiv1.SchedulerStatus {
-	splitBlocks := blockAlarms(c.cfg.Replica.View())
+	var splitBlocks []string
+	if _, err := c.current(); err == nil {
+		splitBlocks = blockAlarms(c.cfg.Replica.View())
+	}
+	panicAlarms := c.panicAlarms()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := proto.CloneOf(&c.status)
 	if c.term != nil {
 		s.Alarms = append(c.term.alarmList(), splitBlocks...)
 	}
+	s.Alarms = append(s.Alarms, panicAlarms...)
 	return s
 }
 
@@ -235,8 +274,11 @@ func (c *Control) Status() *apiv1.SchedulerStatus {
 // Conditions that pass are no reason to refuse: nodes that are down, drained or busy, failed devices, a partition that is down or
 // whose MaxNodes is below --nodes, nodes of different profiles, and --switches. While a partition names nodes that have never
 // registered, their size is unknown, and only the number of nodes and the request itself are checked.
-func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
-	return c.fit.Check(v, spec, owner)
+func (c *Control) CheckFit(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) (refusal *apiv1.ErrorDetail) {
+	if c.catch("submission check", func() { refusal = c.fit.Check(v, spec, owner) }, "uid", owner.GetUid()) {
+		return refuseAfterPanic("checking this job")
+	}
+	return refusal
 }
 
 func (c *Control) note(change func(*apiv1.SchedulerStatus)) {
@@ -291,7 +333,15 @@ func (r *leaderTerm) isBlocked() bool {
 }
 
 // decide proposes a decision of this term. Every entry that commits also acknowledges the liveness that came in before it was proposed.
-func (r *leaderTerm) decide(ctx context.Context, cmd *logv1.Command) (*logv1.Result, error) {
+// Loops call it from goroutines of their own, so it recovers from a panic itself.
+func (r *leaderTerm) decide(ctx context.Context, cmd *logv1.Command) (result *logv1.Result, err error) {
+	if r.c.catch("proposals", func() { result, err = r.propose(ctx, cmd) }) {
+		return nil, errors.New("the proposal caused a panic")
+	}
+	return result, err
+}
+
+func (r *leaderTerm) propose(ctx context.Context, cmd *logv1.Command) (*logv1.Result, error) {
 	if r.isBlocked() {
 		return nil, ErrBlocked
 	}

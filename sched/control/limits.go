@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ func (r *leaderTerm) limits(ctx context.Context) error {
 			continue
 		}
 		r.deadlines(ctx, v, now(v))
-		for _, cmd := range append(overLimit(v, now(v)), abandoned(v, now(v))...) {
+		for _, cmd := range r.dueEnds(v, now(v)) {
 			result, err := r.decide(ctx, cmd)
 			switch job := slices.Max(append(cmd.GetCancelJobs().GetJobIds(), cmd.GetEndAttempt().GetJobId())); {
 			case ctx.Err() != nil:
@@ -41,51 +42,62 @@ func (r *leaderTerm) limits(ctx context.Context) error {
 	return nil
 }
 
-// overLimit are the commands that end allocations which have run for their time limit at a time, and attempts that reach their deadline because they were
-// suspended.
-func overLimit(v *fsm.View, at time.Time) []*logv1.Command {
-	var commands []*logv1.Command
+// dueEnds returns the commands that end attempts at a time. A panic on one attempt does not spare the others.
+func (r *leaderTerm) dueEnds(v *fsm.View, at time.Time) (commands []*logv1.Command) {
 	for a := range v.LiveAttempts() {
-		if a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || a.TimeLimitS == 0 || a.TimeLimitS == fsm.Unlimited {
+		if a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING {
 			continue
 		}
-		spec, limit, sentence := v.Job(a.JobId).GetSpec(), time.Duration(a.TimeLimitS)*time.Second, ""
-		switch {
-		case spec.GetKind() == apiv1.JobKind_JOB_KIND_ALLOCATION && suspension.Ran(a, at) >= limit:
-			sentence = fmt.Sprintf("reached its time limit of %v", limit)
-		case a.Suspension != nil && spec.GetDeadline() != nil && !at.Before(spec.Deadline.AsTime()):
-			sentence = fmt.Sprintf("reached its deadline; it was suspended for %v", suspension.Total(a.Suspension, at).Round(time.Second))
-		default:
-			continue
+		err := wake.Catch(func() {
+			if cmd := cmp.Or(overLimit(v, a, at), abandoned(v, a, at)); cmd != nil {
+				commands = append(commands, cmd)
+			}
+		})
+		if err != nil {
+			r.c.notePanic("limits", err, "job", a.JobId)
 		}
-		commands = append(commands, &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
-			JobId: a.JobId, Fence: a.Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, Sentence: sentence}}})
 	}
 	return commands
+}
+
+// overLimit is the command that ends a running allocation at its time limit, or an attempt that reaches its deadline because it was
+// suspended; nil for others.
+func overLimit(v *fsm.View, a *apiv1.Attempt, at time.Time) *logv1.Command {
+	if a.TimeLimitS == 0 || a.TimeLimitS == fsm.Unlimited {
+		return nil
+	}
+	spec, limit, sentence := v.Job(a.JobId).GetSpec(), time.Duration(a.TimeLimitS)*time.Second, ""
+	switch {
+	case spec.GetKind() == apiv1.JobKind_JOB_KIND_ALLOCATION && suspension.Ran(a, at) >= limit:
+		sentence = fmt.Sprintf("reached its time limit of %v", limit)
+	case a.Suspension != nil && spec.GetDeadline() != nil && !at.Before(spec.Deadline.AsTime()):
+		sentence = fmt.Sprintf("reached its deadline; it was suspended for %v", suspension.Total(a.Suspension, at).Round(time.Second))
+	default:
+		return nil
+	}
+	return &logv1.Command{Op: &logv1.Command_EndAttempt{EndAttempt: &logv1.EndAttempt{
+		JobId: a.JobId, Fence: a.Fence, Failure: apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, Sentence: sentence}}}
 }
 
 // An allocation for one step waits stepWithin for it to be made, and backWithin after its end to be given back.
 // After that its srun is taken to have been killed; a live one may run a prolog first.
 const stepWithin, backWithin = 5 * time.Minute, 5 * time.Second
 
-// abandoned are the commands that end allocations for one step whose maker does not: srun was killed, say.
-func abandoned(v *fsm.View, at time.Time) (commands []*logv1.Command) {
-	for a := range v.LiveAttempts() {
-		spec := v.Job(a.JobId).GetSpec()
-		if a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || spec.GetKind() != apiv1.JobKind_JOB_KIND_ALLOCATION || len(spec.Args) == 0 {
-			continue
-		}
-		step := v.Step(a.JobId, a.Number, 0)
-		if step == nil && suspension.Ran(a, at) < stepWithin || step != nil && (step.EndTime == nil || at.Sub(step.EndTime.AsTime()) < backWithin) {
-			continue
-		}
-		end := &logv1.CancelJobs{JobIds: []uint32{a.JobId}, Complete: len(step.GetExits()) > 0}
-		for _, exit := range step.GetExits() {
-			end.ExitCode, end.ExitSignal = max(end.ExitCode, exit.Code), max(end.ExitSignal, exit.Signal)
-		}
-		commands = append(commands, &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: end}})
+// abandoned is the command that ends a running allocation for one step if its maker does not: srun was killed, say. It is nil for others.
+func abandoned(v *fsm.View, a *apiv1.Attempt, at time.Time) *logv1.Command {
+	spec := v.Job(a.JobId).GetSpec()
+	if spec.GetKind() != apiv1.JobKind_JOB_KIND_ALLOCATION || len(spec.Args) == 0 {
+		return nil
 	}
-	return commands
+	step := v.Step(a.JobId, a.Number, 0)
+	if step == nil && suspension.Ran(a, at) < stepWithin || step != nil && (step.EndTime == nil || at.Sub(step.EndTime.AsTime()) < backWithin) {
+		return nil
+	}
+	end := &logv1.CancelJobs{JobIds: []uint32{a.JobId}, Complete: len(step.GetExits()) > 0}
+	for _, exit := range step.GetExits() {
+		end.ExitCode, end.ExitSignal = max(end.ExitCode, exit.Code), max(end.ExitSignal, exit.Signal)
+	}
+	return &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: end}}
 }
 
 // deadlinesMost is how many jobs one command ends because they can't end before their deadline any more.

@@ -38,18 +38,34 @@ type Witnesses interface {
 // twentieth of the lease and a commit, soon if one of the nodes prepares something or has no grant of this term, and at once if one has
 // no lease. Only then may leases be granted for these beats, by a controller that has applied the index in the answer. Beats of a
 // node's former instances are listed as refused. Errors: ErrNotLeading; a bare error of ctx.
-func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (*peerv1.ReportLivenessResponse, error) {
+func (c *Control) ReportLiveness(ctx context.Context, beats []*peerv1.Beat) (response *peerv1.ReportLivenessResponse, err error) {
 	r, err := c.current()
 	if err != nil {
 		return nil, err
 	}
+	if r.guardLiveness(func() { response, err = c.takeBeats(ctx, r, beats) }) || r.ctx.Err() != nil {
+		return nil, ErrNotLeading
+	}
+	return response, err
+}
+
+// hear takes in one beat, and reports whether it may be granted. A beat that causes a panic ends the leaderTerm.
+func (r *leaderTerm) hear(v *fsm.View, b *peerv1.Beat, at time.Time) (isAccepted bool) {
+	if r.guardLiveness(func() { isAccepted = !r.c.panics.ignoresBeats(b.Node, at) && r.nodes.Hear(v, b, at) }) {
+		r.log.Error("a node's Sync caused a panic; it gets no lease for a while", "node", v.Node(b.Node).GetSpec().GetName(), "for", ignoreBeatsFor)
+		r.c.panics.ignoreBeats(b.Node)
+	}
+	return isAccepted
+}
+
+func (c *Control) takeBeats(ctx context.Context, r *leaderTerm, beats []*peerv1.Beat) (_ *peerv1.ReportLivenessResponse, err error) {
 	at, v := time.Now(), c.cfg.Replica.View()
 	timing := liveness.TimingOf(v)
 	response := &peerv1.ReportLivenessResponse{Term: r.term}
 	accepted := make([]*peerv1.Beat, 0, len(beats))
 	urgency, hasReadiness, hasFindings := liveness.Routine, false, false
 	for _, b := range beats {
-		if !r.nodes.Hear(v, b, at) {
+		if !r.hear(v, b, at) {
 			response.Refused = append(response.Refused, b.Node)
 			continue
 		}
@@ -102,14 +118,19 @@ func (r *leaderTerm) watchNodes(ctx context.Context) error {
 	defer calls.Wait()
 	// Calls to silent witnesses mostly time out, and must not hold up the others.
 	slots := map[bool]chan struct{}{false: make(chan struct{}, maxWitnessCalls), true: make(chan struct{}, maxWitnessCalls)}
+	wake.Sleep(ctx, r.surveyPause)
 	for wake.SleepOrWake(ctx, surveyEvery, r.found) {
 		v := r.cfg.Replica.View()
 		if !v.Bootstrapped() {
 			continue
 		}
-		survey := r.surveyNodes(v, time.Now())
+		var survey liveness.Survey
+		r.guardLiveness(func() { survey = r.surveyNodes(v, time.Now()) })
+		if ctx.Err() != nil {
+			return nil
+		}
 		for _, question := range survey.Questions {
-			calls.Go(func() { r.askWitness(ctx, question, slots[question.IsSilent]) })
+			calls.Go(func() { r.guardLiveness(func() { r.askWitness(ctx, question, slots[question.IsSilent]) }) })
 		}
 		r.proposeDecisions(ctx, survey.Decisions)
 		wake.Sleep(ctx, time.Duration(v.NodeCount())*surveyPausePerNode)

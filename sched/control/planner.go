@@ -61,11 +61,22 @@ func newPlanning(r *leaderTerm) *planning {
 	return &planning{r: r, refused: map[sched.JobID]int{}, explained: r.began.Add(-explainEvery)}
 }
 
-// plan is the duty that places jobs and says why others wait.
+// plan is the duty that places jobs and says why others wait. After a panic it sets the jobs aside that cause it, and starts anew.
 func (r *leaderTerm) plan(ctx context.Context) error {
+	defer r.c.standby.resume()
+	wake.Supervise(wake.OnPanic(ctx, func(loop string, err error) bool {
+		r.c.notePanic(loop, err)
+		r.told.Store(nil)
+		r.promise(nil)
+		return r.setCulpritsAside(ctx)
+	}), "plan", r.runPlanner)
+	return nil
+}
+
+func (r *leaderTerm) runPlanner(ctx context.Context) {
 	p := newPlanning(r)
 	p.mirror = r.c.standby.suspend(r.cfg.Replica.View())
-	defer r.c.standby.resume()
+	p.mirror.LeavesOut = r.setAside.has
 	for ctx.Err() == nil {
 		changed := r.cfg.Replica.Changed()
 		nodes := p.mirror.NodeCount()
@@ -77,20 +88,19 @@ func (r *leaderTerm) plan(ctx context.Context) error {
 		case <-changed:
 		case <-r.suspects:
 		case answer := <-r.remember:
-			answer <- p.memory()
+			p.sendMemory(answer)
 		case <-time.After(next):
 		case <-ctx.Done():
 		}
 	}
-	return nil
 }
 
-// memory is what the planner promised; empty before its first pass.
-func (p *planning) memory() *sched.Memory {
-	if p.mirror.View() == nil {
-		return &sched.Memory{}
+// sendMemory sends what the planner promised, and closes the channel. It sends nothing before the first pass.
+func (p *planning) sendMemory(answer chan<- *sched.Memory) {
+	defer close(answer)
+	if view := p.mirror.View(); view != nil {
+		answer <- view.Memory()
 	}
-	return p.mirror.View().Memory()
 }
 
 // round takes in what changed, plans if it matters, and returns how long nothing is to be done unless something changes.

@@ -43,17 +43,14 @@ func (r *leaderTerm) power(ctx context.Context) error {
 	var mu sync.Mutex
 	nodes := map[uint32]*switching{}
 	running := 0
-	for wake.Sleep(ctx, powerEvery) {
-		v := r.cfg.Replica.View()
-		if !v.Bootstrapped() {
-			continue
-		}
+	look := func(v *fsm.View) {
 		program, at := v.Settings().GetPowerFence(), time.Now()
 		var due []*apiv1.Node
 		if program != "" {
 			due = r.nodes.DueForPowerFence(v, at)
 		}
 		mu.Lock()
+		defer mu.Unlock()
 		for number, x := range nodes {
 			if !x.busy && !slices.ContainsFunc(due, func(n *apiv1.Node) bool { return n.Number == number && n.Epoch == x.epoch }) {
 				delete(nodes, number)
@@ -71,7 +68,8 @@ func (r *leaderTerm) power(ctx context.Context) error {
 			x.busy = true
 			running++
 			r.group.Go(func() error {
-				err := r.switchOff(ctx, v, program, n)
+				err := errors.New("the call caused a panic")
+				r.c.catch("power", func() { err = r.switchOff(ctx, v, program, n) })
 				r.nodes.PowerFenceReturned(n, time.Now())
 				mu.Lock()
 				defer mu.Unlock()
@@ -87,7 +85,11 @@ func (r *leaderTerm) power(ctx context.Context) error {
 			})
 		}
 		r.alarm("power", stubborn(v, nodes))
-		mu.Unlock()
+	}
+	for wake.Sleep(ctx, powerEvery) {
+		if v := r.cfg.Replica.View(); v.Bootstrapped() {
+			look(v)
+		}
 	}
 	return nil
 }

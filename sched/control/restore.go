@@ -115,8 +115,8 @@ func (r *leaderTerm) followRestore(ctx context.Context) error {
 	}
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { r.watchHeldJobs(ctx) })
-	r.followLateNodes(ctx)
+	group.Go(func() { wake.Supervise(ctx, "restore", r.watchHeldJobs) })
+	wake.Supervise(ctx, "restore", r.followLateNodes)
 	return nil
 }
 

@@ -194,7 +194,11 @@ func (r *leaderTerm) planWhenConfirmed(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	close(r.rollbackCheck.confirmed)
+	select {
+	case <-r.rollbackCheck.confirmed: // This loop has started again after a panic.
+	default:
+		close(r.rollbackCheck.confirmed)
+	}
 	if !r.awaitSettled(ctx) {
 		return nil
 	}

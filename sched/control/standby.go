@@ -41,8 +41,10 @@ type standby struct {
 // Standby keeps a long queue loaded for the planner while this controller follows, so that it can place jobs as soon
 // as it is elected. It returns when ctx ends. Lead works without it, but then loads the whole queue first.
 func (c *Control) Standby(ctx context.Context) {
-	for wake.Sleep(ctx, c.standby.catchUp(c.cfg.Replica.View())) {
-	}
+	wake.Supervise(c.ReportPanics(ctx), "standby", func(ctx context.Context) {
+		for wake.Sleep(ctx, c.standby.catchUp(c.cfg.Replica.View())) {
+		}
+	})
 }
 
 // catchUp takes in what changed, and returns when to call it again.
@@ -58,12 +60,16 @@ func (s *standby) catchUp(v *fsm.View) time.Duration {
 		s.mirror = mirror.Mirror{}
 		return standbyEvery
 	}
-	s.mirror.Follow(v)
-	s.mirror.Reweigh(v, time.Now())
+	// The view is put back only if nothing panics: a term must not take over one that is half updated.
+	updated := s.mirror
+	s.mirror = mirror.Mirror{}
+	updated.Follow(v)
+	updated.Reweigh(v, time.Now())
 	if time.Since(s.compacted) >= compactEvery {
-		s.mirror.View().Compact()
+		updated.View().Compact()
 		s.compacted = time.Now()
 	}
+	s.mirror = updated
 	if s.mirror.IsReading() {
 		return standbyRest
 	}

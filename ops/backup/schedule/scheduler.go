@@ -79,7 +79,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 		whileCurrent, cancel := context.WithCancel(ctx)
 		var group sync.WaitGroup
 		if current.active {
-			group.Go(func() { s.repeatRounds(whileCurrent) })
+			group.Go(func() { wake.Supervise(whileCurrent, "backups", s.repeatRounds) })
 		}
 		for wake.Sleep(ctx, pollInterval) {
 			if !s.currentPolicy().equal(current) {

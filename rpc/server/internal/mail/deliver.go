@@ -79,14 +79,14 @@ func deliver(ctx context.Context, cluster Cluster, log *slog.Logger, t timing) {
 			continue
 		case <-poll.C:
 		}
-		d.reportDueTimers(ctx)
+		wake.Supervise(ctx, "mail", d.reportDueTimers)
 		for _, backlog := range cluster.View().MailQueue().GetBacklogs() {
 			if hasSender[backlog.Uid] {
 				continue
 			}
 			hasSender[backlog.Uid] = true
 			senders.Go(func() {
-				d.sendAll(ctx, backlog.Uid)
+				wake.Supervise(ctx, "mail", func(ctx context.Context) { d.sendAll(ctx, backlog.Uid) })
 				select {
 				case finished <- backlog.Uid:
 				case <-ctx.Done():

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -64,7 +65,12 @@ type runningSender struct {
 func startSender(ctx context.Context, s *sender) runningSender {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
-	group.Go(func() { s.run(ctx) })
+	group.Go(func() {
+		wake.Supervise(ctx, "webhooks", func(ctx context.Context) {
+			fresh := *s
+			fresh.run(ctx)
+		})
+	})
 	return runningSender{record: s.record, stop: func() {
 		cancel()
 		group.Wait()

@@ -81,6 +81,19 @@ func (f *Checker) checkQuery(v *fsm.View, q *fitQuery) *apiv1.ErrorDetail {
 	}
 	f.planning.Lock()
 	defer f.planning.Unlock()
+	hasPanicked := true
+	defer func() {
+		if hasPanicked {
+			f.cluster = nil // The next query builds it anew.
+		}
+	}()
+	refusal := f.judgeQuery(v, q, class)
+	hasPanicked = false
+	return refusal
+}
+
+// judgeQuery is checkQuery for a caller that holds planning.
+func (f *Checker) judgeQuery(v *fsm.View, q *fitQuery, class fitClass) *apiv1.ErrorDetail {
 	f.catchUp(v)
 	verdict, known := f.verdicts[class]
 	if known {

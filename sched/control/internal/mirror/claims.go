@@ -21,7 +21,7 @@ func (m *Mirror) followClaimRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 		m.followClaim(v, lender)
 	}
 	var a *apiv1.Attempt
-	if j != nil && j.Status.Attempt > 0 {
+	if j != nil && j.Status.Attempt > 0 && m.unlessLeftOut(j) != nil {
 		a = v.Attempt(id, j.Status.Attempt)
 	}
 	if a == nil || a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDED && len(a.Kept) == 0 {

@@ -11,12 +11,25 @@ import (
 	"github.com/muster-hpc/muster/sched"
 )
 
+// IsSetAside reports whether a job is held because the scheduler has failed on it. No mirror translates such a job.
+func IsSetAside(j *apiv1.Job) bool {
+	return j.Status.Held != 0 && j.Status.Obstacle.GetKind() == apiv1.Obstacle_KIND_SCHEDULER_FAULT
+}
+
+// unlessLeftOut returns j, which may be nil, or nil if the job is to be treated as absent.
+func (m *Mirror) unlessLeftOut(j *apiv1.Job) *apiv1.Job {
+	if j == nil || IsSetAside(j) || m.LeavesOut != nil && m.LeavesOut(j) {
+		return nil
+	}
+	return j
+}
+
 // followJob takes in a job if it waits, or begins again.
 func (m *Mirror) followJob(v *fsm.View, id uint32) { m.followJobRecord(v, id, v.Job(id)) }
 
 // followJobRecord is followJob for a caller that has the record, which may be borrowed from a scan; nil if the job was removed.
 func (m *Mirror) followJobRecord(v *fsm.View, id uint32, j *apiv1.Job) {
-	if j != nil {
+	if j = m.unlessLeftOut(j); j != nil {
 		m.followArray(v, j)
 	}
 	keep := keepOf(v, j)

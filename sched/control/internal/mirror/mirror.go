@@ -17,6 +17,8 @@ import (
 type Mirror struct {
 	// NodesOnly leaves jobs and claims out. It is set before the first Follow.
 	NodesOnly bool
+	// LeavesOut, if set, names jobs to treat as absent, besides those of IsSetAside. The devices that they have stay in use.
+	LeavesOut func(*apiv1.Job) bool
 
 	view *sched.View
 	at   *apiv1.Revision
