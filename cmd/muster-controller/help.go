@@ -15,6 +15,7 @@ var errUsage = errors.New("usage error")
 const commandList = `Commands:
   config    Print a commented configuration file with the given options
   rejoin    Move damaged state aside and rejoin the cluster as a new member
+  skip      Drop a log entry that stops every controller
   verify    Check the data directory of a stopped controller
   version   Print the version
   help      Show help for a command
@@ -44,6 +45,11 @@ Check the options and print them as a configuration file for --config, with ever
 Rebuild a stopped controller whose state is damaged or has diverged. Its Raft log, snapshots and member id are moved to
 DIR/damaged-TIME; its certificates are kept. With only --dir, the command then exits. With --name and --join, it starts the
 controller, which joins as a learner and copies the state from the other controllers.
+`,
+	"skip": `Usage: muster-controller skip --dir DIR --index N
+
+Drop log entry N of a stopped controller, and keep the entries after it. Run it on every controller, and only if a majority of
+them has stopped at that entry. An entry that this program can apply is refused. See docs/operator/recovery.md.
 `,
 	"verify": `Usage: muster-controller verify --dir DIR
 

@@ -30,7 +30,7 @@ func TestHelpListsEveryCommandAndEachHasItsOwn(t *testing.T) {
 		t.Fatal("an unknown command succeeds")
 	}
 	overviews := []string{helpPage(t, "--help"), helpPage(t, "-h"), helpPage(t, "help"), unknown.Error()}
-	for _, name := range []string{"config", "rejoin", "verify", "version"} {
+	for _, name := range []string{"config", "rejoin", "skip", "verify", "version"} {
 		for _, overview := range overviews {
 			if !strings.Contains(overview, "\n  "+name+" ") {
 				t.Errorf("%s is not listed in:\n%s", name, overview)

@@ -5,6 +5,7 @@
 //	muster-controller --dir DIR --name NAME --listen HOST:PORT --raft HOST:PORT [--bootstrap CONFIG.json] [--join HOST:PORT[,…]]
 //	muster-controller rejoin --dir DIR [… --join HOST:PORT[,…]]    sets damaged state aside and comes back as a learner
 //	muster-controller verify --dir DIR                             checks all files of a controller that does not run
+//	muster-controller skip --dir DIR --index N                     drops the log entry at which every controller stops
 //	muster-controller version
 //
 // DIR/tls holds ca.pem, cert.pem and key.pem; the certificate's name is NAME and its role muster-controller. When it
@@ -83,6 +84,8 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		}
 		_, err := fmt.Fprintf(stdout, "the files in %s are intact\n", o.dir)
 		return err
+	case "skip":
+		return replica.SkipEntry(o.dir, o.skipIndex, stdout)
 	case "rejoin":
 		if err := replica.SetAside(o.dir); err != nil {
 			return err

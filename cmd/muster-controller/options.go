@@ -31,6 +31,8 @@ type options struct {
 	timing              replica.Timing
 	log                 daemonlog.Options
 	console             consoleport.Options
+	// skipIndex is the log entry of the verb "skip".
+	skipIndex uint64
 	// file has the options that were set, by flag or by --config.
 	file *daemonconfig.Options
 }
@@ -59,6 +61,9 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 		return nil, fmt.Errorf("%w: %w", errUsage, err)
 	}
 	o.file = daemonconfig.Attach(flags)
+	if verb == "skip" {
+		flags.Uint64Var(&o.skipIndex, "index", 0, "`index` of the log entry to skip")
+	}
 	err = flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
 		printHelp(help, verb, flags)
@@ -85,7 +90,10 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	default:
 		return nil, fmt.Errorf("invalid --timing %q: use production or development", *timing)
 	}
-	if verb == "verify" || verb == "rejoin" && o.name == "" {
+	if verb == "skip" && o.skipIndex == 0 {
+		return nil, errors.New("--index is required: the controller's log names the entry that can't be applied")
+	}
+	if verb == "verify" || verb == "skip" || verb == "rejoin" && o.name == "" {
 		return o, nil
 	}
 	for _, need := range []struct{ name, value string }{{"name", o.name}, {"listen", o.listen}, {"raft", o.raft}} {

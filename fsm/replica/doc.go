@@ -25,6 +25,7 @@
 //	snapshots/    TERM-INDEX.snap: description, state (zstd), checksum; the newest two are kept
 //	ballast       reserved space, given up when the disk is full
 //	quarantine    why this member must not serve; only a rejoin or a restore removes it
+//	skipped-INDEX the command for which SkipEntry emptied that entry; the member proposes none like it
 //	seed/         a restored member that is being moved into place; the files that it replaces go to replaced-TIME/
 //
 // # Who calls it

@@ -52,10 +52,11 @@ func (m *machine[V]) publish() {
 // Apply applies one entry.
 func (m *machine[V]) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies committed entries and publishes once. The answer to a command entry is []*logv1.Result, or an error.
+// ApplyBatch applies committed entries and publishes once. The answer to a command entry is []*logv1.Result, or an error. Nothing is
+// published if an entry fails: a part of it may have been applied, and it may yet be skipped.
 func (m *machine[V]) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
-	before := m.applied
+	var last *raft.Log // to publish
 	m.haltIfStopped()
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
@@ -64,27 +65,40 @@ func (m *machine[V]) ApplyBatch(logs []*raft.Log) []any {
 		if m.halted == nil {
 			results, err := m.apply(l)
 			if err == nil {
-				out[i] = results
+				out[i], last = results, l
 				continue
 			}
-			m.halt(fmt.Errorf("log entry %d of term %d can't be applied: %w", l.Index, l.Term, err))
+			last = nil
+			m.halt(err)
 		}
 		out[i] = m.halted
 	}
-	if m.applied != before {
-		m.publish()
+	if last != nil {
+		if err := m.publishAfter(last); err != nil {
+			m.halt(err)
+		}
 	}
 	return out
 }
 
+// publishAfter publishes, which encodes the changed records and can panic too. The entry may not be the one at fault; SkipEntry finds that.
+func (m *machine[V]) publishAfter(l *raft.Log) (err error) {
+	defer stopOnPanic(l, &err)
+	m.publish()
+	return nil
+}
+
+// stopOnPanic is deferred, and turns a panic into a *stopError.
+func stopOnPanic(l *raft.Log, err *error) {
+	if p := recover(); p != nil {
+		*err = &stopError{entry: l, cause: fmt.Errorf("panic: %v", p), stack: debug.Stack()}
+	}
+}
+
 func (m *machine[V]) apply(l *raft.Log) (results []*logv1.Result, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
+	defer stopOnPanic(l, &err)
 	if results, err = m.sm.Apply(l.Index, l.Term, l.Data); err != nil {
-		return nil, err
+		return nil, &stopError{entry: l, cause: err}
 	}
 	m.applied = l.Index
 	if marksDigest(l.Data) {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if cmd.Level = m.cfg.LevelOf(cmd); cmd.Level == 0 {
 		return nil, errors.New("propose: the command has no operation; every member would stop at it")
 	}
-	if refusal := m.checkLevel(cmd); refusal != nil {
+	if refusal := cmp.Or(m.checkLevel(cmd), m.checkNotSkipped(cmd)); refusal != nil {
 		return &logv1.Result{Refusal: refusal}, nil
 	}
 	cmd.ProposedAt = timestamppb.Now()

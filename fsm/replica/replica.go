@@ -36,6 +36,7 @@ type Member[V View] struct {
 	quar    quarantine
 	vacancy vacancy
 	moved   movedPeers
+	skipped []skippedCommand
 	handed  atomic.Value // string: id of the member to which this one handed over last because it could not lead
 
 	started      atomic.Bool // raft is set
@@ -81,6 +82,9 @@ func OpenMember[V View](cfg Config, sm StateMachine[V]) (*Member[V], error) {
 		return nil, fmt.Errorf("open member: %w", err)
 	}
 	m := newMember(cfg, id, sm)
+	if m.skipped, err = readSkipped(cfg.Dir); err != nil {
+		return nil, fmt.Errorf("open member: %w", err)
+	}
 	m.space = newSpace(cfg.Dir, cfg.BallastBytes, cfg.LowSpaceBytes, m.log)
 	if st, err := os.Stat(m.space.path()); err == nil && st.Size() == cfg.BallastBytes {
 		m.space.held = true
@@ -141,8 +145,19 @@ func newMember[V View](cfg Config, id string, sm StateMachine[V]) *Member[V] {
 		notify: make(chan bool, 16), observations: make(chan raft.Observation, 64)}
 	m.quar.init()
 	m.lead.init()
-	m.fsm = newMachine(sm, func(err error) { m.setAside(err.Error(), false) }, m.maySnapshot)
+	m.fsm = newMachine(sm, m.machineHalted, m.maySnapshot)
 	return m
+}
+
+// machineHalted quarantines the member. Every caller is shown the reason, so the stack of a panic goes only to the log.
+func (m *Member[V]) machineHalted(err error) {
+	if stop, ok := errors.AsType[*stopError](err); ok {
+		if stop.stack != nil {
+			m.log.Error("the state machine panicked", "index", stop.entry.Index, "panic", stop.cause, "stack", string(stop.stack))
+		}
+		err = stop.withRemedy(m.cfg.Dir)
+	}
+	m.setAside(err.Error(), false)
 }
 
 // maySnapshot prepares for a snapshot, or tells why there is none now.

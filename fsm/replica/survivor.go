@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -48,6 +49,15 @@ func MemberID(dir string) string {
 // ReadSurvivor verifies and reads the files of a member that is not running. Unlike hashicorp/raft's RecoverCluster it changes
 // nothing, and does not fall back to an older snapshot. Errors: ErrNoState, ErrDamaged, ErrQuarantined.
 func ReadSurvivor(dir string) (*Survivor, error) {
+	s, err := readSurvivorBefore(dir, math.MaxUint64)
+	if err == nil && !s.Machine.Publish().Bootstrapped() {
+		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
+	}
+	return s, err
+}
+
+// readSurvivorBefore applies only the entries below an index.
+func readSurvivorBefore(dir string, end uint64) (*Survivor, error) {
 	if err := completeSeed(dir); err != nil {
 		return nil, err
 	}
@@ -70,11 +80,8 @@ func ReadSurvivor(dir string) (*Survivor, error) {
 	if err := s.readSnapshot(dir); err != nil {
 		return nil, err
 	}
-	if err := guard(func() error { return s.replayLog(dir) }); err != nil {
+	if err := guard(func() error { return s.replayLog(dir, end) }); err != nil {
 		return nil, fmt.Errorf("replay %s: %w", dbPath(dir), err)
-	}
-	if !s.Machine.Publish().Bootstrapped() {
-		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
 	return s, nil
 }
@@ -98,7 +105,7 @@ func (s *Survivor) readSnapshot(dir string) error {
 	return nil
 }
 
-func (s *Survivor) replayLog(dir string) error {
+func (s *Survivor) replayLog(dir string, end uint64) error {
 	db, err := openDB(dbPath(dir), true)
 	if err != nil {
 		return err
@@ -108,7 +115,7 @@ func (s *Survivor) replayLog(dir string) error {
 	if err != nil {
 		return err
 	}
-	for index := max(log.first, s.SnapshotIndex, 1); index <= log.last; index++ {
+	for index := max(log.first, s.SnapshotIndex, 1); index <= log.last && index < end; index++ {
 		var entry raft.Log
 		if _, err := readEntry(db, index, &entry); err != nil {
 			return fmt.Errorf("entry %d: %w", index, err)
@@ -121,14 +128,24 @@ func (s *Survivor) replayLog(dir string) error {
 		}
 		switch entry.Type {
 		case raft.LogCommand:
-			if _, err := s.Machine.Apply(entry.Index, entry.Term, entry.Data); err != nil {
-				return err
+			if stop, stops := errors.AsType[*stopError](s.apply(&entry)); stops {
+				return stop.withRemedy(dir)
 			}
 		case raft.LogConfiguration:
 			s.setServers(raft.DecodeConfiguration(entry.Data))
 		}
 		s.Last = LogPosition{Index: entry.Index, Term: entry.Term}
 	}
+	return nil
+}
+
+// apply applies and publishes one entry. The error is a *stopError.
+func (s *Survivor) apply(entry *raft.Log) (err error) {
+	defer stopOnPanic(entry, &err)
+	if _, err := s.Machine.Apply(entry.Index, entry.Term, entry.Data); err != nil {
+		return &stopError{entry: entry, cause: err}
+	}
+	s.Machine.Publish()
 	return nil
 }
 
