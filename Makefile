@@ -147,6 +147,10 @@ chaos-effects: build ## check that the disk, network and power faults of chaos t
 chaos-planted: build ## plant a bug for each property of chaos, and see it caught with any SEED (1); BUGS=a,b selects bugs (needs root)
 	CHAOS_SEED='$(SEED)' CHAOS_BUGS='$(or $(BUGS),all)' $(TEST) -count 1 -timeout 0 -v ./e2e/chaos/planted
 
+.PHONY: fuzz
+fuzz: ## fuzz Apply and the parsers for a DURATION (15m) in total; RUN=Apply selects targets, PARALLEL=1 bounds the workers
+	GO='$(GO)' RUN='$(RUN)' PARALLEL='$(PARALLEL)' .ci/fuzz '$(DURATION)'
+
 .PHONY: campaign
 campaign: build ## every test at full length: 50 leader kills, 2,000 simulated days, upgrades from every release (hours)
 	MUSTER_CAMPAIGN=1 $(TEST) -tags integration -p 1 -timeout 3h -count 1 -v ./...

@@ -46,7 +46,7 @@ func TestReleasedLevelsAnswerAsTheReleaseDid(t *testing.T) {
 	}
 }
 
-func readAnswers(t *testing.T, name string) []recordedLog {
+func readAnswers(t testing.TB, name string) []recordedLog {
 	t.Helper()
 	file, err := os.Open(name)
 	if err != nil {

@@ -263,8 +263,8 @@ func readRecording(t testing.TB, dir string) (entries [][]byte, snapshot []byte,
 	return entries, read("snapshot"), string(bytes.TrimSpace(read("digest")))
 }
 
-// FuzzApply: whatever decodes is applied without a panic, and the state stays right; whatever does not changes nothing.
-func FuzzApply(f *testing.F) {
+// FuzzEncodedEntries: whatever decodes is applied without a panic, and the state stays right; whatever does not changes nothing.
+func FuzzEncodedEntries(f *testing.F) {
 	w := walked(f, 3)
 	state := snapshotOf(f, w.check())
 	for _, e := range w.log {

@@ -18,6 +18,12 @@ func importFiles(t *testing.T, sources Sources) *Result {
 	if err != nil {
 		t.Fatal(err)
 	}
+	requireAccepted(t, result)
+	return result
+}
+
+func requireAccepted(t *testing.T, result *Result) {
+	t.Helper()
 	file, err := clusterfile.Parse("cluster.yaml", result.YAML())
 	if err == nil && len(result.Cluster.Partitions) > 0 && result.Cluster.ClusterName != "" {
 		_, err = file.Configuration(nil)
@@ -25,7 +31,6 @@ func importFiles(t *testing.T, sources Sources) *Result {
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, result.YAML())
 	}
-	return result
 }
 
 // The expected partitions and QOS lists are those that Slurm 22.05 shows for such lines. accounts.cfg and qos.txt are its output.
