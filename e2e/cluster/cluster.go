@@ -120,6 +120,12 @@ func (c *Cluster) down() {
 	if out := c.finish(exec.Command(filepath.Join(c.bin, "muster"), "dev", "down", "--dir", c.Dir)); out.Code != 0 {
 		c.t.Errorf("muster dev down: %s", out.Stderr)
 	}
+	logs, _ := filepath.Glob(filepath.Join(c.Dir, "logs", "c*.log"))
+	for _, path := range logs {
+		if log, _ := os.ReadFile(path); bytes.Contains(log, []byte("recovered from a panic")) {
+			c.t.Errorf("a controller has recovered from a panic; see %s", path)
+		}
+	}
 	if c.t.Failed() {
 		c.t.Logf("the cluster's logs are kept in %s", c.Dir)
 		return

@@ -101,7 +101,12 @@ func (g *group) start(i int) {
 		}})}
 	var ctx context.Context
 	ctx, m.cancel = context.WithCancel(context.Background())
-	m.wg.Go(func() { _ = r.Lead(ctx, m.control.Lead) }) // it ends with the member
+	m.wg.Go(func() {
+		_ = r.Lead(ctx, m.control.Lead) // it ends with the member
+		for _, alarm := range m.control.Status().Alarms {
+			g.t.Error(alarm) // Without a term only panics are alarms.
+		}
+	})
 	m.wg.Go(func() { g.compare(ctx, r) })
 	g.mu.Lock()
 	g.up[i] = m

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/replica/replicatest"
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -32,6 +33,8 @@ type testCluster struct {
 	providers map[string]provider.Provider
 	endTerm   func()
 	isDeposed atomic.Bool
+	// onPanic is nil unless the test plants one.
+	onPanic func(loop string, err error) bool
 
 	mu     sync.Mutex
 	alarms []string
@@ -61,6 +64,9 @@ func runCluster(t *testing.T, a, b provider.Provider, test func(*testing.T, *tes
 func (c *testCluster) elect() {
 	c.endTerm()
 	ctx, cancel := context.WithCancel(c.t.Context())
+	if c.onPanic != nil {
+		ctx = wake.OnPanic(ctx, c.onPanic)
+	}
 	var group sync.WaitGroup
 	newProvider := func(pool *apiv1.NodePool) (provider.Provider, error) {
 		if c.providers[pool.Name] == nil {
@@ -359,6 +365,36 @@ func TestAProviderThatCannotBeUsedFailsRequestsWithItsReason(t *testing.T) {
 		c.elect()
 		if status := pools.Status(c.View(), "a"); status.FailureMessage != "not in a pod" {
 			t.Errorf("the pool's status is %v", status)
+		}
+	})
+}
+
+// panickyCloud panics in its first start.
+type panickyCloud struct {
+	*cloud
+	hasPanicked *atomic.Bool
+}
+
+func (p panickyCloud) Start(ctx context.Context, gang provider.Gang) error {
+	if !p.hasPanicked.Swap(true) {
+		panic("planted")
+	}
+	return p.cloud.Start(ctx, gang)
+}
+
+func TestAPoolWhoseProviderPanicsGoesOnAsUnderANewLeader(t *testing.T) {
+	a, b := panickyCloud{&cloud{}, &atomic.Bool{}}, &cloud{}
+	runCluster(t, a, b, func(t *testing.T, c *testCluster) {
+		var reported atomic.Value
+		c.onPanic = func(loop string, _ error) bool { reported.Store(loop); return false }
+		c.request("a1")
+		c.request("b1")
+		c.elect()
+		c.request("a2")
+		c.pass(5 * time.Second)
+		// A site's resume program is never repeated, so a1 is not started again.
+		if reported.Load() != "pool a" || a.count() != 1 || c.power("a2").AcceptTime == nil || b.count() != 1 {
+			t.Errorf("reported: %v; the pools have %d and %d machines", reported.Load(), a.count(), b.count())
 		}
 	})
 }

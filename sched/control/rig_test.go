@@ -203,6 +203,8 @@ type rig struct {
 	cancel  context.CancelFunc
 	led     sync.WaitGroup
 	agents  map[string]*agent
+	// expectsPanics is set by tests that plant some. In others a recovered panic is a failure.
+	expectsPanics bool
 }
 
 // agent plays a node.
@@ -286,6 +288,9 @@ func (r *rig) end() {
 	}
 	r.cancel()
 	r.led.Wait()
+	if alarms := r.control.panicAlarms(); alarms != nil && !r.expectsPanics {
+		r.t.Error(alarms)
+	}
 }
 
 func (r *rig) must(cmd *logv1.Command) *logv1.Result {

@@ -109,6 +109,18 @@ var switches = []replacement{
 	// A gang starts without waiting for its nodes (G5).
 	{"sched/control/barrier.go", "case missing == 0:", "case missing == 0 || g.r.cfg.Faults.StartUnprepared:"},
 
+	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
+	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",
+		`OLD defer func() { if len(c.Specs) > 0 && c.Specs[0].GetName() == "panic-in-apply" { panic("planted") } }()`},
+	{"sched/pass.go", "func (p *pass) consider(c *class) outcome {", `OLD if c.limitS == 4242 || p.view.partitions["panic-for-all"] != nil { panic("planted") }`},
+	{"sched/control/internal/mirror/jobs.go", "func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {", `OLD if j.Spec.Name == "panic-in-mirror" { panic("planted") }`},
+	{"sched/control/internal/mirror/claims.go", "m.view.SetClaim(c)", `OLD; if j.Spec.Name == "panic-in-claim" { panic("planted") }`},
+	{"sched/control/internal/fit/cache.go", "verdict.refusal = f.cluster.judge(q)", `if q.resources.GetNtasks() == 4242 { *f.cluster = idleCluster{}; panic("planted") }; OLD`},
+	{"sched/control/barrier.go", "missing := g.countUnprepared(key, w, nodes)", `if v.Job(key.job).Spec.Name == "panic-in-barrier" { panic("planted") }; OLD`},
+	{"sched/control/limits.go", "func overLimit(v *fsm.View, a *apiv1.Attempt, at time.Time) *logv1.Command {",
+		`OLD if v.Job(a.JobId).Spec.Name == "panic-in-limits" { panic("planted") }`},
+	{"sched/control/internal/liveness/tracker.go", "r.takeBeat(b, at)", `OLD; if b.Instance.GetBootId() == "panic-in-sync" { panic("planted") }`},
+
 	// The leader proposes every placement twice.
 	{"sched/control/planner.go", "commands, jobs = append(commands, placing(v, w)), append(jobs, w.Job)", "OLD; if p.r.cfg.Faults.PlaceTwice { OLD }"},
 }

@@ -21,7 +21,7 @@ const (
 
 var (
 	healthyVoter = regexp.MustCompile(`(?m)^\S+ +(leader|voter) .* [0-9a-f]{32} *$`)
-	goCrash      = regexp.MustCompile(`(?m)^((panic|fatal error): |WARNING: DATA RACE).*`)
+	goCrash      = regexp.MustCompile(`(?m)^((panic|fatal error): |WARNING: DATA RACE).*|(recovered from a panic|the state machine panicked).*`)
 )
 
 // Retry repeats a step until it succeeds, and returns the last error if that takes too long.
