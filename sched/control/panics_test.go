@@ -40,7 +40,7 @@ func newPanickyRig(t *testing.T) (*rig, *panickyObserver) {
 	return r, observer
 }
 
-func (r *rig) hasAlarm(words ...string) bool {
+func (r *rig) hasAlarmWith(words ...string) bool {
 	return slices.ContainsFunc(r.control.Status().Alarms, func(alarm string) bool {
 		return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(alarm, word) })
 	})
@@ -59,7 +59,7 @@ func TestALoopThatKeepsPanickingStopsNoOtherAndDoesNotSpin(t *testing.T) {
 			if count := observer.count.Load(); count < 2 || count > 40 {
 				t.Errorf("%s: %d panics in 5 minutes", call, count)
 			}
-			if !r.running(id)() || !r.hasAlarm("panic on controller c1", part+" (", "upgrade") || r.hasAlarm("job ") {
+			if !r.running(id)() || !r.hasAlarmWith("panic on controller c1", part+" (", "upgrade") || r.hasAlarmWith("job ") {
 				t.Errorf("%s: the job is %v, and the alarms are %q", call, r.job(id).Status, r.control.Status().Alarms)
 			}
 			term, err := r.control.current()
@@ -70,8 +70,10 @@ func TestALoopThatKeepsPanickingStopsNoOtherAndDoesNotSpin(t *testing.T) {
 			observer.at.Store("")
 			agents[1].stop()
 			r.eventually(10*time.Minute, call+": a dead node is lost once the cause is gone", r.down("n2"))
+			agents[0].stop()
+			r.depose()
 			time.Sleep(panicAlarmFor)
-			if r.hasAlarm("panic") {
+			if r.hasAlarmWith("panic") {
 				t.Errorf("%s: the alarm stays", call)
 			}
 		})
@@ -127,7 +129,7 @@ func TestAPanicInAProposalOrInThePowerFenceIsAFailureOfThatCall(t *testing.T) {
 		r.eventually(5*time.Second, "the job runs", r.running(r.submit(training(1, 0))))
 		agents[0].stop()
 		time.Sleep(10 * time.Minute)
-		if !r.hasAlarm("proposals (", "power (") {
+		if !r.hasAlarmWith("proposals (", "power (") {
 			t.Errorf("alarms: %q", r.control.Status().Alarms)
 		}
 	})

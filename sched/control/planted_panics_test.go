@@ -68,12 +68,12 @@ func TestTheJobThatCausesAPanicIsHeldAndOthersRunUnderEveryLeader(t *testing.T) 
 			r.lead()
 			r.eventually(time.Second, part+": the next leader places jobs", r.running(r.submit(spec(2))))
 			time.Sleep(time.Minute)
-			if r.hasAlarm("panic") || !r.hasAlarm(fmt.Sprintf("job %d.", bad), "scontrol release") || !r.isSetAside(bad)() {
+			if r.hasAlarmWith("panic") || !r.hasAlarmWith(fmt.Sprintf("job %d.", bad), "scontrol release") || !r.isSetAside(bad)() {
 				t.Errorf("%s: under the next leader the job is %v, and the alarms are %q", part, r.job(bad).Status, r.control.Status().Alarms)
 			}
 
 			r.must(&logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{bad}}}})
-			r.eventually(2*time.Second, part+": cancelling ends the alarm", func() bool { return !r.hasAlarm("job ") })
+			r.eventually(2*time.Second, part+": cancelling ends the alarm", func() bool { return !r.hasAlarmWith("job ") })
 		})
 	}
 }
@@ -88,7 +88,7 @@ func TestAReleasedJobIsHeldAgainUntilTheCauseIsGone(t *testing.T) {
 			Request: &apiv1.UpdateJobRequest{JobIds: []uint32{bad}, Change: &apiv1.UpdateJobRequest_TimeLimitS{TimeLimitS: 60}}}}})
 		r.release(bad)
 		r.eventually(time.Second, "it runs", r.running(bad))
-		r.eventually(2*time.Second, "the alarm ends", func() bool { return !r.hasAlarm("job ") })
+		r.eventually(2*time.Second, "the alarm ends", func() bool { return !r.hasAlarmWith("job ") })
 	})
 }
 
@@ -104,7 +104,7 @@ func TestBelowLevel9TheJobIsHeldWithoutAMark(t *testing.T) {
 		bad := r.submit(panicsIn("mirror"))
 		for range 2 {
 			time.Sleep(5 * time.Second)
-			if s := r.job(bad).Status; s.Held != heldByOperator || s.Sentence != setAsideMessage || s.Obstacle != nil || !r.hasAlarm("job 1.") {
+			if s := r.job(bad).Status; s.Held != heldByOperator || s.Sentence != setAsideMessage || s.Obstacle != nil || !r.hasAlarmWith("job 1.") {
 				t.Errorf("the job is %v, and the alarms are %q", s, r.control.Status().Alarms)
 			}
 			r.depose()
@@ -147,7 +147,7 @@ func TestAllJobsOfABadSweepAreHeldAndNoOther(t *testing.T) {
 				t.Errorf("job %d is %v", job.Id, job.Status)
 			}
 		}
-		if !r.running(1)() || !r.hasAlarm("50 more") {
+		if !r.running(1)() || !r.hasAlarmWith("50 more") {
 			t.Errorf("job 1 is %v, and the alarms are %q", r.job(1).Status, r.control.Status().Alarms)
 		}
 	})
@@ -162,7 +162,7 @@ func TestARunningJobThatCausesAPanicKeepsRunningAndKeepsItsNode(t *testing.T) {
 		if !r.running(bad)() || !r.running(next)() || r.job(waits).Status.Reason != apiv1.WaitReason_WAIT_REASON_RESOURCES {
 			t.Errorf("the jobs are %s; the last one: %v", r.standing(3), r.job(waits).Status)
 		}
-		if !r.hasAlarm("job 1.") || len(r.log.refused) > 0 {
+		if !r.hasAlarmWith("job 1.") || len(r.log.refused) > 0 {
 			t.Errorf("alarms: %q; refused: %v", r.control.Status().Alarms, r.log.refused)
 		}
 	})
@@ -177,7 +177,7 @@ func TestNoJobIsHeldForAPanicThatEveryJobMeets(t *testing.T) {
 		configure("panic-for-all")
 		id := r.submit(spec(1))
 		time.Sleep(time.Minute)
-		if r.job(id).Status.Held != 0 || r.hasAlarm("job ") || !r.hasAlarm("plan (", "undo the last change") {
+		if r.job(id).Status.Held != 0 || r.hasAlarmWith("job ") || !r.hasAlarmWith("plan (", "undo the last change") {
 			t.Errorf("the job is %v, and the alarms are %q", r.job(id).Status, r.control.Status().Alarms)
 		}
 		configure("other")
@@ -192,7 +192,7 @@ func TestAPanicOnOneTimeLimitSparesNoOtherAllocation(t *testing.T) {
 			r.submit(s)
 		}
 		time.Sleep(70 * time.Second)
-		if r.job(2).Status.State != apiv1.JobState_JOB_STATE_TIMEOUT || !r.hasAlarm("limits (") {
+		if r.job(2).Status.State != apiv1.JobState_JOB_STATE_TIMEOUT || !r.hasAlarmWith("limits (") {
 			t.Errorf("the other job is %v, and the alarms are %q", r.job(2).Status, r.control.Status().Alarms)
 		}
 	})
@@ -218,7 +218,7 @@ func TestAPanicInAQuestionOrACheckFailsOnlyThatRequest(t *testing.T) {
 		if refusal := r.control.CheckFit(r.log.View(), spec(2), alice); refusal != nil {
 			t.Errorf("the next check: %v", refusal)
 		}
-		if !r.hasAlarm("questions (", "submission check (") {
+		if !r.hasAlarmWith("questions (", "submission check (") {
 			t.Errorf("alarms: %q", r.control.Status().Alarms)
 		}
 	})
@@ -237,7 +237,7 @@ func TestAStandbyThatPanicsHandsOverNoBrokenView(t *testing.T) {
 		time.Sleep(time.Second)
 		bad, after := r.submit(panicsIn("mirror")), r.submit(spec(1))
 		time.Sleep(2 * time.Second)
-		if r.standbyJobs() != 0 || !r.hasAlarm("standby (") {
+		if r.standbyJobs() != 0 || !r.hasAlarmWith("standby (") {
 			t.Errorf("the standby has %d jobs, and the alarms are %q", r.standbyJobs(), r.control.Status().Alarms)
 		}
 		r.lead()
@@ -253,7 +253,7 @@ func TestANodeWhoseSyncCausesAPanicCostsNoOtherItsLease(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		r.eventually(5*time.Second, "a job runs on the others", r.running(r.submit(spec(9))))
 		time.Sleep(5 * time.Minute)
-		if !r.running(1)() || !r.hasAlarm("liveness (") || len(r.control.Silent()) > 1 {
+		if !r.running(1)() || !r.hasAlarmWith("liveness (") || len(r.control.Silent()) > 1 {
 			t.Errorf("the job is %v, %v are silent, and the alarms are %q", r.job(1).Status, r.control.Silent(), r.control.Status().Alarms)
 		}
 	})
