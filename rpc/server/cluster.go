@@ -151,7 +151,7 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 	leaders, followerAlarms := s.askMembers(ctx, response.Members)
 	if response.Scheduler == nil {
 		response.Scheduler = leaders
-		followerAlarms = append(followerAlarms, s.control.Status().GetAlarms()...)
+		followerAlarms = append(followerAlarms, s.ownFollowerAlarms()...)
 	}
 	if response.Scheduler != nil {
 		response.Scheduler.Alarms = append(response.Scheduler.Alarms, followerAlarms...)
@@ -162,6 +162,14 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 	addStorageAlarms(response, view)
 	response.Scheduler = jobview.ViewerOf(ctx, view).Scheduler(response.Scheduler)
 	return response, nil
+}
+
+// ownFollowerAlarms returns the alarms of this controller while it follows. A server that never leads needs no Config.Control.
+func (s *Server) ownFollowerAlarms() []string {
+	if s.control == nil {
+		return nil
+	}
+	return s.control.Status().GetAlarms()
 }
 
 // askMembers fills in what only the members themselves know, and what is wrong with them. It returns what the leader

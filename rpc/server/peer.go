@@ -254,7 +254,7 @@ func (s peerService) Status(ctx context.Context, request *peerv1.StatusRequest) 
 			response.Loads = s.ownNodeLoads()
 		}
 	} else {
-		response.Alarms = s.control.Status().GetAlarms()
+		response.Alarms = s.ownFollowerAlarms()
 	}
 	if request.GetCalls() {
 		response.Calls = s.calls.Statistics()
