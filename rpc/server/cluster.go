@@ -152,8 +152,13 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		response.Scheduler = s.control.Status()
 	}
 	response.Members = s.core.Members(view)
-	if leaders := s.askMembers(ctx, response.Members); response.Scheduler == nil {
+	leaders, followerAlarms := s.askMembers(ctx, response.Members)
+	if response.Scheduler == nil {
 		response.Scheduler = leaders
+		followerAlarms = append(followerAlarms, s.ownFollowerAlarms()...)
+	}
+	if response.Scheduler != nil {
+		response.Scheduler.Alarms = append(response.Scheduler.Alarms, followerAlarms...)
 	}
 	if request.WithCalls {
 		response.Calls = s.gatherCalls(ctx, view, response.Members)
@@ -163,17 +168,26 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 	return response, nil
 }
 
+// ownFollowerAlarms returns the alarms of this controller while it follows. A server that never leads needs no Config.Control.
+func (s *Server) ownFollowerAlarms() []string {
+	if s.control == nil {
+		return nil
+	}
+	return s.control.Status().GetAlarms()
+}
+
 // askMembers fills in what only the members themselves know, and what is wrong with them. It returns what the leader
-// says of its scheduler; nil if that is this member, or did not answer.
-func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (scheduler *apiv1.SchedulerStatus) {
+// says of its scheduler, which is nil if that is this member or did not answer, and the alarms of the other followers.
+func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (scheduler *apiv1.SchedulerStatus, followerAlarms []string) {
 	ctx, cancel := context.WithTimeout(ctx, core.StatusTimeout)
 	defer cancel()
 	reached := map[string]string{} // where Raft reaches each
 	for _, server := range s.replica.Servers() {
 		reached[server.ID] = server.Address
 	}
+	alarms := make([][]string, len(members))
 	var group sync.WaitGroup
-	for _, member := range members {
+	for i, member := range members {
 		if member.Id == s.replica.ID() {
 			member.AppliedIndex = s.replica.View().Revision().GetIndex()
 			member.Quarantine, member.Troubles = s.replica.Quarantined(), s.listStalls()
@@ -205,6 +219,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 				if member.Leader { // only one is
 					scheduler = status.Scheduler
 				}
+				alarms[i] = status.Alarms
 				member.AppliedIndex = status.Member.AppliedIndex
 				member.Quarantine, member.Troubles = status.Member.Quarantine, status.Member.Troubles
 				// A controller that was rolled back may not have announced that yet.
@@ -229,7 +244,7 @@ func (s *Server) askMembers(ctx context.Context, members []*apiv1.Member) (sched
 			member.Troubles = append(member.Troubles, fmt.Sprintf("%d entries behind", lacks))
 		}
 	}
-	return scheduler
+	return scheduler, slices.Concat(alarms...)
 }
 
 const diskFull = "disk full"
