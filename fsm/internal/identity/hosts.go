@@ -72,7 +72,7 @@ func findHost(v *state.View, name string) *apiv1.Host {
 	if host := access.HostRecord(v, name); host != nil {
 		return host
 	}
-	if records.IsControllerName(v, name) {
+	if name != "" && records.IsControllerName(v, name) { // A host without a name cannot be stored.
 		return &apiv1.Host{Name: name, Role: roleController}
 	}
 	if v.NodeByName(name) != nil {
