@@ -200,8 +200,13 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 	}
 	script, environment := m.storedBlob(spec.ScriptBlob), m.storedBlob(spec.EnvironmentBlob)
 	isComplete := script == spec.ScriptBlob && environment == spec.EnvironmentBlob
-	if !isComplete || !m.couldSubmit(job, m.s.Node(c.Placement.Groups[0].Nodes[0])) {
-		spec.Requeue, spec.Recovery = false, nil
+	if !isComplete {
+		m.forbidRequeue(spec, job.Status, warnScriptLost)
+	} else if !m.couldSubmit(job, m.s.Node(c.Placement.Groups[0].Nodes[0])) {
+		m.forbidRequeue(spec, job.Status, warnUnverified)
+	}
+	if elements, err := indexes.Read(spec.Array); err == nil && elements.Count() > 1 {
+		m.warnAfterRestore(job.Status, warnElementsLost)
 	}
 	spec.ScriptBlob, spec.EnvironmentBlob = script, environment
 	blobs.Hold(m.tx(), script, environment)

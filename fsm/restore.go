@@ -252,6 +252,9 @@ func (m *Machine) finishRestore(restore *logv1.Restore, finish *logv1.FinishRest
 		switch {
 		case mayHaveRun && job.Status.Held == 0:
 			m.holdAfterRestore(job, holdUnknown, gapMessage)
+		case mayHaveRun && job.Status.RestoreHold == apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED && m.s.Level() >= level.RestoreWarnings:
+			// It keeps its own hold, which `muster cluster held release` must not lift.
+			m.changeJob(job, func(s *apiv1.JobStatus) { m.warnAfterRestore(s, warnMayHaveRun) })
 		case job.Status.Reason == apiv1.WaitReason_WAIT_REASON_RESTORE:
 			m.changeJob(job, func(s *apiv1.JobStatus) { s.Reason, s.Sentence = standing(s), "" })
 		}

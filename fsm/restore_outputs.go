@@ -80,7 +80,7 @@ func (m *Machine) adoptInputs(job *apiv1.Job, c *logv1.AdoptAttempt) {
 		outputs.DropInputs(m.tx(), s, func(*apiv1.JobInput) bool { return true })
 		s.Inputs = inputs
 		if len(inputs) < len(reported) {
-			spec.Requeue, spec.Recovery = false, nil
+			m.forbidRequeue(spec, s, warnInputsLost)
 		}
 	})
 }

@@ -67,6 +67,8 @@ func WriteLoss(w io.Writer, state *fsm.View, r replica.Restoration) {
 		fmt.Fprintf(w, "Replaced:   controllers %s, whose state is refused from now on\n", strings.Join(replaced, ", "))
 	}
 	writeLateNodes(w, state)
+	fmt.Fprint(w, "Undone:     later cancellations, drains, checkpoint pins, removals of hosts and changes of the configuration; repeat them.\n"+
+		"            Once the nodes have reported, `muster cluster held` lists the jobs that need a decision\n")
 	writeSuspendedJobs(w, state)
 	if fsm.HasLiveTokens(state) {
 		fmt.Fprintln(w, "Tokens:     suspended, because revocations may be lost; repeat those, then run `muster token reinstate --all`")

@@ -18,7 +18,9 @@ import (
 const clusterHeldHelp = `List the jobs that a restore or recovery has held, because they may have run already.
 
 RAN is "yes" if a node has started the job and the state lacks its outcome. It is "unknown" if no node reported a start, but the
-reports are incomplete. Owners decide for their own jobs with "scontrol release" and "scancel".`
+reports are incomplete. Owners decide for their own jobs with "scontrol release" and "scancel".
+
+A second table lists the active jobs of which the restore could not keep everything, such as the right to be requeued.`
 
 // maxReleasesPerRequest keeps a request within one log entry, also if each record is a long list of array elements.
 const maxReleasesPerRequest = 100
@@ -40,18 +42,21 @@ func heldCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func findHeldByRestore(ctx context.Context, c *client.Client) ([]*apiv1.Job, error) {
-	var held []*apiv1.Job
+// findAffectedByRestore returns the active jobs that a restore has held, and those for which it has left a warning.
+func findAffectedByRestore(ctx context.Context, c *client.Client) (held, warned []*apiv1.Job, err error) {
 	request := &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{Active: true}}
-	err := jobselect.ForEachPage(ctx, c, request, func(page *apiv1.ListJobsResponse) error {
+	err = jobselect.ForEachPage(ctx, c, request, func(page *apiv1.ListJobsResponse) error {
 		for _, job := range page.Jobs {
 			if job.Status.GetRestoreHold() != apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED {
 				held = append(held, job)
 			}
+			if job.Status.GetRestoreWarningMessage() != "" {
+				warned = append(warned, job)
+			}
 		}
 		return nil
 	})
-	return held, err
+	return held, warned, err
 }
 
 func hasRunBeforeRestore(job *apiv1.Job) bool {
@@ -59,7 +64,7 @@ func hasRunBeforeRestore(job *apiv1.Job) bool {
 }
 
 func listHeldByRestore(ctx context.Context, a *cli.App, c *client.Client) error {
-	held, err := findHeldByRestore(ctx, c)
+	held, warned, err := findAffectedByRestore(ctx, c)
 	switch {
 	case err != nil:
 		return err
@@ -67,8 +72,21 @@ func listHeldByRestore(ctx context.Context, a *cli.App, c *client.Client) error 
 		return a.PrintJSON(&apiv1.ListJobsResponse{Jobs: held})
 	case len(held) == 0:
 		fmt.Fprintln(a.Out, "No job is held by a restore.")
-		return nil
+	default:
+		writeHeldJobs(a, held)
 	}
+	if len(warned) > 0 {
+		t := &cli.Table{Header: []string{"JOB", "NAME", "USER", "WARNING"}}
+		for _, job := range warned {
+			t.Add(formatHeldJobID(job), job.Spec.GetName(), job.Owner.GetUser(), job.Status.RestoreWarningMessage)
+		}
+		fmt.Fprintln(a.Out)
+		t.Write(a.Out, a.Colour)
+	}
+	return nil
+}
+
+func writeHeldJobs(a *cli.App, held []*apiv1.Job) {
 	t := &cli.Table{Header: []string{"JOB", "NAME", "USER", "RAN", "REASON"}}
 	for _, job := range held {
 		ran := "unknown"
@@ -78,7 +96,6 @@ func listHeldByRestore(ctx context.Context, a *cli.App, c *client.Client) error 
 		t.Add(formatHeldJobID(job), job.Spec.GetName(), job.Owner.GetUser(), ran, job.Status.Sentence)
 	}
 	t.Write(a.Out, a.Colour)
-	return nil
 }
 
 func formatHeldJobID(job *apiv1.Job) string {
@@ -93,7 +110,7 @@ func formatHeldJobID(job *apiv1.Job) string {
 }
 
 func releaseHeldByRestore(ctx context.Context, a *cli.App, c *client.Client, all bool) error {
-	held, err := findHeldByRestore(ctx, c)
+	held, _, err := findAffectedByRestore(ctx, c)
 	if err != nil {
 		return err
 	}

@@ -208,6 +208,9 @@ func jobFields(j *apiv1.Job, now time.Time) *cli.Fields {
 	if st.Attempt > 0 {
 		f.Add("Attempt", "%d (%s)", st.Attempt, jobreport.Restarts(st))
 	}
+	if st.RestoreWarningMessage != "" {
+		f.Add("After a restore", "%s", st.RestoreWarningMessage)
+	}
 	if trace := tracecontext.Parse(j.Trace.GetTraceparent()); trace.IsValid() {
 		f.Add("Trace", "%s", trace.Trace)
 	}
