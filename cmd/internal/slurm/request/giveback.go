@@ -12,10 +12,17 @@ import (
 
 // GiveBack ends an allocation with the exit code or the signal of what ran in it, and says so if it cannot. It works after an interrupt, too.
 func GiveBack(ctx context.Context, s *session.Session, cluster session.Cluster, id uint32, code, signal int) {
+	endAllocation(ctx, s, cluster, id, &apiv1.CancelJobsRequest{Complete: true, ExitCode: uint32(code), ExitSignal: uint32(signal)})
+}
+
+// Revoke cancels an allocation in which nothing has run. It may have been granted just now, and GiveBack would then complete it.
+func Revoke(ctx context.Context, s *session.Session, cluster session.Cluster, id uint32) {
+	endAllocation(ctx, s, cluster, id, &apiv1.CancelJobsRequest{})
+}
+
+func endAllocation(ctx context.Context, s *session.Session, cluster session.Cluster, id uint32, ask *apiv1.CancelJobsRequest) {
 	ctx = context.WithoutCancel(ctx)
-	ask := &apiv1.CancelJobsRequest{
-		RequestId: s.RequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{id}}, Complete: true, ExitCode: uint32(code), ExitSignal: uint32(signal),
-	}
+	ask.RequestId, ask.Filter = s.RequestID(), &apiv1.JobFilter{JobIds: []uint32{id}}
 	answer, err := cluster.Jobs().CancelJobs(ctx, ask)
 	if errdetail.NeedsUpgrade(err) {
 		answer, err = cluster.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: s.RequestID(), Filter: ask.GetFilter()})

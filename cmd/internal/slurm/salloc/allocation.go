@@ -76,7 +76,7 @@ func (a *allocation) await(ctx context.Context, watched <-chan error) (*apiv1.Jo
 			switch {
 			case !ok:
 				a.s.Errorf("job %d cannot be watched: %s", a.id, a.s.Sentence(<-watched))
-				a.giveBack(ctx, 0, 0)
+				request.Revoke(ctx, a.s, a.cluster, a.id)
 				return nil, request.ErrorCode(a.s)
 			case value.Ended(job.GetStatus().GetState()), job.GetStatus().GetCompleting() && job.GetStatus().GetEndTime() != nil:
 				return nil, a.ended(job)
@@ -94,18 +94,18 @@ func (a *allocation) await(ctx context.Context, watched <-chan error) (*apiv1.Jo
 			a.say("Pending job allocation %d", a.id)
 			a.say("job %d queued and waiting for resources", a.id)
 		case <-late:
-			a.giveBack(ctx, 0, 0)
+			request.Revoke(ctx, a.s, a.cluster, a.id)
 			a.s.Errorf("Unable to allocate resources: Requested nodes are busy\njob %d was not started within %v (--immediate) and is cancelled", a.id, a.immediate)
 			return nil, request.BusyCode(a.s)
 		case heard := <-a.heard:
 			switch heard {
 			case syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT:
-				a.giveBack(ctx, 0, 0)
+				request.Revoke(ctx, a.s, a.cluster, a.id)
 				a.s.Line("Job allocation %d has been revoked.", a.id)
 				return nil, request.ErrorCode(a.s)
 			}
 		case <-ctx.Done():
-			a.giveBack(ctx, 0, 0)
+			request.Revoke(ctx, a.s, a.cluster, a.id)
 			return nil, request.ErrorCode(a.s)
 		}
 	}
@@ -140,7 +140,7 @@ func (a *allocation) use(ctx context.Context, job *apiv1.Job) int {
 	answer, err := a.cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: a.id})
 	if err != nil {
 		submit.Explain(a.s, "Unable to look up the allocation", err)
-		a.relinquish(ctx, submit.CodeRefused, 0)
+		request.Revoke(ctx, a.s, a.cluster, a.id)
 		return request.ErrorCode(a.s)
 	}
 	c := &command{args: a.words, env: environment(a.run, answer, a.cluster.ClusterName()), dir: a.spec.GetWorkDir(), s: a.s}
@@ -200,10 +200,5 @@ func (a *allocation) relinquish(ctx context.Context, code, signal int) {
 		return
 	}
 	a.say("Relinquishing job allocation %d", a.id)
-	a.giveBack(ctx, code, signal)
-}
-
-// giveBack ends the job as its command ended.
-func (a *allocation) giveBack(ctx context.Context, code, signal int) {
 	request.GiveBack(ctx, a.s, a.cluster, a.id, code, signal)
 }

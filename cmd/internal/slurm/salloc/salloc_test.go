@@ -161,7 +161,7 @@ func TestAWaitingJobIsSaidAndEndsWithCtrlC(t *testing.T) {
 		s.Signals = func(...os.Signal) (<-chan os.Signal, func()) { return signals, func() {} }
 		go func() { time.Sleep(time.Second); signals <- syscall.SIGINT }() // virtual
 		want := "salloc: Pending job allocation 21\nsalloc: job 21 queued and waiting for resources\nsalloc: Job allocation 21 has been revoked.\n"
-		if code := Run(t.Context(), s); code != 1 || stderr.String() != want || len(c.Cancelled) != 1 || !c.Cancelled[0].GetComplete() {
+		if code := Run(t.Context(), s); code != 1 || stderr.String() != want || len(c.Cancelled) != 1 || c.Cancelled[0].GetComplete() {
 			t.Errorf("exit code %d, %v, %q", code, c.Cancelled, stderr)
 		}
 	})
