@@ -238,7 +238,7 @@ func finalOutcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 
 // finishAttempt ends a live attempt: every way an attempt can end goes through here. Its nodes confirm the cleanup later.
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
-	e = m.doubtSuccess(a, m.doubtEnding(a, e))
+	e = m.weighInfrastructureFaults(a, m.doubtSuccess(a, m.doubtEnding(a, e)))
 	next := state.CopyAttempt(a)
 	next.PreemptedBy, e.cancelled = m.madeWay(a, e.class)
 	m.gotFurther(a)

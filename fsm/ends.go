@@ -155,6 +155,10 @@ func (m *Machine) loseFrom(a *apiv1.Attempt, n *apiv1.Node, sentence string) *ap
 			m.orderStepEnd(next, apiv1.StepState_STEP_STATE_NODE_FAIL, sentence)
 		}
 	}
+	if m.s.Level() >= level.InfrastructureFaults {
+		m.recordInfrastructureFault(m.s.Attempt(a.JobId, a.Number), &apiv1.InfrastructureFault{Kind: faultTasksLost, Message: sentence})
+		m.touchPlacement(a.Placement) // The other nodes stop watching the network to this one.
+	}
 	return m.s.Attempt(a.JobId, a.Number)
 }
 

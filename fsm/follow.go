@@ -43,7 +43,7 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 		f.Action = actionRequeue
 	default:
 		if (!e.survived || e.class != classHardware) && !e.cancelled {
-			f.Decision = m.decideRecovery(job, a, e.class, e.sentence, e.at)
+			f.Decision = m.decideRecovery(job, a, e)
 			if f.Action == actionInPlace && m.staysAway(a, e.class) {
 				f.Action = actionFront
 			}
@@ -57,10 +57,11 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 	return f
 }
 
-func (m *Machine) decideRecovery(job *apiv1.Job, a *apiv1.Attempt, class apiv1.FailureClass, sentence string, at *timestamppb.Timestamp) recovery.Decision {
+func (m *Machine) decideRecovery(job *apiv1.Job, a *apiv1.Attempt, e ending) recovery.Decision {
 	decision := recovery.Decide(recovery.Case{
 		Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
-		Failure: class, Sentence: sentence, Started: a.StartTime != nil, RanS: ranS(a, at),
+		Failure: e.class, Sentence: e.sentence, Started: a.StartTime != nil, RanS: ranS(a, e.at),
+		IsInferred: e.class == classHardware && e.fault == 0 && len(a.InfrastructureFaults) > 0,
 	})
 	decision.Held = m.standardText(decision.Held)
 	return decision
@@ -95,7 +96,7 @@ func (m *Machine) reconsiderRecovery(a *apiv1.Attempt) {
 	case classLaunch, classRequeued, classPreemption, classControlPlane:
 		return
 	}
-	f := followUp{requeues: true, Decision: m.decideRecovery(job, a, a.Failure, a.EndSentence, a.EndTime)}
+	f := followUp{requeues: true, Decision: m.decideRecovery(job, a, ending{class: a.Failure, sentence: a.EndSentence, at: a.EndTime})}
 	if f.Stalled > 0 {
 		return
 	}

@@ -64,6 +64,7 @@ func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
 	case n == nil:
 		n = m.registerNode(j)
 	case sameInstance(n.Instance, j.Instance):
+		m.forgetRefusalsBy(n)
 		m.returnNode(n, j)
 		n = m.concludeReboot(n, j)
 	default:

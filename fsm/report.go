@@ -52,6 +52,8 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 			m.progressed(n.Number, line, event.Progressed)
 		case *logv1.TaskReport_ImageResolved:
 			refusal = m.pinImage(n.Number, line, event.ImageResolved)
+		case *logv1.TaskReport_InfrastructureFault:
+			refusal = m.takeInfrastructureFault(n.Number, line, event.InfrastructureFault)
 		default:
 			refusal = txn.Refuse("REPORT_MALFORMED", txn.JobSubject(line.JobId), "line %d of the journal says nothing", line.JournalId)
 		}
@@ -122,6 +124,7 @@ func (m *Machine) prepareFailed(node uint32, line *logv1.TaskReport, f *logv1.Pr
 			step = m.orderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, sentence)
 			m.requeueForStorage(a, node, f.StorageFault)
 			if isNodesFault && wasWanted {
+				a = m.recordInfrastructureFault(a, &apiv1.InfrastructureFault{Kind: faultNotPrepared, Message: sentence, StepId: f.StepId})
 				m.restartWithoutNode(a, node, sentence)
 			}
 			m.leaveStep(step, node)

@@ -154,6 +154,11 @@ func (m *Machine) endStep(c *logv1.EndStep) *logv1.Result {
 		return txn.Refused(txn.Refuse("STATE_INVALID", stepSubject(c.JobId, c.StepId), "%s is not a state in which a step ends", c.State))
 	}
 	m.orderStepEnd(step, c.State, c.Sentence)
+	if c.NotPrepared && step.State == apiv1.StepState_STEP_STATE_PREPARING && !step.Ending {
+		// No node is charged: the job itself may be why it is late, for example with an output file that blocks.
+		fault := &apiv1.InfrastructureFault{Kind: faultNotPrepared, Message: c.Sentence, StepId: new(step.Id)}
+		m.restartAfterFault(m.recordInfrastructureFault(m.s.Attempt(c.JobId, step.Attempt), fault), fault)
+	}
 	return &logv1.Result{StepId: step.Id, Attempt: step.Attempt}
 }
 
@@ -205,6 +210,9 @@ func (m *Machine) leaveStep(step *apiv1.Step, node uint32) {
 		return
 	}
 	result := resultOf(next)
+	if m.s.Level() >= level.InfrastructureFaults {
+		result = failIfTasksWereKilled(next, result)
+	}
 	next.State, next.EndTime = result.state, m.endOf(next)
 	next.EndSentence = cmp.Or(next.EndSentence, result.sentence)
 	m.s.PutStep(next)
@@ -324,6 +332,17 @@ func resultOf(step *apiv1.Step) stepResult {
 	case len(step.Exits) == 0:
 		// No node said how its tasks ended: they are gone with their nodes.
 		r.state = apiv1.StepState_STEP_STATE_NODE_FAIL
+	}
+	return r
+}
+
+// failIfTasksWereKilled keeps a step from completing of which a supervisor has killed tasks without an order, for example because
+// another task exited with 0 and left them waiting at a barrier. srun fails then, too.
+func failIfTasksWereKilled(step *apiv1.Step, r stepResult) stepResult {
+	for _, x := range step.Exits {
+		if killed := (exit{code: x.Code, signal: x.Signal}); r.state == apiv1.StepState_STEP_STATE_COMPLETED && killed != (exit{}) {
+			r.state, r.exit = apiv1.StepState_STEP_STATE_FAILED, killed
+		}
 	}
 	return r
 }

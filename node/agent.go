@@ -143,6 +143,7 @@ type Agent struct {
 	hostAccess *hostAccess
 	poller     *peers.Poller
 	prober     *peers.Prober
+	network    *peers.Paths
 	// extender asks the node's witnesses. register has the extensions of other nodes, with extensionFile as its memory.
 	extender      *extension.Extender
 	register      *witness.Register
@@ -238,6 +239,8 @@ type attempt struct {
 	stopVetting func()
 	// unchecked: it was reported that its checkpoints cannot be looked at here.
 	unchecked bool
+	// faultLines has the journal's last line about each kind of infrastructure fault.
+	faultLines map[apiv1.InfrastructureFaultKind]uint64
 }
 
 // Run serves until ctx ends, which returns nil and leaves all work running, or until the agent cannot be admitted.
@@ -284,6 +287,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	if a.cfg.Peers != nil {
 		a.wg.Go(func() { a.poller.Run(ctx, startWindow) })
 		start(a.prober.Run)
+		start(a.watchNetwork)
 	}
 	if a.cfg.Witnesses != nil {
 		a.wg.Go(func() {

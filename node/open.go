@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -144,6 +145,7 @@ func (a *Agent) openContact() error {
 	}
 	a.hostAccess = loadHostAccess(cfg.Dir, a.log)
 	a.peerBook = peers.LoadBook(cfg.Dir, cfg.Spec.GetName(), a.log)
+	a.network = peers.NewPaths(new(net.Dialer))
 	a.poller = peers.NewPoller(peers.PollerConfig{
 		Client: cfg.Peers, Now: a.boot, NextPoll: a.nextPeerPoll, Extend: a.extendDeadline, OutageEnded: a.outageEnded.Notify,
 	})

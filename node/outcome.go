@@ -94,6 +94,7 @@ func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepSta
 	if s.failure == nil && s.end == nil {
 		s.failure = failureOf(a.cfg.Spec.GetName(), s.record.GetOrder(), s.final)
 	}
+	s.awaitsDiagnosis = a.needsDiagnosis(s)
 	a.traceEnd(s)
 	reported := s.reported
 	if at := a.attempts[s.key]; at != nil && s.id != environ.BatchStep {
@@ -119,6 +120,7 @@ func (a *Agent) removeContainers(s *step, state *supervisorv1.StepState) {
 
 // reportEnd puts the end of a step that is over into the journal; false if ctx ended before.
 func (a *Agent) reportEnd(ctx context.Context, s *step) bool {
+	a.diagnose(ctx, s)
 	if !a.awaitReader(ctx, s) {
 		return false
 	}
@@ -255,6 +257,7 @@ func (a *Agent) missing(ctx context.Context, at *attempt, action Action) {
 			}})
 		}
 	}
+	s.awaitsDiagnosis = a.needsDiagnosis(s)
 	at.steps[s.id] = s
 	a.wg.Go(func() { a.reportEnd(ctx, s) })
 }

@@ -176,6 +176,9 @@ var (
 // Heartbeat takes in that a job makes progress, from one of its user's processes. It returns the notice that the job was given; nil if
 // none. ErrNoAttempt, ErrNotOwner.
 func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
+	if req.GetNoControllerAnswered() {
+		return nil, a.reportNoController(uid, req.GetJobId(), req.GetAttempt())
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, order := range a.control.desired {

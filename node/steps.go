@@ -95,6 +95,13 @@ type step struct {
 	// silent is the message about a supervisor that was killed because it did not answer.
 	silent string
 
+	// awaitsDiagnosis is set while the agent looks for a fault of the cluster behind the step's end. faultLine is the journal's line about one.
+	awaitsDiagnosis bool
+	faultLine       uint64
+	// isInputUnfinished: the tasks have got input, but not its end. inputCutAt is when such input was closed, on the boot-time clock.
+	isInputUnfinished bool
+	inputCutAt        time.Duration
+
 	stages stages
 }
 

@@ -231,6 +231,8 @@ func (a *Agent) acknowledge(id uint64) bool {
 			if report.GetStepEnded().GetDeadline() {
 				a.show() // readers of its output may learn of its end now
 			}
+		case report.GetInfrastructureFault() != nil:
+			a.show() // as for a deadline
 		case report.GetPrepareFailed() != nil:
 			at.settle(report.GetPrepareFailed().GetStepId(), now)
 		}

@@ -42,7 +42,7 @@ type StepView struct {
 	Started bool
 	// Over: no process of it is left, so that its output is complete.
 	Over bool
-	// Untold: it was stopped because the node was cut off, and the controllers do not know yet. Whoever reads its output must not learn of the end before
+	// Untold: a fault of the cluster may have ended it, and the controllers do not know yet. Whoever reads its output must not learn of the end before
 	// them: a script would take it for an error of its own program, and end the job.
 	Untold bool
 	// Exits of this node's tasks, once it is over.
@@ -108,7 +108,8 @@ func (a *Agent) Step(job, attempt, step uint32) (StepView, bool) {
 	}
 	if view.Over {
 		view.Exits = s.exits()
-		view.Untold = s.final.GetDeadline() && (!s.reported || a.journal.IsWaiting(s.report))
+		selfFenced := s.final.GetDeadline() && (!s.reported || a.journal.IsWaiting(s.report))
+		view.Untold = selfFenced || s.awaitsDiagnosis || a.journal.IsWaiting(s.faultLine)
 	} else {
 		view.Ended = s.taskEnds
 	}
@@ -125,6 +126,9 @@ func (a *Agent) Changed() <-chan struct{} {
 // Input writes a piece to the stdin of a step's tasks here, once they run, and returns how much of the stream was
 // taken. It waits while their pipes are full. ErrNoStep, ErrStepOver, or the context's error.
 func (a *Agent) Input(ctx context.Context, job, attempt, step uint32, offset uint64, data []byte, end bool) (taken uint64, err error) {
+	if len(data) > 0 || end {
+		a.noteInput(job, attempt, step, end)
+	}
 	isRunning := func(phase Phase) bool { return phase == PhaseRunning }
 	err = a.callSupervisor(ctx, job, attempt, step, "write to the step's stdin", isRunning, func(handle *run.Handle) (err error) {
 		taken, err = handle.Input(ctx, offset, data, end)

@@ -158,7 +158,7 @@ var rules = []rule{
 	{"cmd/internal/config/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
 	{"cmd/internal/host/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
 	// What the commands of muster share imports no command.
-	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value"}},
+	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value", "cmd/internal/job/noanswer"}},
 	{"cmd/muster/internal/describe", []string{"proto", "ops/jobreport", "cmd/internal/slurm"}},
 	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/nss", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
 	{"cmd/muster", []string{"proto", "rpc", "ops", "checkpoint", "fsm", "sched/simulate", "cmd/internal", "cmd/muster/internal"}},

@@ -41,6 +41,9 @@ type Case struct {
 	// Started says that it ran, and RanS for how many seconds.
 	Started bool
 	RanS    int64
+	// IsInferred says that the class rests on a fault for which no node is charged, so the program may have failed by itself. Its run
+	// time is then no progress, or it could restart for ever.
+	IsInferred bool
 }
 
 // Decision is what follows.
@@ -127,7 +130,7 @@ func ruleOf(c Case) *apiv1.RecoveryRule {
 // directory for them, by the time it ran.
 func Progressed(c Case) bool {
 	if timed(c) {
-		return c.RanS >= int64(c.Settings.ProgressAfterS)
+		return !c.IsInferred && c.RanS >= int64(c.Settings.ProgressAfterS)
 	}
 	return checkpoint.Advanced(c.Ledger, c.Attempt)
 }
@@ -138,6 +141,9 @@ func timed(c Case) bool {
 
 // lacking says what did not grow.
 func lacking(c Case) string {
+	if timed(c) && c.IsInferred {
+		return "it has no checkpoint, and its program may have caused the failures"
+	}
 	if timed(c) {
 		return fmt.Sprintf("none ran for %d s", c.Settings.ProgressAfterS)
 	}

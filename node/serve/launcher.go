@@ -26,17 +26,25 @@ type launchers struct {
 	of map[stepKey]*launcher
 }
 
+// inputCutListener is a Host that wants to know when a step's input is closed early, and whether the launcher had more.
+type inputCutListener interface {
+	NoteInputCut(ctx context.Context, job, attempt, step uint32, hadMore bool)
+}
+
 type launcher struct {
 	connections int
 	// away fires when there was none for too long; cut tells that it did.
 	away *time.Timer
 	cut  bool
+	// hadMore is set when input was refused after the cut, and toldMore when the host was told so.
+	hadMore, toldMore bool
 	// delivered is set when the launcher was sent all output of the step.
 	delivered bool
 }
 
 // attach counts a connection of a step's launcher until detach is called, which is told whether all output was sent.
 func (l *launchers) attach(key stepKey) (detach func(delivered bool)) {
+	defer l.tellLostInput(key)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	one := l.of[key]
@@ -74,15 +82,40 @@ func (l *launchers) gone(key stepKey, one *launcher) {
 	} else if away && !over {
 		ctx, cancel := context.WithTimeout(context.Background(), launcherGone)
 		defer cancel()
+		if listener, ok := l.host.(inputCutListener); ok {
+			listener.NoteInputCut(ctx, key.job, key.attempt, key.step, false)
+		}
 		_, _ = l.host.Input(ctx, key.job, key.attempt, key.step, 0, nil, true) // It is tried again.
 	}
 }
 
-// cut reports whether the input of a step was ended for want of its launcher.
-func (l *launchers) cut(key stepKey) bool {
+// refusesInput reports whether the input of a step was ended for want of its launcher. The caller has more.
+func (l *launchers) refusesInput(key stepKey) bool {
+	defer l.tellLostInput(key)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.of[key] != nil && l.of[key].cut
+	one := l.of[key]
+	if one == nil || !one.cut {
+		return false
+	}
+	one.hadMore = true
+	return true
+}
+
+// tellLostInput tells the host, once, that input was refused. It waits for the launcher's return, because sattach sends input too.
+func (l *launchers) tellLostInput(key stepKey) {
+	l.mu.Lock()
+	one := l.of[key]
+	isDue := one != nil && one.hadMore && one.connections > 0 && !one.toldMore
+	if isDue {
+		one.toldMore = true
+	}
+	l.mu.Unlock()
+	if listener, ok := l.host.(inputCutListener); ok && isDue {
+		ctx, cancel := context.WithTimeout(context.Background(), launcherGone)
+		defer cancel()
+		listener.NoteInputCut(ctx, key.job, key.attempt, key.step, true)
+	}
 }
 
 // forget gives back the space of a spool file up to an offset.

@@ -156,7 +156,7 @@ func (s *nodeService) WriteInput(ctx context.Context, req *nodev1.WriteInputRequ
 	if err := s.requireOwner(ctx, req.GetJobId(), step.Owner, "write to its input"); err != nil {
 		return nil, err
 	}
-	if len(req.GetData()) > 0 && s.launchers.cut(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()}) {
+	if len(req.GetData()) > 0 && s.launchers.refusesInput(stepKey{req.GetJobId(), step.Attempt, req.GetStepId()}) {
 		return nil, rpc.Refuse(connect.CodeDataLoss, "INPUT_CUT", subject(req.GetJobId(), req.GetStepId()),
 			fmt.Sprintf("the input of step %d.%d was closed early: node %s had no contact with its srun for %v", req.GetJobId(), req.GetStepId(), s.host.Status().GetNode(), launcherGone))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -408,7 +409,8 @@ func (g *launchBarrier) timeoutCommand(v *fsm.View, key workKey, w *waiting, nod
 	sentence := g.describeLateNodes(v, late, timeout)
 	if key.isStep {
 		return &logv1.Command{Op: &logv1.Command_EndStep{EndStep: &logv1.EndStep{
-			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: sentence}}}
+			JobId: key.job, StepId: key.step, Fence: w.fence, State: apiv1.StepState_STEP_STATE_FAILED, Sentence: sentence,
+			NotPrepared: v.Level() >= level.InfrastructureFaults}}}
 	}
 	blamed := g.blameworthy(v, late)
 	if cmd := g.replace(v, key, w, len(nodes), late, &logv1.Place{Unprepared: blamed, Sentence: sentence}); cmd != nil {

@@ -83,6 +83,9 @@ func abandoned(v *fsm.View, at time.Time) (commands []*logv1.Command) {
 		for _, exit := range step.GetExits() {
 			end.ExitCode, end.ExitSignal = max(end.ExitCode, exit.Code), max(end.ExitSignal, exit.Signal)
 		}
+		if end.Complete && end.ExitCode == 0 && end.ExitSignal == 0 && step.State != apiv1.StepState_STEP_STATE_COMPLETED {
+			end.ExitCode = 1 // as srun would have
+		}
 		commands = append(commands, &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: end}})
 	}
 	return commands

@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/directcall"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -36,6 +37,7 @@ func serveDirectCall(input io.Reader, output io.Writer) int {
 	replies := json.NewEncoder(output)
 	last := directcall.Reply{Done: true}
 	if err := callDirectly(ctx, request, replies); err != nil {
+		noanswer.Report(ctx, os.Getenv, err)
 		last = directcall.Reply{Error: new(agentsocket.NewWireError(err))}
 	}
 	if replies.Encode(last) != nil {

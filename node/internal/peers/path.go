@@ -8,10 +8,12 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // pathTimeout is how long a node may take to accept or refuse a connection.
-// TCP sends at least three SYNs in that time, and only a failed script with a silent node waits for it.
+// TCP sends at least three SYNs in that time, and only a failed step with a silent peer waits for it.
 const pathTimeout = 4 * time.Second
 
 // Dialer opens connections, as net.Dialer does.
@@ -19,24 +21,27 @@ type Dialer interface {
 	DialContext(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Unreachable returns those of the named nodes to whose agent address the network has no path, in the order of the book. It
-// only connects, which the kernel answers: an agent that is busy, stopped or gone is no network fault. Nodes that the book
-// lacks are not tried.
+// Named returns those of the named nodes that the book has, each with its agent's address only.
+func (b *Book) Named(names []string) []*nodev1.Peer {
+	var named []*nodev1.Peer
+	for _, peer := range b.Peers().GetPeers() {
+		if len(peer.GetAddresses()) > 0 && slices.Contains(names, peer.GetName()) {
+			named = append(named, &nodev1.Peer{Name: peer.GetName(), Addresses: peer.GetAddresses()[:1]})
+		}
+	}
+	return named
+}
+
+// Unreachable returns those of the named nodes in the book to whose agent address the network has no path, in the order of the book.
 func (b *Book) Unreachable(ctx context.Context, dialer Dialer, names []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, pathTimeout)
 	defer cancel()
-	peers := b.Peers().GetPeers()
+	peers := b.Named(names)
 	found := make([]string, len(peers))
 	var dials sync.WaitGroup
 	for i, peer := range peers {
-		if len(peer.GetAddresses()) == 0 || !slices.Contains(names, peer.GetName()) {
-			continue
-		}
 		dials.Go(func() {
-			conn, err := dialer.DialContext(ctx, "tcp", peer.GetAddresses()[0])
-			if err == nil {
-				_ = conn.Close() // it has answered
-			} else if isNetworkFault(err) {
+			if connect(ctx, dialer, peer.GetAddresses()[0]) == silent {
 				found[i] = peer.GetName()
 			}
 		})

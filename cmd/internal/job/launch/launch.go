@@ -138,11 +138,14 @@ type Outcome struct {
 // ErrOutput means that output could not be written: the reader of a pipe is gone or a disk is full.
 var ErrOutput = errors.New("cannot write the output of tasks")
 
+// ErrInput means that input could not be read. The tasks have not seen its end, so they cannot take a part for the whole.
+var ErrInput = errors.New("cannot read the input of tasks")
+
 // ErrAbandoned means that Options.Abandon was closed before the ends of all tasks were known.
 var ErrAbandoned = errors.New("stopped waiting for the step to end")
 
 // Attach streams the step's output and stdin until the exits of all tasks are known.
-// It returns ctx.Err() when ctx ends first, and an error that wraps ErrOutput when output cannot be written; the step
+// It returns ctx.Err() when ctx ends first, and an error that wraps ErrOutput or ErrInput when a stream fails; the step
 // goes on in both cases. Refusals (no such step, not the owner) are returned as they came.
 func Attach(ctx context.Context, c Cluster, o Options) (Outcome, error) {
 	a := &attachment{cluster: c, options: o, nodes: map[string]*nodeReader{}, events: make(chan event), sizes: make(chan struct{}, 1), noticed: map[string]bool{}}

@@ -3,6 +3,7 @@ package launch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -168,8 +169,8 @@ func (a *attachment) feed(ctx context.Context) {
 	for ctx.Err() == nil {
 		n, err := readInput(ctx, a.options.Stdin, buffer)
 		if isInputFailure(err) && !isTerminal && ctx.Err() == nil {
-			a.inputCut.Store(true)
-			a.printer.message("error: cannot read the input of tasks: %v", err)
+			a.tell(ctx, event{err: fmt.Errorf("%w: %w", ErrInput, err)})
+			return
 		}
 		if n > 0 || err != nil {
 			a.targetsMu.Lock()

@@ -5,9 +5,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
@@ -29,8 +29,8 @@ func (r *run) requestStep(ctx context.Context, cluster session.Cluster, step *ap
 	deadline := time.Now().Add(outagePatience)
 	for try := 1; ; try++ {
 		created, err := cluster.Jobs().CreateStep(ctx, step)
-		isOutage := rpc.Reason(err) == "NO_ANSWER" || rpc.Reason(err) == rpc.ReasonNoQuorum
-		if !isOutage || !isPatient || time.Now().After(deadline) {
+		if !noanswer.Is(err) || !isPatient || time.Now().After(deadline) {
+			noanswer.Report(ctx, r.s.Get, err)
 			return created, err
 		}
 		if try == 1 && !r.options.Has("quiet") {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
+	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
@@ -21,6 +22,7 @@ import (
 // step runs within the enclosing job. whole tells that this is srun's own.
 func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int {
 	if err := r.fillFromJob(ctx, cluster); err != nil {
+		noanswer.Report(ctx, r.s.Get, err)
 		if !r.explainMissingJob(err) {
 			submit.Explain(r.s, fmt.Sprintf("Unable to confirm allocation for job %d", r.job), err)
 		}
@@ -122,6 +124,7 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 				return nil, r.noStep(err)
 			}
 		case <-changes.over:
+			noanswer.Report(ctx, r.s.Get, changes.err)
 			return nil, r.noStep(changes.err)
 		case <-limit:
 			return nil, r.noStep(err)
@@ -221,7 +224,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 	if closed := f.close(); closed != nil && err == nil {
 		err = fmt.Errorf("%w: %w", launch.ErrOutput, closed)
 	}
-	if errors.Is(err, launch.ErrOutput) {
+	if errors.Is(err, launch.ErrOutput) || errors.Is(err, launch.ErrInput) {
 		control.end(context.WithoutCancel(ctx))
 	}
 	return outcome, control.left(err)

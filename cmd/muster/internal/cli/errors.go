@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -45,6 +47,7 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command, args []string) i
 		return ExitUsage
 	}
 	if IsNoAnswer(err) {
+		noanswer.Report(ctx, os.Getenv, err)
 		return ExitNoAnswer
 	}
 	return ExitFailed

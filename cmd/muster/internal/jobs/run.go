@@ -192,7 +192,7 @@ func exitWithJob(job *apiv1.Job) error {
 
 // cancelIfInterrupted ends the job if the user interrupted the command; a job is never left behind by accident.
 func cancelIfInterrupted(ctx context.Context, a *cli.App, c *client.Client, job uint32, cause error) error {
-	hasLostStream := errors.Is(cause, launch.ErrOutput) || errors.Is(cause, launch.ErrInputNotKept)
+	hasLostStream := errors.Is(cause, launch.ErrOutput) || errors.Is(cause, launch.ErrInput) || errors.Is(cause, launch.ErrInputNotKept)
 	if ctx.Err() == nil && !hasLostStream {
 		return cause
 	}

@@ -46,16 +46,16 @@ func (h *hold) report(ctx context.Context, view *fsm.View) (*fsm.View, error) {
 
 // atLevel leaves out of reports what the cluster's level does not know yet: an agent does not know it, and would report in vain.
 func atLevel(clusterLevel uint32, reports []*logv1.TaskReport) []*logv1.TaskReport {
-	if clusterLevel >= level.GracePeriods {
+	if clusterLevel >= level.InfrastructureFaults {
 		return reports
 	}
 	kept := make([]*logv1.TaskReport, len(reports))
 	for i, report := range reports {
 		kept[i] = report
-		if report.GetImageResolved() != nil { // The state was restored to an earlier level.
+		if report.GetInfrastructureFault() != nil || report.GetImageResolved() != nil && clusterLevel < level.Containers { // The state was restored to an earlier level.
 			kept[i] = &logv1.TaskReport{JournalId: report.JournalId, JobId: report.JobId, Fence: report.Fence}
 		}
-		if report.GetStepEnded().GetGraceSignalled() { // The state was restored to an earlier level.
+		if report.GetStepEnded().GetGraceSignalled() && clusterLevel < level.GracePeriods { // The state was restored to an earlier level.
 			kept[i] = proto.CloneOf(report)
 			kept[i].GetStepEnded().GraceSignalled = false
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -119,6 +120,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 				d.RestartReason = cmp.Or(firstFailed(view, before), before.EndSentence)
 			}
 		}
+	}
+	if d.Want == nodev1.WorkState_WORK_STATE_RUNNING && view.Level() >= level.InfrastructureFaults {
+		d.WatchedPeers = watchedPeers(view, attempt.Placement, spot.index)
 	}
 	if spot.index == 0 {
 		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)
