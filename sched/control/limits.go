@@ -97,6 +97,9 @@ func abandoned(v *fsm.View, a *apiv1.Attempt, at time.Time) *logv1.Command {
 	for _, exit := range step.GetExits() {
 		end.ExitCode, end.ExitSignal = max(end.ExitCode, exit.Code), max(end.ExitSignal, exit.Signal)
 	}
+	if end.Complete && end.ExitCode == 0 && end.ExitSignal == 0 && step.State != apiv1.StepState_STEP_STATE_COMPLETED {
+		end.ExitCode = 1 // as srun would have
+	}
 	return &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: end}}
 }
 
