@@ -34,6 +34,9 @@ func (m *Machine) editJob(job *apiv1.Job, edit *apiv1.JobEdit) *apiv1.ErrorDetai
 		return txn.Refuse("SPEC_INVALID", txn.JobSubject(job.Id), "job %d has --on-failure rules that restart it; cancel it, or submit it without them", job.Id)
 	}
 	m.changeSpec(job, func(spec *apiv1.JobSpec, status *apiv1.JobStatus) {
+		if edited.Requeue && !job.Spec.Requeue {
+			status.RestoreWarningMessage = "" // Its remedy was followed.
+		}
 		jobedit.Set(spec, edit)
 		status.Priority = priorityOf(spec)
 	})

@@ -44,3 +44,21 @@ func TestAHeldJobThatMayHaveRunKeepsItsHoldAndGetsAWarning(t *testing.T) {
 		t.Errorf("the job is %s", text(s))
 	}
 }
+
+func TestAllowingARequeueEndsTheWarning(t *testing.T) {
+	h := newTwoHistories(t)
+	h.lost.submit(alice, requeueableSpec()) // the backup has the script
+	h.takeBackup()
+	job := h.lost.submit(alice, requeueableSpec())
+	h.lost.start(job, h.lost.placement(1, 0, 1))
+	r, adopt := h.restore(), h.adoption(job)
+	adopt.Job.Spec.Partitions = []string{"newer-than-the-backup"}
+	r.mustAdopt(adopt)
+	if got := r.m.s.Job(job).Status.RestoreWarningMessage; got != warnUnverified {
+		t.Fatalf("the warning is %q", got)
+	}
+	r.must(alice, editOf(t, job, "requeue", "requeue: true"))
+	if j := r.check().Job(job); !j.Spec.Requeue || j.Status.RestoreWarningMessage != "" {
+		t.Errorf("the job is %s", text(j))
+	}
+}
