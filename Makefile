@@ -88,7 +88,7 @@ TEST = PGO=off $(GO) test
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
-SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
+SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 

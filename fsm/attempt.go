@@ -240,6 +240,7 @@ func finalOutcome(e ending) (apiv1.JobState, apiv1.WaitReason) {
 func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	e = m.doubtSuccess(a, m.doubtEnding(a, e))
 	e = m.weighInfrastructureFaults(a, e)
+	forNode := e
 	e = m.spareUnstarted(a, e)
 	next := state.CopyAttempt(a)
 	next.PreemptedBy, e.cancelled = m.madeWay(a, e.class)
@@ -296,8 +297,8 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	if e.class == classLaunch && !e.usersFault && e.fault != 0 && !isUnprepared(a, e.fault) {
 		m.recordLaunchFailure(e.fault, e.sentence)
 	}
-	if e.class == classHardware && m.s.Level() >= level.Recovery && !isUnprepared(a, e.fault) {
-		m.recordHardwareFault(e.fault, a.JobId, e.sentence)
+	if forNode.class == classHardware && m.s.Level() >= level.Recovery && !isUnprepared(a, forNode.fault) {
+		m.recordHardwareFault(forNode.fault, a.JobId, e.sentence)
 	}
 	m.touchAttempt(next)
 }

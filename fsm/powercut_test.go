@@ -23,7 +23,7 @@ func TestAJobThatNeverRanWaitsWhenItsNodeReboots(t *testing.T) {
 		faults, launches int
 	}{
 		{"a power cut", level.PowerCuts, true, jobPending, 0, 0},
-		{"one node", level.PowerCuts, false, jobPending, 0, 1},
+		{"one node", level.PowerCuts, false, jobPending, 1, 1},
 		{"the released level", level.PowerCuts - 1, false, apiv1.JobState_JOB_STATE_NODE_FAIL, 1, 0},
 	} {
 		r, spec := rigOfFourNodes(t, c.featureLevel), batchSpec()

@@ -535,6 +535,12 @@ func (w *twin) endAttempt(c *logv1.EndAttempt) string {
 // end ends the last attempt of a job.
 func (w *twin) end(j *twinJob, class apiv1.FailureClass, fault uint32, users, hold bool) {
 	a := j.last()
+	if class == classHardware && !slices.Contains(a.unprepared, fault) {
+		defer w.charge(fault)
+	}
+	if class == classHardware && a.state == attemptPreparing && !j.spec.Requeue { // Nothing of it has run.
+		class, fault = classLaunch, 0
+	}
 	a.state, a.class, a.endedMs = attemptEnding, class, w.ms
 	if w.nodes[fault] != nil {
 		a.fault = fault
@@ -560,9 +566,6 @@ func (w *twin) end(j *twinJob, class apiv1.FailureClass, fault uint32, users, ho
 	j.ahead = requeue && ahead
 	if !a.keeping {
 		clear(a.kept)
-	}
-	if class == classHardware && !slices.Contains(a.unprepared, fault) {
-		defer w.charge(fault)
 	}
 	final := map[apiv1.FailureClass]apiv1.JobState{
 		0: 4, classHardware: 8, classControlPlane: 8, classLaunch: 5, classPreemption: 11, 4: 5, 5: 9, 6: 7, 7: 5, 8: 6,

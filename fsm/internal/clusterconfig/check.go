@@ -231,7 +231,7 @@ func checkOidcSettings(s *apiv1.OidcSettings) *apiv1.ErrorDetail {
 	size := 0
 	for _, required := range s.RequiredClaims {
 		if required.Claim == "" || len(required.Values) == 0 || slices.Contains(required.Values, "") {
-			return bad("required_claims", "needs a claim and values in each entry, none of them empty, such as {claim: hd, values: [example.org]}")
+			return bad("required_claims", "has an entry that lacks a name or a value; see docs/operator/security.md")
 		}
 		size += proto.Size(required)
 	}
