@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
@@ -154,7 +155,7 @@ type Agent struct {
 	// Launching steps and watching jobs. ledger is nil if the agent does not look at checkpoints.
 	blobs       *blobs.Fetcher
 	paths       jobPaths
-	binder      binder
+	binder      binding.Binder
 	isolation   confine.Node
 	supervisors *run.Pool
 	ledger      *ledger.Keeper

@@ -14,6 +14,7 @@ import (
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/enroot"
 	"github.com/muster-hpc/muster/ops/imagespec"
 )
@@ -45,7 +46,7 @@ func (a *Agent) fetchTime(order *nodev1.DesiredAttempt) time.Duration {
 }
 
 // planContainers fetches the images of a step's parts on this node, and returns their containers. environment is the user's.
-func (a *Agent) planContainers(ctx context.Context, s *step, who account, l *layout, environment []string) ([]*supervisorv1.ContainerPlan, error) {
+func (a *Agent) planContainers(ctx context.Context, s *step, who account, l *binding.Layout, environment []string) ([]*supervisorv1.ContainerPlan, error) {
 	order := s.record.GetOrder()
 	containers := order.GetSteps()[0].GetStep().GetContainers()
 	if len(containers) == 0 {
@@ -55,7 +56,7 @@ func (a *Agent) planContainers(ctx context.Context, s *step, who account, l *lay
 	defer cancel()
 	environment = withHome(environment, who.home)
 	var plans []*supervisorv1.ContainerPlan
-	for _, portion := range l.portions {
+	for _, portion := range l.Portions {
 		options := containers[portion.Part]
 		if options.GetNone() {
 			continue
@@ -87,7 +88,7 @@ func (a *Agent) planContainers(ctx context.Context, s *step, who account, l *lay
 }
 
 // warnOfSaveOverImage adds a line to a task's standard error if later steps of the job will not see what the step saves.
-func warnOfSaveOverImage(order *nodev1.DesiredAttempt, l *layout, portion environ.Portion, options *apiv1.Container) {
+func warnOfSaveOverImage(order *nodev1.DesiredAttempt, l *binding.Layout, portion environ.Portion, options *apiv1.Container) {
 	step := order.GetSteps()[0]
 	if options.GetSavePath() == "" || jobsProgram(order, step) { // No step follows the job's own program.
 		return
@@ -98,7 +99,7 @@ func warnOfSaveOverImage(order *nodev1.DesiredAttempt, l *layout, portion enviro
 	if !isPinned || first < 0 {
 		return
 	}
-	l.lines[first] = append(l.lines[first], fmt.Sprintf("muster: warning: --container-save replaces %s, but later steps and restarts "+
+	l.Lines[first] = append(l.Lines[first], fmt.Sprintf("muster: warning: --container-save replaces %s, but later steps and restarts "+
 		"of this job keep its old content, or fail on a node that lacks it; save under another name", saved))
 }
 

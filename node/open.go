@@ -14,6 +14,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
@@ -83,7 +84,7 @@ func newAgent(cfg Config) *Agent {
 	if a.supervisors == nil {
 		a.supervisors = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log)
 	}
-	a.binder = newBinder(a.isolation)
+	a.binder = binding.New(a.isolation)
 	a.records = recordStore{dir: cfg.Dir, node: cfg.Spec.GetName(), isKeeper: a.isKeeper(), log: a.log}
 	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)
 	return a

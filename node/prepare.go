@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/mpi"
 	"github.com/muster-hpc/muster/node/internal/storage"
@@ -209,9 +210,9 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	l, err := a.binder.layOut(order, order.GetSteps()[0], script)
+	l, err := a.binder.LayOut(order, order.GetSteps()[0], script)
 	if err != nil {
-		return nil, err
+		return nil, userError(err)
 	}
 	containers, err := a.planContainers(ctx, s, who, l, environ.Split(environment))
 	if err != nil {
@@ -390,15 +391,15 @@ func writeScript(dir string, script []byte, who account) (string, error) {
 }
 
 // plan says what the supervisor shall do. In has what was fetched for the tasks' environment.
-func (a *Agent) plan(s *step, src source, who account, l *layout, in environ.Request) *supervisorv1.StepPlan {
+func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in environ.Request) *supervisorv1.StepPlan {
 	order := s.record.GetOrder()
-	_, gpus, _ := l.own(order)
+	_, gpus, _ := l.Own(order)
 	cluster, _ := a.Cluster()
 	environments := environ.Tasks(environ.Request{
 		Node: a.cfg.Spec.GetName(), Cluster: cluster, AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
-		Bindings: l.bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.reachable(gpus), GPUFailed: a.health.hasFailedGPU(),
+		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.health.hasFailedGPU(),
 		Trace: traceOfStep(order).Launch, User: taskdefaults.Apply(in.User, a.cfg.TaskDefaults),
 	})
 	a.mu.Lock()
@@ -430,13 +431,13 @@ func (a *Agent) taskProgramTimeoutMS() uint32 {
 }
 
 // planIsolation adds to a plan what limits the step's processes, and creates the job's private directories.
-func (a *Agent) planIsolation(plan *supervisorv1.StepPlan, order *nodev1.DesiredAttempt, options *apiv1.TaskOptions, l *layout) error {
+func (a *Agent) planIsolation(plan *supervisorv1.StepPlan, order *nodev1.DesiredAttempt, options *apiv1.TaskOptions, l *binding.Layout) error {
 	var err error
 	plan.ResourceLimits, err = confine.ResourceLimits(options.GetRlimits())
 	if err != nil {
 		return userError(err)
 	}
-	cpus, gpus, memoryMB := l.own(order)
+	cpus, gpus, memoryMB := l.Own(order)
 	err = a.isolation.AddToPlan(plan, confine.Step{Order: order, CPUs: cpus, GPUs: gpus, MemoryMB: memoryMB, Nice: options.GetNice()})
 	if err != nil {
 		return err

@@ -11,18 +11,19 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/binding"
 )
 
 // tasks says what each task runs.
-func (a *Agent) tasks(s *step, src source, l *layout, environments [][]string) []*supervisorv1.TaskPlan {
+func (a *Agent) tasks(s *step, src source, l *binding.Layout, environments [][]string) []*supervisorv1.TaskPlan {
 	order := s.record.GetOrder()
 	var all []*supervisorv1.TaskPlan
 	for i, rank := range order.GetSteps()[0].GetRanks() {
-		files, options := s.record.GetFiles()[i], l.portions[l.part[i]].Options
+		files, options := s.record.GetFiles()[i], l.Portions[l.Part[i]].Options
 		task := &supervisorv1.TaskPlan{
-			Rank: rank, Args: l.args[i],
+			Rank: rank, Args: l.Args[i],
 			StdinPath: a.paths.stdin(order, src, rank), StdoutPath: files.GetStdoutPath(), StderrPath: files.GetStderrPath(),
-			Append: appendsOutput(order, src), Lines: l.lines[i],
+			Append: appendsOutput(order, src), Lines: l.Lines[i],
 			Unbuffered: !hasTerminal(src, rank) && slices.Contains(environments[i], "SLURM_UNBUFFEREDIO=1"), // srun sets it
 		}
 		for _, variable := range environments[i] {
@@ -33,7 +34,7 @@ func (a *Agent) tasks(s *step, src source, l *layout, environments [][]string) [
 			}
 		}
 		if a.cfg.BindCPUs {
-			task.CpuMask = l.masks[i]
+			task.CpuMask = l.Masks[i]
 		}
 		if hasTerminal(src, rank) {
 			task.Terminal = &supervisorv1.Terminal{Rows: src.options.GetPtyRows(), Columns: src.options.GetPtyColumns()}

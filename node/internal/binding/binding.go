@@ -1,4 +1,4 @@
-package node
+package binding
 
 import (
 	"fmt"
@@ -13,8 +13,8 @@ import (
 	"github.com/muster-hpc/muster/node/internal/confine"
 )
 
-// binder distributes a step's CPUs and GPUs over its tasks on this node. It never changes.
-type binder struct {
+// Binder distributes a step's CPUs and GPUs over its tasks on this node. It never changes.
+type Binder struct {
 	spec     *apiv1.NodeSpec
 	topology bind.Topology
 	// bindsCPUs is false on a node with declared CPUs, where the masks are computed but not applied.
@@ -23,50 +23,51 @@ type binder struct {
 	hidesGPUs bool
 }
 
-func newBinder(node confine.Node) binder {
-	return binder{spec: node.Spec, topology: topologyOf(node.Spec, node.BindCPUs), bindsCPUs: node.BindCPUs, hidesGPUs: node.HidesGPUs()}
+// New returns the Binder of a node.
+func New(node confine.Node) Binder {
+	return Binder{spec: node.Spec, topology: TopologyOf(node.Spec, node.BindCPUs), bindsCPUs: node.BindCPUs, hidesGPUs: node.HidesGPUs()}
 }
 
-// layout is what each task of a step here runs and uses, by local id.
-type layout struct {
-	portions []environ.Portion
-	// part is the index of each task's portion.
-	part     []int
-	args     [][]string
-	bindings []environ.Binding
-	masks    []notation.Mask
-	// lines are for the tasks' standard error.
-	lines [][]string
+// Layout is what each task of a step here runs and uses, by local id.
+type Layout struct {
+	Portions []environ.Portion
+	// Part is the index of each task's portion.
+	Part     []int
+	Args     [][]string
+	Bindings []environ.Binding
+	Masks    []notation.Mask
+	// Lines are for the tasks' standard error.
+	Lines [][]string
 }
 
-// layOut reads what the parts of a step ask for. script is the path of the batch script; empty for other steps.
-func (b binder) layOut(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep, script string) (*layout, error) {
-	l := &layout{portions: environ.Portions(order, step)}
-	for part, p := range l.portions {
-		first := len(l.args)
+// LayOut reads what the parts of a step ask for. script is the path of the batch script; empty for other steps.
+func (b Binder) LayOut(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep, script string) (*Layout, error) {
+	l := &Layout{Portions: environ.Portions(order, step)}
+	for part, p := range l.Portions {
+		first := len(l.Args)
 		for _, rank := range p.Ranks {
 			args, ok := p.Program(rank)
 			if script != "" {
 				args, ok = append([]string{script}, p.Args...), true
 			}
 			if !ok || len(args) == 0 || args[0] == "" {
-				return nil, &prepareError{sentence: fmt.Sprintf("the step names no program to run for rank %d", rank), usersFault: true}
+				return nil, fmt.Errorf("the step names no program to run for rank %d", rank)
 			}
-			l.args, l.part, l.lines = append(l.args, args), append(l.part, part), append(l.lines, nil)
+			l.Args, l.Part, l.Lines = append(l.Args, args), append(l.Part, part), append(l.Lines, nil)
 		}
 		if script != "" { // it takes no devices of its own, and may use everything
-			l.bindings, l.masks = append(l.bindings, environ.Binding{}), append(l.masks, p.CPUs)
+			l.Bindings, l.Masks = append(l.Bindings, environ.Binding{}), append(l.Masks, p.CPUs)
 			continue
 		}
 		if err := b.bindPart(l, p, first); err != nil {
-			return nil, userError(err)
+			return nil, err
 		}
 	}
 	return l, nil
 }
 
 // bindPart chooses the devices of the tasks of a part, of which the first has the given local id.
-func (b binder) bindPart(l *layout, p environ.Portion, first int) error {
+func (b Binder) bindPart(l *Layout, p environ.Portion, first int) error {
 	cpu, err := bind.CPUs(bind.CPURequest{
 		Topology: b.topology, CPUs: p.CPUs, Tasks: len(p.Ranks), PerTask: int(p.Resources.GetCpusPerTask()),
 		Bind: p.Options.GetCpuBind(), Distribution: p.Options.GetDistribution(), OneThreadPerCore: p.Resources.GetOneThreadPerCore(),
@@ -86,32 +87,32 @@ func (b binder) bindPart(l *layout, p environ.Portion, first int) error {
 		if mask == nil {
 			mask = p.CPUs
 		}
-		l.bindings = append(l.bindings, environ.Binding{CPU: cpu, GPUs: each[i], Some: !slices.Equal(each[i], p.GPUs.Devices())})
-		l.masks = append(l.masks, mask)
+		l.Bindings = append(l.Bindings, environ.Binding{CPU: cpu, GPUs: each[i], Some: !slices.Equal(each[i], p.GPUs.Devices())})
+		l.Masks = append(l.Masks, mask)
 		who := fmt.Sprintf("%s, task %2d %2d [%%p]", b.spec.GetName(), rank, first+i)
 		if cpu.Problems[i] != "" {
-			l.lines[first+i] = append(l.lines[first+i], "slurmstepd-"+who+": error: "+cpu.Problems[i])
+			l.Lines[first+i] = append(l.Lines[first+i], "slurmstepd-"+who+": error: "+cpu.Problems[i])
 		}
 		if cpu.Verbose {
 			done := ""
 			if b.bindsCPUs {
 				done = " set"
 			}
-			l.lines[first+i] = append(l.lines[first+i], fmt.Sprintf("cpu-bind=%s - %s: mask %s%s", cpu.Word(), who, bind.Hex(mask), done))
+			l.Lines[first+i] = append(l.Lines[first+i], fmt.Sprintf("cpu-bind=%s - %s: mask %s%s", cpu.Word(), who, bind.Hex(mask), done))
 		}
 		if loud {
-			l.lines[first+i] = append(l.lines[first+i], fmt.Sprintf("gpu-bind - %s: accelerators %s of %s", who,
+			l.Lines[first+i] = append(l.Lines[first+i], fmt.Sprintf("gpu-bind - %s: accelerators %s of %s", who,
 				notation.MaskOf(each[i]...), notation.Mask(p.GPUs)))
 		}
 	}
 	return nil
 }
 
-// own is what the step has on the node, of all parts; memory is that of the job if no part has its own.
-func (l *layout) own(order *nodev1.DesiredAttempt) (cpus, gpus notation.Mask, memoryMB uint64) {
+// Own is what the step has on the node, of all parts; memory is that of the job if no part has its own.
+func (l *Layout) Own(order *nodev1.DesiredAttempt) (cpus, gpus notation.Mask, memoryMB uint64) {
 	var c, g []int
 	whole := false
-	for _, p := range l.portions {
+	for _, p := range l.Portions {
 		c, g = append(c, p.CPUs.Devices()...), append(g, p.GPUs.Devices()...)
 		memoryMB += p.MemoryMB
 		whole = whole || p.MemoryMB == 0
@@ -122,15 +123,15 @@ func (l *layout) own(order *nodev1.DesiredAttempt) (cpus, gpus notation.Mask, me
 	return notation.MaskOf(c...), notation.MaskOf(g...), memoryMB
 }
 
-// reachable are the accelerators that the processes of a step can open; nil if nothing is kept from them.
-func (b binder) reachable(gpus notation.Mask) []int {
+// Reachable are the accelerators that the processes of a step can open; nil if nothing is kept from them.
+func (b Binder) Reachable(gpus notation.Mask) []int {
 	if !b.hidesGPUs {
 		return nil
 	}
 	return append([]int{}, gpus.Devices()...)
 }
 
-func (b binder) nearGPUs() map[int]notation.Mask {
+func (b Binder) nearGPUs() map[int]notation.Mask {
 	near := make(map[int]notation.Mask)
 	for _, g := range b.spec.GetGpus() {
 		near[int(g.GetIndex())] = g.GetCpuMask()
