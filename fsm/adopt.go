@@ -198,7 +198,7 @@ func (m *Machine) enterLostJob(c *logv1.AdoptAttempt) *apiv1.Job {
 			blobs.CompleteBlob(m.tx(), sha, data)
 		}
 	}
-	script, environment := m.storedBlob(spec.ScriptBlob), m.storedBlob(spec.EnvironmentBlob)
+	script, environment := storedBlob(&m.s.View, spec.ScriptBlob), storedBlob(&m.s.View, spec.EnvironmentBlob)
 	isComplete := script == spec.ScriptBlob && environment == spec.EnvironmentBlob
 	if !isComplete {
 		m.forbidRequeue(spec, job.Status, warnScriptLost)
@@ -242,8 +242,8 @@ func (m *Machine) couldSubmit(job *apiv1.Job, n *apiv1.Node) bool {
 }
 
 // storedBlob returns a hash if the state has that blob, and "" otherwise.
-func (m *Machine) storedBlob(sha string) string {
-	if m.s.Blob(sha) == nil {
+func storedBlob(v *View, sha string) string {
+	if v.Blob(sha) == nil {
 		return ""
 	}
 	return sha
@@ -336,7 +336,7 @@ func (m *Machine) adoptSteps(a *apiv1.Attempt, steps []*apiv1.Step) {
 		if known != nil {
 			step.Spec = known.Spec
 		} else {
-			step.Spec.EnvironmentBlob = m.storedBlob(step.Spec.EnvironmentBlob)
+			step.Spec.EnvironmentBlob = storedBlob(&m.s.View, step.Spec.EnvironmentBlob)
 			blobs.Hold(m.tx(), step.Spec.EnvironmentBlob)
 		}
 		m.s.PutStep(step)

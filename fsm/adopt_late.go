@@ -84,11 +84,11 @@ func (m *Machine) takeBackLaunches(n *apiv1.Node) {
 }
 
 // checkNotAwaitingAdoption refuses the release of a job that may still run on a node.
-func (m *Machine) checkNotAwaitingAdoption(job *apiv1.Job) *apiv1.ErrorDetail {
+func checkNotAwaitingAdoption(v *View, job *apiv1.Job) *apiv1.ErrorDetail {
 	if job.Status.RestoreHold != holdStarted {
 		return nil
 	}
-	nodes := NodesAwaitingAdoption(&m.s.View)
+	nodes := NodesAwaitingAdoption(v)
 	if len(nodes) == 0 {
 		return nil
 	}

@@ -67,8 +67,8 @@ func conditionsOf(dependencies []*apiv1.Dependency) []dependency.Condition {
 }
 
 // checkArchiveLookup refuses a command if jobs have moved since its lookup, and one that it needs may be among them.
-func (m *Machine) checkArchiveLookup(cmd *logv1.Command) *apiv1.ErrorDetail {
-	lookup, v := cmd.ArchiveLookup, &m.s.View
+func checkArchiveLookup(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
+	lookup, v := cmd.ArchiveLookup, v
 	if lookup == nil {
 		return nil
 	}

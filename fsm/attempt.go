@@ -156,7 +156,7 @@ func (m *Machine) endAttempt(c *logv1.EndAttempt) *logv1.Result {
 	}
 	storage := c.Failure == classLaunch && lacksStorage(a, c.FaultNode)
 	e := ending{class: c.Failure, storage: storage, sentence: c.Sentence, fault: c.FaultNode, failed: c.FaultTime}
-	if c.Failure == classLaunch && !isUnprepared(a, c.FaultNode) && m.hadOutageSince(a.PlaceTime) {
+	if c.Failure == classLaunch && !isUnprepared(a, c.FaultNode) && hadOutageSince(&m.s.View, a.PlaceTime) {
 		e.isOutage, e.fault = true, 0 // No node has reported a failure; the launch only took too long.
 	}
 	m.finishAttempt(a, e)
@@ -267,7 +267,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	}
 	if m.s.Level() >= level.Recovery {
 		m.recordFollowUp(next, f)
-		next.FaultTime = m.faultTime(a, e)
+		next.FaultTime = faultTime(a, e)
 	}
 	if next.FinalState != jobCompleted {
 		m.forgetOutputs(next)
@@ -304,7 +304,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 }
 
 // faultTime returns when an attempt failed, if that was before its end.
-func (m *Machine) faultTime(a *apiv1.Attempt, e ending) *timestamppb.Timestamp {
+func faultTime(a *apiv1.Attempt, e ending) *timestamppb.Timestamp {
 	if e.failed == nil || e.failed.CheckValid() != nil {
 		return nil
 	}

@@ -455,7 +455,7 @@ func standing(s *apiv1.JobStatus) apiv1.WaitReason {
 
 // setDependency replaces what a job depends on.
 func (m *Machine) setDependency(job *apiv1.Job, c *apiv1.DependencyChange) *apiv1.ErrorDetail {
-	if refusal := m.stillWaits(job, "its dependencies mean nothing"); refusal != nil {
+	if refusal := stillWaits(job, "its dependencies mean nothing"); refusal != nil {
 		return refusal
 	}
 	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, c.GetDependencies()); refusal != nil {
@@ -484,7 +484,7 @@ func (m *Machine) setDependency(job *apiv1.Job, c *apiv1.DependencyChange) *apiv
 }
 
 // stillWaits refuses what can only be changed while a job waits.
-func (m *Machine) stillWaits(job *apiv1.Job, why string) *apiv1.ErrorDetail {
+func stillWaits(job *apiv1.Job, why string) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
 		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; %s", job.Id, why)
 	}

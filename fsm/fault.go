@@ -42,7 +42,7 @@ func (m *Machine) suspectNode(c *logv1.SuspectNode) *logv1.Result {
 // until the node's checks have passed, whatever else fails there is the same.
 func (m *Machine) recordHardwareFault(number, job uint32, sentence string) {
 	n := m.s.Node(number)
-	if n == nil || n.Untested || m.isAboutOutageLoss() {
+	if n == nil || n.Untested || isAboutOutageLoss(m.cmd) {
 		return
 	}
 	m.changeNode(n, func(n *apiv1.Node) {

@@ -44,7 +44,7 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 	default:
 		if (!e.survived || e.class != classHardware) && !e.cancelled {
 			f.Decision = m.decideRecovery(job, a, e)
-			if f.Action == actionInPlace && m.staysAway(a, e.class) {
+			if f.Action == actionInPlace && staysAway(&m.s.View, a, e.class) {
 				f.Action = actionFront
 			}
 			f.requeues = f.Action != actionFail

@@ -47,7 +47,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 			return remembered, nil
 		}
 	}
-	if refusal := m.checkArchiveLookup(cmd); refusal != nil {
+	if refusal := checkArchiveLookup(&m.s.View, cmd); refusal != nil {
 		return &logv1.Result{Refusal: refusal, Revision: m.rev}, nil
 	}
 	standIns := archive.PutStandIns(m.tx(), cmd.ArchiveLookup)

@@ -185,10 +185,10 @@ func (m *Machine) judged(n *apiv1.Node) *apiv1.Node {
 	case next.Drain: // by somebody else: it stays theirs
 		next.HealthDrainWithheld = false
 	case next.State != nodeUp: // nothing is placed there; it is judged again when it joins
-	case !m.mayDrainByHealth() && !m.hasUnusableDirectory(next):
+	case !m.mayDrainByHealth() && !hasUnusableDirectory(&m.s.View, next):
 		next.HealthDrainWithheld = true
 	default:
-		if !m.hasUnusableDirectory(next) {
+		if !hasUnusableDirectory(&m.s.View, next) {
 			m.s.SetHealthDrains(append(m.recentHealthDrains(), m.now()))
 		}
 		next.Drain, next.DrainedByHealth, next.HealthDrainWithheld = true, true, false

@@ -123,7 +123,7 @@ func (m *Machine) restartAfterFault(a *apiv1.Attempt, f *apiv1.InfrastructureFau
 // budget, so a job's word is not enough.
 func (m *Machine) classOfFault(a *apiv1.Attempt, f *apiv1.InfrastructureFault) apiv1.FailureClass {
 	needsControllers := f.Kind == faultNoController || f.Kind == faultNotPrepared
-	if needsControllers && m.hadOutageSince(a.StartTime) && isWithinFaultWindow(m.s.Outage().EndTime, f.Time) {
+	if needsControllers && hadOutageSince(&m.s.View, a.StartTime) && isWithinFaultWindow(m.s.Outage().EndTime, f.Time) {
 		return classControlPlane
 	}
 	return classHardware

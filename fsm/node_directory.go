@@ -13,8 +13,8 @@ import (
 var directoryCodes = []string{"DATA_DIR_NOEXEC", "DATA_DIR_READ_ONLY", "SPOOL_FULL"}
 
 // hasUnusableDirectory reports whether a node would fail every job. That is no check gone wrong, so the cap on drains does not apply.
-func (m *Machine) hasUnusableDirectory(n *apiv1.Node) bool {
-	return m.s.Level() >= level.UnusableDirectories && slices.ContainsFunc(n.Conditions, func(c *apiv1.Condition) bool {
+func hasUnusableDirectory(v *View, n *apiv1.Node) bool {
+	return v.Level() >= level.UnusableDirectories && slices.ContainsFunc(n.Conditions, func(c *apiv1.Condition) bool {
 		return c.Owner == "agent" && slices.Contains(directoryCodes, c.Code) && c.Severity == conditionFailed && !c.Waived
 	})
 }

@@ -35,8 +35,8 @@ func (m *Machine) recordOutage(start *timestamppb.Timestamp) {
 }
 
 // hadOutageSince reports whether an outage has lasted until after some time.
-func (m *Machine) hadOutageSince(t *timestamppb.Timestamp) bool {
-	return m.s.Outage() != nil && records.Later(m.s.Outage().EndTime, t)
+func hadOutageSince(v *View, t *timestamppb.Timestamp) bool {
+	return v.Outage() != nil && records.Later(v.Outage().EndTime, t)
 }
 
 // lastSelfFenceNs is the latest deadline that a node can have missed because of an outage.
@@ -67,9 +67,8 @@ func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, no
 }
 
 // isAboutOutageLoss reports whether the command is about a node that went away while the cluster was down, as all do in a power cut.
-func (m *Machine) isAboutOutageLoss() bool {
-	c := m.cmd
-	return c.GetJoinNode().GetSilentSinceOutage() || c.GetLoseNode().GetSilentSinceOutage() || c.GetEndAttempt().GetSilentSinceOutage()
+func isAboutOutageLoss(cmd *logv1.Command) bool {
+	return cmd.GetJoinNode().GetSilentSinceOutage() || cmd.GetLoseNode().GetSilentSinceOutage() || cmd.GetEndAttempt().GetSilentSinceOutage()
 }
 
 // spareUnstarted makes a node's failure a failed launch for an attempt that has not started. Nothing of it has run, so the job waits
@@ -81,6 +80,6 @@ func (m *Machine) spareUnstarted(a *apiv1.Attempt, e ending) ending {
 	if e.class == classHardware && !m.s.Job(a.JobId).Spec.Requeue {
 		e.class, e.fault = classLaunch, 0
 	}
-	e.isOutage = e.isOutage || m.isAboutOutageLoss()
+	e.isOutage = e.isOutage || isAboutOutageLoss(m.cmd)
 	return e
 }

@@ -41,7 +41,7 @@ func (m *Machine) place(p *logv1.Place) *logv1.Result {
 	if job == nil {
 		return txn.Refused(txn.Refuse("JOB_UNKNOWN", txn.JobSubject(p.JobId), "job %d does not exist", p.JobId))
 	}
-	if refusal := m.checkRestoreSettled(job.Id); refusal != nil {
+	if refusal := checkRestoreSettled(&m.s.View, job.Id); refusal != nil {
 		return txn.Refused(refusal)
 	}
 	current := m.s.Attempt(job.Id, job.Status.Attempt)
@@ -110,7 +110,7 @@ func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.At
 			return txn.Refuse("PLACEMENT_STALE", subject, "attempt %d of job %d has placement %d; %d cannot follow",
 				current.Number, job.Id, current.Fence.Placement, p.PlacementNumber)
 		}
-		return m.checkLeaving(p, current)
+		return checkLeaving(p, current)
 	}
 	early := beginsEarly(job, current)
 	switch {
@@ -132,7 +132,7 @@ func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.At
 }
 
 // checkLeaving checks that the nodes said not to have prepared are in the attempt and leave it.
-func (m *Machine) checkLeaving(p *logv1.Place, a *apiv1.Attempt) *apiv1.ErrorDetail {
+func checkLeaving(p *logv1.Place, a *apiv1.Attempt) *apiv1.ErrorDetail {
 	to := records.NodesOf(p.Placement)
 	for _, node := range p.Unprepared {
 		if _, index := holding(a, node); index < 0 || slices.Contains(to, node) {

@@ -154,12 +154,12 @@ func (m *Machine) gotFurther(a *apiv1.Attempt) {
 }
 
 // staysAway reports whether an attempt must not keep its nodes for its job: others get them, or have its CPUs.
-func (m *Machine) staysAway(a *apiv1.Attempt, class apiv1.FailureClass) bool {
+func staysAway(v *View, a *apiv1.Attempt, class apiv1.FailureClass) bool {
 	if len(a.Suspension.GetForJobs()) > 0 {
 		return true
 	}
-	if m.s.Level() >= level.GracePeriods && NoticeOf(a).GetCause() == causePreemption {
+	if v.Level() >= level.GracePeriods && NoticeOf(a).GetCause() == causePreemption {
 		return true // a victim that fails in its grace period
 	}
-	return m.s.Level() >= level.Preemption && class == classPreemption && a.Notice != nil && a.Notice.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN
+	return v.Level() >= level.Preemption && class == classPreemption && a.Notice != nil && a.Notice.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN
 }

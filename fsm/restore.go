@@ -50,8 +50,8 @@ func (m *Machine) beginRestore() {
 }
 
 // checkRestoreSettled refuses a placement while nodes may run work that the state does not know.
-func (m *Machine) checkRestoreSettled(job uint32) *apiv1.ErrorDetail {
-	if records.OpenRestore(&m.s.View) == nil {
+func checkRestoreSettled(v *View, job uint32) *apiv1.ErrorDetail {
+	if records.OpenRestore(v) == nil {
 		return nil
 	}
 	return txn.Refuse("RESTORE_OPEN", txn.JobSubject(job), "job %d cannot start before every node has reported after the restore or is fenced", job)

@@ -123,7 +123,7 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner) *apiv1.Subm
 	if id == 0 {
 		return &apiv1.SubmitResult{Refusal: txn.Refuse("JOB_IDS_EXHAUSTED", "jobs", "all job ids have been used")}
 	}
-	job.Id, job.Trace = id, m.traceOf(spec)
+	job.Id, job.Trace = id, traceOf(m.cmd, spec)
 	blobs.Hold(m.tx(), spec.ScriptBlob, spec.EnvironmentBlob)
 	if spec.Array != "" {
 		job.Status.ArrayJobId = id
@@ -176,8 +176,8 @@ const maxRecordedJobs = 16
 
 // traceOf returns the trace context for a job of the current submission; nil if it has none. Below feature level 8 a command with a
 // trace context does not get here.
-func (m *Machine) traceOf(spec *apiv1.JobSpec) *apiv1.TraceContext {
-	submission := m.cmd.GetSubmitJobs()
+func traceOf(cmd *logv1.Command, spec *apiv1.JobSpec) *apiv1.TraceContext {
+	submission := cmd.GetSubmitJobs()
 	trace := submission.GetTrace()
 	if !trace.GetRecorded() {
 		return trace

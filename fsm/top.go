@@ -46,7 +46,7 @@ func (m *Machine) reachedDeadline(job *apiv1.Job, a *apiv1.Attempt) bool {
 }
 
 func (m *Machine) setBeginTime(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.ErrorDetail {
-	if refusal := m.stillWaits(job, "it has begun"); refusal != nil {
+	if refusal := stillWaits(job, "it has begun"); refusal != nil {
 		return refusal
 	}
 	if at.CheckValid() != nil {
@@ -70,7 +70,7 @@ func (m *Machine) setBeginTime(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1
 }
 
 func (m *Machine) setDeadline(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.ErrorDetail {
-	if refusal := m.stillWaits(job, "it has its time already"); refusal != nil {
+	if refusal := stillWaits(job, "it has its time already"); refusal != nil {
 		return refusal
 	}
 	changed := state.CopyJobSpec(job.Spec)
@@ -107,7 +107,7 @@ func (m *Machine) putFirst(r *apiv1.UpdateJobRequest) *logv1.Result {
 		for _, id := range t.records {
 			job, refusal := access.OwnedJob(m.tx(), id)
 			if refusal == nil && !t.many {
-				refusal = m.stillWaits(job, "nothing is before it")
+				refusal = stillWaits(job, "nothing is before it")
 			}
 			switch {
 			case refusal == nil && len(choices) > 0 && !sameQueue(choices[0].job, job):

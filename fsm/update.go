@@ -142,7 +142,7 @@ func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 	if job.Status.Held == 0 && job.Status.NotBefore == nil {
 		return nil
 	}
-	if refusal := m.checkNotAwaitingAdoption(job); refusal != nil {
+	if refusal := checkNotAwaitingAdoption(&m.s.View, job); refusal != nil {
 		return refusal
 	}
 	m.changeJob(job, func(s *apiv1.JobStatus) {
@@ -365,7 +365,7 @@ func (m *Machine) setPartition(job *apiv1.Job, name string) *apiv1.ErrorDetail {
 
 // setResources replaces what a job that waits asks for.
 func (m *Machine) setResources(job *apiv1.Job, r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
-	if refusal := m.stillWaits(job, "it has its nodes"); refusal != nil {
+	if refusal := stillWaits(job, "it has its nodes"); refusal != nil {
 		return refusal
 	}
 	changed := state.CopyJobSpec(job.Spec)
