@@ -45,7 +45,7 @@ func TestFaultsThatNeedTheFeatureLevelFollowItsRaise(t *testing.T) {
 		schedule := faults.Plan(seed, shortestUpgradeRun, faults.Kinds(), true)
 		raise := schedule[slices.IndexFunc(schedule, func(e faults.Entry) bool { return e.Kind == "raise-level" })]
 		for _, entry := range schedule {
-			needsLevel := slices.Contains([]string{"replace-member", "renew-certificates", "backup"}, entry.Kind)
+			needsLevel := slices.Contains([]string{"replace-member", "renew-certificates", "backup", "power-cut", "kill-supervisor", "unusable-directory"}, entry.Kind)
 			if needsLevel && entry.Start < raise.Start {
 				t.Errorf("seed %d: %+v precedes %+v", seed, entry, raise)
 			}

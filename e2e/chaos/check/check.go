@@ -22,6 +22,8 @@ const (
 	EqualDigests    Property = "equal-digests"
 	Constraints     Property = "constraints"
 	Progress        Property = "progress"
+	JobsBlamed      Property = "jobs-blamed"
+	NodesCharged    Property = "nodes-charged"
 )
 
 // maxShown bounds the violations that a result prints. One defect often causes hundreds.
@@ -43,7 +45,7 @@ type Result struct {
 func All(r history.Record) []Result {
 	return []Result{
 		checkLinearizable(r), checkExactlyOnce(r), checkOneAttempt(r), checkNewestResume(r), checkCheckpointsKept(r),
-		checkRestartsCaused(r), checkEqualDigests(r), checkConstraints(r), checkProgress(r),
+		checkRestartsCaused(r), checkEqualDigests(r), checkConstraints(r), checkProgress(r), checkJobsBlamed(r), checkNodesCharged(r),
 	}
 }
 

@@ -40,8 +40,9 @@ func cleanRun() history.Record {
 	once := []history.Attempt{{Number: 1, Nodes: []string{"n3"}}}
 	return history.Record{
 		Controllers: []string{"c1", "c2", "c3"}, Nodes: []string{"n1", "n2", "n3"},
-		Healed: at(130),
-		Faults: []history.Fault{fault("kill-host", 104, 130, "n1")},
+		Healed:  at(130),
+		Faults:  []history.Fault{fault("kill-host", 104, 130, "n1")},
+		Charges: []history.Charge{{Node: "n1", Time: at(115), JobID: 1}},
 		Jobs: []history.Job{
 			{ID: 1, Name: "trainer", Role: history.Trainer, State: history.Completed, Constraints: history.Constraints{Keep: 2}, Attempts: []history.Attempt{
 				{Number: 1, Nodes: []string{"n1"}, Start: at(60), End: at(115), Failure: "HARDWARE"}, {Number: 2, Nodes: []string{"n2"}},
@@ -134,6 +135,7 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 	repeatedHold := request(history.Hold, 230, 231, history.Done)
 	repeatedHold.IsRepeat = true
 	olderResume := withEvent(event(120, 1, 2, "n2", history.Started, 10))
+	programFails := withEvent(event(104, 1, 1, "n1", history.Failed, 20))
 	lateHeartbeat := withEvent(event(122, 1, 1, "n1", history.Heartbeat, 25))
 
 	for _, c := range []struct {
@@ -205,12 +207,22 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{RestartsCaused, "mild fault and another", withFaults(mild(fault("partition", 90, 130, "n1", "c1")), fault("kill-agent", 91, 130, "n2")), ""},
 		{RestartsCaused, "one controller and a silent peer", withFaults(fault("kill-host", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), "no fault explains"},
 		{RestartsCaused, "slow controller and a silent peer", withFaults(fault("slow-disk", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), ""},
-		{RestartsCaused, "fault blamed on the job", failedAsUserCode, "failed as user code"},
-		{RestartsCaused, "failed launch", both(failedAsUserCode, withoutFirstAttemptsLog), "failed as user code"},
-		{RestartsCaused, "failed launch at the previous level", both(both(failedAsUserCode, withoutFirstAttemptsLog),
-			withFaults(fault("full-disk", 50, 130, "n1"), fault(raiseLevel, 200, 201))), ""},
 		{RestartsCaused, "preemption by an urgent job", preemptedBy(4), ""},
 		{RestartsCaused, "preemption by an equal", preemptedBy(2), "job 2, which may not preempt"},
+		{RestartsCaused, "program that fails", both(programFails, withFaults()), ""},
+
+		{JobsBlamed, "program that fails", both(programFails, failedAsUserCode), ""},
+		{JobsBlamed, "fault blamed on the job", failedAsUserCode, "failed as user code"},
+		{JobsBlamed, "failed launch", both(failedAsUserCode, withoutFirstAttemptsLog), "failed as user code"},
+		{JobsBlamed, "failed launch at the previous level", both(both(failedAsUserCode, withoutFirstAttemptsLog),
+			withFaults(fault("full-disk", 50, 130, "n1"), fault(raiseLevel, 200, 201))), ""},
+
+		{NodesCharged, "fault of another node", withFaults(fault("kill-host", 104, 130, "n2")), "n1 had no fault"},
+		{NodesCharged, "peer in a partition", withFaults(fault("partition", 104, 130, "n2", "n1")), "n1 had no fault"},
+		{NodesCharged, "fault long before", withFaults(fault("kill-host", 10, 30, "n1")), "n1 had no fault"},
+		{NodesCharged, "power cut", withFaults(fault(powerCut, 104, 130, "c1", "n1")), "n1 had no fault"},
+		{NodesCharged, "killed supervisor", withFaults(fault(lostSupervisor, 104, 104, "n1")), "n1 had no fault"},
+		{NodesCharged, "fault that is learned late", func(r *history.Record) { r.Jobs[0].Attempts[0].End, r.Charges[0].Time = at(190), at(190) }, ""},
 
 		{EqualDigests, "difference", func(r *history.Record) { r.Digests[1].Value = "bb" }, "c1 has digest aa and c2 has bb"},
 		{EqualDigests, "other revision", func(r *history.Record) {

@@ -9,12 +9,14 @@ import (
 
 // Kinds of faults that the checkers treat specially.
 const (
-	pauseHost  = "pause-host"
-	lateWakeUp = "late-wake-up"
-	powerFence = "power-fence"
-	upgrade    = "upgrade"
-	rollback   = "rollback-and-upgrade"
-	raiseLevel = "raise-level"
+	pauseHost      = "pause-host"
+	lateWakeUp     = "late-wake-up"
+	powerFence     = "power-fence"
+	upgrade        = "upgrade"
+	rollback       = "rollback-and-upgrade"
+	raiseLevel     = "raise-level"
+	powerCut       = "power-cut"
+	lostSupervisor = "lost-supervisor"
 )
 
 var (
@@ -23,13 +25,13 @@ var (
 	pauses      = []string{pauseHost, lateWakeUp}
 	// networkFaults and diskFaults degrade a host that keeps running.
 	networkFaults = []string{"partition", "one-way-partition", "packet-loss"}
-	diskFaults    = []string{"slow-disk", "full-disk"}
+	diskFaults    = []string{"slow-disk", "full-disk", "frozen-disk", "unusable-directory"}
 	// agentFaults leave the node to its lease keeper, so by G3 they end nothing.
 	agentFaults = []string{"kill-agent", "pause-agent", "agent-outage"}
 	// releaseChanges are the periods in which members may run the previous release. They restart one controller at a time.
 	releaseChanges = []string{upgrade, rollback}
-	// harmlessFaults cost no node its lease, whichever hosts they hit.
-	harmlessFaults = []string{"backup", "renew-certificates", "clock-offset", raiseLevel}
+	// harmlessFaults cost no node its lease, whichever hosts they hit. Two only announce an entry that names the host.
+	harmlessFaults = []string{"backup", "renew-certificates", "clock-offset", "frozen-follower", "kill-supervisor", raiseLevel}
 )
 
 func isOfKind(f history.Fault, groups ...[]string) bool {

@@ -18,7 +18,7 @@ const (
 	briefReturn = 10 * time.Second
 )
 
-// checkRestartsCaused checks G3: an attempt fails only if a job with the right to do so preempts it, or a fault explains it.
+// checkRestartsCaused checks G3: an attempt fails only by itself, by a rightful preemption, or if a fault explains it.
 func checkRestartsCaused(r history.Record) Result {
 	result := Result{Property: RestartsCaused, Unit: "attempts"}
 	events := eventsByJob(r)
@@ -41,10 +41,7 @@ func checkRestartsCaused(r history.Record) Result {
 			to = to.Add(heartbeatGap)
 			recent := findRecentFaults(r, from, to)
 			switch {
-			case isExplained(r, attempt, recent, from, to):
-				if attempt.Failure == history.UserCode {
-					judgeFailedScript(r, job, attempt, &result)
-				}
+			case isExplained(r, attempt, recent, from, to), countEvents(events[job.ID], attempt, history.Failed) > 0:
 			case attempt.Failure != history.UserCode && isBeforeRaise(r, to) && hasBriefReturn(recent, r.Controllers):
 				result.Exceptions = append(result.Exceptions, message+", after the controllers had returned only briefly, at the previous feature level")
 			default:
@@ -77,21 +74,6 @@ func hasBriefReturn(faults []history.Fault, controllers []string) bool {
 		}
 	}
 	return false
-}
-
-// judgeFailedScript reports a fault that Muster has blamed on the job: rank.sh never fails by itself, and an ordinary job would not
-// have restarted. Below feature level 8, that is what a node's failure to launch a step does.
-func judgeFailedScript(r history.Record, job history.Job, attempt history.Attempt, result *Result) {
-	message := fmt.Sprintf("attempt %d of job %d on %v failed as user code at %s, because of a fault",
-		attempt.Number, job.ID, attempt.Nodes, clock(attempt.End))
-	ranksStarted := 0
-	for _, e := range r.Events {
-		if e.JobID == job.ID && e.Attempt == attempt.Number && e.Kind == history.Started {
-			ranksStarted++
-		}
-	}
-	isExcused := ranksStarted < len(attempt.Nodes) && isBeforeRaise(r, attempt.Start)
-	result.addCase(message, isExcused, "a step was not launched, at the previous feature level")
 }
 
 func mayPreempt(r history.Record, id uint32) bool {
@@ -127,7 +109,7 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 }
 
 // isExplained reports whether recent faults may have ended an attempt in a period. These may:
-//   - a loss of power, a pause, or a fault of the network or the disk on one of its nodes;
+//   - a loss of power or of a supervisor, a pause, or a fault of the network or the disk on one of its nodes;
 //   - a mild one of those only together with another fault;
 //   - a fault of the agent there, if the attempt ran beside the previous release, which has no lease keeper;
 //   - an outage of the controllers while a fault silences a node, because a silent peer counts as having a lease.
@@ -136,7 +118,7 @@ func stopPeriod(attempt history.Attempt, events []history.Event) (from, to time.
 func isExplained(r history.Record, attempt history.Attempt, recent []history.Fault, from, to time.Time) bool {
 	isNodeSilent := false
 	for _, f := range recent {
-		if strikes(f, r.Nodes) && !isOfKind(f, releaseChanges) {
+		if strikes(f, r.Nodes) && !isOfKind(f, releaseChanges) && f.Kind != lostSupervisor {
 			isNodeSilent = true
 		}
 		if !strikes(f, attempt.Nodes) {
@@ -146,7 +128,7 @@ func isExplained(r history.Record, attempt history.Attempt, recent []history.Fau
 			return other.Kind != powerFence && !other.Start.Equal(f.Start)
 		})
 		switch {
-		case isOfKind(f, powerFaults) && isActive(f, from, to):
+		case isOfKind(f, powerFaults, []string{powerCut}) && isActive(f, from, to), f.Kind == lostSupervisor:
 			return true
 		case isOfKind(f, pauses, networkFaults, diskFaults) && (!f.IsMild || hasCompany):
 			return true

@@ -96,6 +96,10 @@ func Kinds() []Kind {
 		{Name: "renew-certificates", draw: drawRenewal, needsLevel: true},
 		{Name: "backup", draw: drawBackup, needsLevel: true},
 		{Name: "late-wake-up", draw: drawLateWakeUp, shortest: restartTime},
+		{Name: "frozen-follower", draw: drawFrozenFollower},
+		{Name: "power-cut", draw: drawPowerCut, shortest: shortestPowerCut, needsLevel: true},
+		{Name: "kill-supervisor", draw: drawSupervisorKill, needsLevel: true},
+		{Name: "unusable-directory", draw: drawUnusableDirectory, needsLevel: true},
 	}
 }
 
@@ -120,4 +124,18 @@ func pickSome(random *rand.Rand, names []string) []string {
 	}
 	slices.Sort(picked)
 	return picked
+}
+
+func shuffled(random *rand.Rand, names []string) []string {
+	names = slices.Clone(names)
+	random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names
+}
+
+// runWhenOn repeats a line until it succeeds, because the host may still be booting, or be switched off by the power fence.
+func runWhenOn(ctx context.Context, host *testbed.Host, line string) error {
+	return testbed.Retry(ctx, func() error {
+		_, err := host.Run(ctx, line)
+		return err
+	})
 }

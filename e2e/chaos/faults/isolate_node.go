@@ -27,9 +27,7 @@ type nodeIsolation struct {
 }
 
 func drawNodeIsolation(random *rand.Rand) Fault {
-	nodes := slices.Clone(testbed.Nodes)
-	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	return nodeIsolation{nodes}
+	return nodeIsolation{shuffled(random, testbed.Nodes)}
 }
 
 // Describe names no host. Inject adds a partition of the chosen node to the journal.

@@ -23,6 +23,8 @@ const (
 	Listed EventKind = "listed"
 	// Finished is the last line of a rank that succeeds.
 	Finished EventKind = "finished"
+	// Failed is the last line of a rank that fails by itself.
+	Failed EventKind = "failed"
 )
 
 // Event is one line of a rank's log.

@@ -20,6 +20,7 @@ type Record struct {
 	Digests     []Digest
 	Quarantines []Quarantine
 	Faults      []Fault
+	Charges     []Charge
 	// Healed is when the last fault had been repaired.
 	Healed time.Time
 	// Problems are steps of the workload that the cluster refused, or had not completed at the deadline.
@@ -150,6 +151,15 @@ type Digest struct {
 // Quarantine says why a controller stopped serving.
 type Quarantine struct {
 	Controller, Message string
+}
+
+// Charge is a hardware failure that Muster has attributed to a node.
+type Charge struct {
+	Node string
+	// Time is in state time.
+	Time    time.Time
+	JobID   uint32
+	Message string
 }
 
 // Fault is an entry in the journal of faults.

@@ -78,6 +78,14 @@ var bugs = []bug{
 			"if (BUG && result != impossible) || result == fulfilled {"}},
 	},
 	{
+		name: "lost-supervisor-blames-the-job", property: check.JobsBlamed, duration: "90s", faults: "kill-supervisor",
+		replacements: []replacement{{"fsm/infrastructure.go", "\t\tm.failStepByFault(a, node, f)\n", "\t\tif !BUG { m.failStepByFault(a, node, f) }\n"}},
+	},
+	{
+		name: "power-cut-charges-nodes", property: check.NodesCharged, duration: "45s", faults: "power-cut",
+		replacements: []replacement{{"fsm/fault.go", "|| isAboutOutageLoss(m.cmd) {", "|| !BUG && isAboutOutageLoss(m.cmd) {"}},
+	},
+	{
 		name: "restart-never-starts", property: check.Progress, duration: "10s", faults: "none",
 		replacements: []replacement{{"fsm/attempt.go", "\tfor before := range m.s.Unconcluded(c.JobId) {\n",
 			"\tif BUG && a.Number > 1 { return txn.Refused(staleFence(c.JobId, c.Fence)) }\n\tfor before := range m.s.Unconcluded(c.JobId) {\n"}},

@@ -18,8 +18,9 @@ const (
 	outerVariable = "CHAOS_OUTER_NAMESPACES"
 	// cgroupVariable has the name of the sandbox's cgroups.
 	cgroupVariable = "CHAOS_CGROUP"
-	// initScript is the first process. It stays, because bash reaps orphans and a Go test does not.
-	initScript = `mount --make-rprivate / && mount -t proc proc /proc && "$@"; exit`
+	// initScript is the first process. It stays, because bash reaps orphans and a Go test does not. At the end it gives the
+	// processes of its PID namespace a moment to thaw a frozen disk, without which they could never exit.
+	initScript = `mount --make-rprivate / && mount -t proc proc /proc && "$@"; status=$?; [ $$ = 1 ] && kill -TERM -1 2>/dev/null && sleep 2; exit $status`
 )
 
 // Run calls body inside a sandbox. It must be all that a top-level test does.
@@ -71,6 +72,8 @@ func supervise(t *testing.T) (err error) {
 		Setpgid:    true,
 		Pdeathsig:  syscall.SIGKILL,
 	}
+	inner.Cancel = func() error { return syscall.Kill(-inner.Process.Pid, syscall.SIGTERM) } // The first process is immune.
+	inner.WaitDelay = settleTimeout
 	runtime.LockOSThread() // Pdeathsig is sent when the starting thread ends
 	defer runtime.UnlockOSThread()
 	err = inner.Run()

@@ -108,7 +108,7 @@ func showsDeletion(events []history.Event) bool {
 
 // collectJobs records the final state of all jobs. For a target that is also a last read, which shows a lost update.
 func (w *Workload) collectJobs(ctx context.Context) error {
-	nodeNames, err := w.readNodeNames(ctx)
+	nodeNames, err := w.readNodes(ctx)
 	if err != nil {
 		return err
 	}
@@ -137,12 +137,14 @@ func (w *Workload) collectJobs(ctx context.Context) error {
 	return nil
 }
 
-func (w *Workload) readNodeNames(ctx context.Context) (map[uint32]string, error) {
+// readNodes records the nodes' charges, and returns their names by number.
+func (w *Workload) readNodes(ctx context.Context) (map[uint32]string, error) {
 	names := map[uint32]string{}
 	err := w.api.insist(ctx, func(ctx context.Context, api *client.Client) error {
 		response, err := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
 		for _, node := range response.GetNodes() {
 			names[node.Number] = node.Spec.Name
+			w.noteCharges(node)
 		}
 		return err
 	})

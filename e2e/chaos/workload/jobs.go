@@ -115,12 +115,15 @@ func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
 	}
 }
 
-// runPipeline submits a chain of stages, and waits for the last.
+// runPipeline submits a chain of stages, and waits for the last. The first fails once, for which no node may be charged.
 func (w *Workload) runPipeline(ctx context.Context, name string) {
 	var previous uint32
 	hasKeys := w.allowsIdempotencyKeys(ctx)
 	for stage := range stageCount {
 		job := w.newJob(history.Stage, fmt.Sprintf("%s.%d", name, stage+1), 1, "work", shortSteps)
+		if stage == 0 {
+			job.Spec.Args[0] = "fail_once"
+		}
 		if hasKeys {
 			job.IdempotencyKey = job.Spec.Name
 		}

@@ -2,6 +2,7 @@
 # One rank of a job. It runs in the workload's directory, and logs in the form that history.ParseLog reads.
 #
 #   rank.sh work STEPS         does that many steps
+#   rank.sh fail_once STEPS    the same, but its first attempt then fails
 #   rank.sh train every N      goes on until the file "stop" exists; rank 0 saves every N steps
 #   rank.sh train paced KEEP   the same, but it saves only while there are at most KEEP checkpoints
 set -eu
@@ -57,6 +58,14 @@ list_checkpoints() {
 
 work() {
 	while ((step < $1)); do advance; done
+}
+
+fail_once() {
+	work "$1"
+	if ((MUSTER_ATTEMPT == 1)); then
+		log failed
+		exit 1
+	fi
 }
 
 train() {

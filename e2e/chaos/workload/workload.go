@@ -86,7 +86,7 @@ func Start(ctx context.Context, config Config) (*Workload, error) {
 	}
 	ctx, w.abort = context.WithCancel(ctx)
 	w.active, w.windDown = context.WithCancel(ctx)
-	actors := []func(context.Context, *rand.Rand){w.runPipelines, w.runUrgentJobs, w.runReservations, w.sampleDigests}
+	actors := []func(context.Context, *rand.Rand){w.runPipelines, w.runUrgentJobs, w.runReservations, w.sampleDigests, w.sampleCharges}
 	for number := range clientCount {
 		actors = append(actors, func(ctx context.Context, random *rand.Rand) { w.runClient(ctx, random, number+1) })
 	}
