@@ -41,6 +41,14 @@ type round struct {
 	header backup.Header
 }
 
+func (s *Scheduler) newRound(view *fsm.View, now time.Time) *round {
+	r := &round{Scheduler: s, view: view, schedule: view.BackupSchedule(), now: now}
+	if !store.IsS3(r.schedule.Destination.Location) {
+		r.owner = s.Controller.Name
+	}
+	return r
+}
+
 // runRound writes a backup if one is due, applies retention and reports. It returns the time until the next backup is due.
 func (s *Scheduler) runRound(ctx context.Context, now time.Time) (time.Duration, error) {
 	began := time.Now()
@@ -48,10 +56,7 @@ func (s *Scheduler) runRound(ctx context.Context, now time.Time) (time.Duration,
 	if err != nil {
 		return 0, fmt.Errorf("read the state: %w", err)
 	}
-	r := &round{Scheduler: s, view: view, schedule: view.BackupSchedule(), now: now}
-	if !store.IsS3(r.schedule.Destination.Location) {
-		r.owner = s.Controller.Name
-	}
+	r := s.newRound(view, now)
 	isActive := view.Backups().GetKey() != nil && !r.schedule.GetDisabled() && (r.owner != "" || s.Cluster.IsLeader())
 	if !isActive {
 		return firstRetry, nil // the local view was stale; Run is about to notice

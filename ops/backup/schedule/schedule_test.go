@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -306,4 +307,32 @@ func TestFullDiskIsReportedAndTheLastGoodBackupStays(t *testing.T) {
 	if s.failure() != "" {
 		t.Errorf("the failure is still on record: %s", s.failure())
 	}
+}
+
+func TestALostBackupIsReplacedOrReportedWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "backups")
+		s := newSite(t, "cluster-1", inDirectory(dir, 24, 7))
+		scheduler := &Scheduler{
+			Cluster:    controller{site: s, name: "c1"},
+			Controller: backup.Controller{Name: "c1", TLSDir: t.TempDir()},
+			Log:        slog.New(slog.DiscardHandler),
+		}
+		go scheduler.repeatRounds(t.Context())
+		synctest.Wait()
+		waitAfter := func(err error) {
+			time.Sleep(must(time.Minute, err))
+			synctest.Wait()
+		}
+		for name, lose := range map[string]func(string) error{"deleted": os.Remove, "cut": func(path string) error { return os.Truncate(path, 9) }} {
+			waitAfter(lose(s.View().Backups().Last.Location))
+			if err := store.Check(t.Context(), s.store, filepath.Base(s.View().Backups().Last.Location)); err != nil {
+				t.Fatalf("the backup on record was %s: %v", name, err)
+			}
+		}
+		waitAfter(errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)))
+		if s.failure() == "" {
+			t.Error("the loss of the directory is not reported")
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,6 +25,8 @@ const (
 	// firstRetry and lastRetry bound the back-off after a failure, which never exceeds the schedule's interval.
 	firstRetry = 5 * time.Second
 	lastRetry  = 10 * time.Minute
+	// presenceInterval is how soon the loss of the newest backup is noticed. Each check costs one listing, which S3 bills.
+	presenceInterval = time.Minute
 )
 
 // Cluster is what a Scheduler needs of its controller.
@@ -103,22 +106,50 @@ func (s *Scheduler) Run(ctx context.Context) {
 
 func (s *Scheduler) repeatRounds(ctx context.Context) {
 	retry := firstRetry
-	for {
+	for ctx.Err() == nil {
 		wait, err := s.runRound(ctx, time.Now())
 		if ctx.Err() != nil {
 			return
 		}
 		if err == nil {
 			retry = firstRetry
+			s.watchNewest(ctx, wait)
 		} else {
 			wait = min(retry, intervalOf(s.Cluster.View().BackupSchedule()))
 			retry = min(2*retry, lastRetry)
 			s.Log.Warn("the scheduled backup failed", "error", err, "retry_in", wait)
+			wake.Sleep(ctx, wait)
 		}
-		if !wake.Sleep(ctx, wait) {
+	}
+}
+
+// watchNewest waits until the next backup is due, or the destination no longer shows the newest one.
+func (s *Scheduler) watchNewest(ctx context.Context, wait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for wake.Sleep(ctx, presenceInterval) {
+		if !s.isNewestStored(ctx) && ctx.Err() == nil {
+			s.Log.Warn("the newest scheduled backup is missing, changed or out of reach; checking the destination")
 			return
 		}
 	}
+}
+
+// isNewestStored reports whether the destination lists the backup that is on record for it, with its size.
+func (s *Scheduler) isNewestStored(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, presenceInterval)
+	defer cancel()
+	r := s.newRound(s.Cluster.View(), time.Now())
+	outcomes := r.view.Backups().GetOutcomes()
+	own := slices.IndexFunc(outcomes, func(outcome *apiv1.BackupOutcome) bool { return outcome.Controller == r.owner })
+	if own < 0 || r.openStore() != nil {
+		return false
+	}
+	last := outcomes[own].Last
+	objects, err := r.store.List(ctx)
+	return err == nil && slices.ContainsFunc(objects, func(object store.Object) bool {
+		return r.store.Location(object.Name) == last.GetLocation() && uint64(object.Size) == last.GetSizeBytes()
+	})
 }
 
 func intervalOf(schedule *apiv1.BackupSchedule) time.Duration {

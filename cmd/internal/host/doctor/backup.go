@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -32,7 +33,7 @@ func checkBackups(c *check, status *apiv1.GetBackupStatusResponse, err error, co
 	for _, alarm := range status.Alarms {
 		c.fail(alarm, schedule)
 	}
-	last := status.Last
+	last := cmp.Or(newestScheduled(status), status.Last)
 	if last == nil {
 		c.warn("no backup has been taken yet", "run `muster backup create FILE`, or wait for the first scheduled one")
 		return ""
@@ -49,6 +50,8 @@ func checkBackups(c *check, status *apiv1.GetBackupStatusResponse, err error, co
 		c.fail(description+", and the schedule is off", schedule)
 	case last.Recipient != status.Recipient:
 		c.warn(description+", and the cluster's recovery key does not open it", "run `muster backup create FILE`")
+	default:
+		c.warn(description+"; the schedule is off, so no controller checks that it is still there", "run `muster backup verify` on it")
 	}
 	if isScheduled && !strings.HasPrefix(status.Schedule.GetDestination().GetLocation(), "s3://") {
 		where := "on the controllers"
@@ -59,4 +62,14 @@ func checkBackups(c *check, status *apiv1.GetBackupStatusResponse, err error, co
 			"send them to S3 with `muster backup schedule`, unless the directory is on other storage or is copied there")
 	}
 	return description
+}
+
+// newestScheduled returns the newest backup that a controller watches, or nil. A manual one may have been moved or deleted.
+func newestScheduled(status *apiv1.GetBackupStatusResponse) (newest *apiv1.StoredBackup) {
+	for _, outcome := range status.Outcomes {
+		if outcome.Last.GetTime().AsTime().After(newest.GetTime().AsTime()) {
+			newest = outcome.Last
+		}
+	}
+	return newest
 }

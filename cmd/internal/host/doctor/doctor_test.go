@@ -175,6 +175,8 @@ func TestBackupsAreJudgedByAgeAndPlace(t *testing.T) {
 		"failure overdue":                {Recipient: "key", Schedule: toS3, Last: taken(time.Hour), Alarms: []string{"overdue"}},
 		"warning on the only controller": {Recipient: "key", Last: taken(time.Hour)},
 		"warning does not open it":       {Recipient: "key", Schedule: off, Last: taken(time.Hour)},
+		"warning no controller checks":   {Recipient: "key", Schedule: off, Last: &apiv1.StoredBackup{Recipient: "key", Time: timestamppb.New(now)}},
+		"ok 2m0s old":                    {Recipient: "key", Schedule: toS3, Last: taken(0), Outcomes: []*apiv1.BackupOutcome{{}, {Last: taken(2 * time.Minute)}}},
 		"failure the schedule is off":    {Recipient: "key", Schedule: off, Last: taken(25 * time.Hour)},
 	} {
 		expect(t, func(c *check) string { return checkBackups(c, status, nil, 1, now) }, want)
