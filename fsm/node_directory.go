@@ -10,7 +10,7 @@ import (
 )
 
 // directoryCodes are the conditions by which an agent says that it cannot use its own directory.
-var directoryCodes = []string{"DATA_DIR_NOEXEC", "DATA_DIR_READ_ONLY", "SPOOL_FULL"}
+var directoryCodes = []string{"DATA_DIR_HUNG", "DATA_DIR_NOEXEC", "DATA_DIR_READ_ONLY", "SPOOL_FULL"}
 
 // hasUnusableDirectory reports whether a node would fail every job. That is no check gone wrong, so the cap on drains does not apply.
 func hasUnusableDirectory(v *View, n *apiv1.Node) bool {

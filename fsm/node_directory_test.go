@@ -40,3 +40,14 @@ func TestAJobWhoseScriptTheNodeCouldNotExecuteWaitsAgain(t *testing.T) {
 		t.Errorf("the attempt is %s, and the job %s", text(a), text(status))
 	}
 }
+
+func TestEveryNodeWithAHungDirectoryIsDrained(t *testing.T) {
+	r := rigOfFourNodes(t, level.UnusableDirectories)
+	for i := range uint32(4) {
+		n, hung := r.check().Node(i+1), &apiv1.Condition{Owner: "agent", Code: "DATA_DIR_HUNG", Severity: conditionFailed}
+		r.must(member, &logv1.ReportHealth{Node: n.Number, Epoch: n.Epoch, Instance: n.Instance, Conditions: []*apiv1.Condition{hung}})
+		if !r.check().Node(n.Number).Drain {
+			t.Errorf("node %d is not drained", n.Number)
+		}
+	}
+}

@@ -354,6 +354,7 @@ func quiet(ctx context.Context, err error) error {
 
 // Close gives the directory up. Run must have returned.
 func (a *Agent) Close() error {
+	a.records.writes.Wait()
 	a.stopTimers()
 	var errs []error
 	if a.journal != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/retention"
+	"github.com/muster-hpc/muster/node/internal/writequeue"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/jobtrace"
@@ -85,7 +86,7 @@ func newAgent(cfg Config) *Agent {
 		a.supervisors = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log)
 	}
 	a.binder = binding.New(a.isolation)
-	a.records = recordStore{dir: cfg.Dir, node: cfg.Spec.GetName(), isKeeper: a.isKeeper(), log: a.log}
+	a.records = recordStore{dir: cfg.Dir, node: cfg.Spec.GetName(), isKeeper: a.isKeeper(), log: a.log, writes: new(writequeue.Queue)}
 	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)
 	return a
 }

@@ -21,6 +21,7 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/internal/protofile"
+	"github.com/muster-hpc/muster/node/internal/writequeue"
 	"github.com/muster-hpc/muster/node/notice"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/atomicfile"
@@ -40,6 +41,7 @@ type recordStore struct {
 	dir, node string
 	isKeeper  bool
 	log       *slog.Logger
+	writes    *writequeue.Queue
 }
 
 func stepsDir(agentDir string) string    { return filepath.Join(agentDir, "steps") }
@@ -162,9 +164,17 @@ func (store recordStore) markReported(dir string) {
 // saveAttempt writes the attempt's record. If the disk is full the attempt goes on: its steps say so when they are prepared,
 // and without the record the node only forgets sooner that it has ended. Agent.mu is held.
 func (store recordStore) saveAttempt(at *attempt) {
-	if err := store.writeAttempt(at.record); err != nil {
-		store.log.Error("an attempt's record could not be written", "job", at.record.GetJobId(), "err", err)
-	}
+	record := proto.CloneOf(at.record)
+	store.write("an attempt's record could not be written", record.GetJobId(), func() error { return store.writeAttempt(record) })
+}
+
+// write changes a job's file under Agent.mu, without waiting for a file system that hangs. It logs an error with the failure text.
+func (store recordStore) write(failure string, job uint32, change func() error) {
+	store.writes.Do(func() {
+		if err := change(); err != nil {
+			store.log.Error(failure, "job", job, "err", err)
+		}
+	})
 }
 
 func (store recordStore) noticeFile(job, attempt uint32) string {

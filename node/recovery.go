@@ -115,9 +115,8 @@ func (a *Agent) forgetRecovery(at *attempt) {
 	if a.ledger != nil {
 		a.ledger.Forget(attemptFile(at.record))
 	}
-	if err := notice.Withdraw(a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())); err != nil {
-		a.log.Warn("cannot remove the notice file of a finished job", "job", at.record.GetJobId(), "err", err)
-	}
+	path := a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())
+	a.records.write("cannot remove the notice file of a finished job", at.record.GetJobId(), func() error { return notice.Withdraw(path) })
 }
 
 // heartbeats is an attempt as package progress sees it. a.mu is held.
@@ -232,14 +231,12 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 	at.notice, at.signalAt = n, a.boot()+never
 	if n == nil {
 		a.log.Info("a job's termination notice was withdrawn", "job", job.GetId())
-		if err := notice.Withdraw(path); err != nil {
-			a.log.Error("cannot remove a withdrawn notice file", "job", job.GetId(), "err", err)
-		}
+		a.records.write("cannot remove a withdrawn notice file", job.GetId(), func() error { return notice.Withdraw(path) })
 	} else {
 		a.log.Info("a job has a termination notice", "job", job.GetId(), "at", notice.End(n), "why", n.GetSentence())
-		if err := notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n); err != nil {
-			a.log.Error("cannot deliver a job's termination notice", "job", job.GetId(), "err", err)
-		}
+		a.records.write("cannot deliver a job's termination notice", job.GetId(), func() error {
+			return notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n)
+		})
 		lead := time.Duration(job.GetSpec().GetWarnSignal().GetLeadS()) * time.Second
 		if !notice.ReplacesOwnSignal(n, job.GetSpec().GetWarnSignal()) {
 			at.signalAt = a.boot() + max(0, time.Until(notice.End(n))-lead)

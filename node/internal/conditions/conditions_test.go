@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,5 +129,30 @@ func TestDevicesStayFailedUntilTheLastThreadExits(t *testing.T) {
 	}
 	if condition := list.check(); condition != nil {
 		t.Errorf("after the last thread: %v", condition)
+	}
+}
+
+func TestAHungDirectoryIsAFailureUntilItAnswers(t *testing.T) {
+	dir, changed := t.TempDir(), make(chan bool, 2)
+	probe := filepath.Join(dir, "probe")
+	if err := syscall.Mkfifo(probe, 0o600); err != nil { // a writer waits for a reader
+		t.Fatal(err)
+	}
+	set := NewSet(func() { changed <- true }, slog.New(slog.DiscardHandler))
+	s := NewSelfCheck(SelfCheckConfig{Dir: dir, Set: set})
+	s.hungAfter = time.Millisecond
+	go s.Check()
+	select {
+	case <-changed:
+	case <-time.After(10 * time.Second):
+	}
+	if found, _ := set.Of(OwnerAgent); !set.HasFailure(OwnerAgent) || found[0].Code != codeHung {
+		t.Fatalf("the conditions are %v", found)
+	}
+	if _, err := os.ReadFile(probe); err != nil {
+		t.Fatal(err)
+	}
+	if <-changed; set.HasFailure(OwnerAgent) {
+		t.Error("the failure outlasts the hang")
 	}
 }

@@ -26,6 +26,7 @@ const (
 	codeStuck     = "TASK_STUCK"
 	codeReadOnly  = "DATA_DIR_READ_ONLY"
 	codeNoExec    = "DATA_DIR_NOEXEC"
+	codeHung      = "DATA_DIR_HUNG"
 	codeSpoolFull = "SPOOL_FULL"
 	codeClockSkew = "CLOCK_OFF"
 	codeNoCgroups = "NO_CGROUPS"
@@ -33,8 +34,10 @@ const (
 
 const (
 	// checkInterval is the time between checks. failedCheckInterval replaces it while a failure keeps devices or the node out of use.
-	checkInterval       = time.Minute
+	checkInterval       = 10 * time.Second
 	failedCheckInterval = 5 * time.Second
+	// hungAfter is how long the directory may take for one small file. A busy disk or a snapshot takes less.
+	hungAfter = 10 * time.Second
 	// Below minSpoolBytes free the node gets no work, as a step needs space for its records; below lowSpoolBytes other nodes are preferred.
 	minSpoolBytes = 32 << 20
 	lowSpoolBytes = 512 << 20
@@ -56,8 +59,9 @@ type SelfCheckConfig struct {
 
 // SelfCheck checks what the agent itself depends on. Its methods are safe for concurrent use.
 type SelfCheck struct {
-	cfg SelfCheckConfig
-	due wake.Signal
+	cfg       SelfCheckConfig
+	due       wake.Signal
+	hungAfter time.Duration
 	// skewed counts the consecutive responses that showed a clock skew.
 	skewed atomic.Int64
 	stuck  stuckList
@@ -65,7 +69,7 @@ type SelfCheck struct {
 
 // NewSelfCheck reads the unkillable processes that an earlier agent recorded. It checks nothing yet.
 func NewSelfCheck(cfg SelfCheckConfig) *SelfCheck {
-	s := &SelfCheck{cfg: cfg, due: wake.NewSignal(), stuck: stuckList{path: filepath.Join(cfg.Dir, "stuck")}}
+	s := &SelfCheck{cfg: cfg, due: wake.NewSignal(), hungAfter: hungAfter, stuck: stuckList{path: filepath.Join(cfg.Dir, "stuck")}}
 	s.stuck.load()
 	return s
 }
@@ -84,11 +88,30 @@ func (s *SelfCheck) Run(ctx context.Context) {
 	}
 }
 
-// Check runs all checks once and puts the result into the Set.
+// Check runs all checks once and puts the result into the Set. If the directory hangs, it says so there and goes on waiting.
 func (s *SelfCheck) Check() {
+	probed := make(chan *apiv1.Condition)
+	go func() { probed <- checkSpool(s.cfg.Dir) }()
+	for {
+		select {
+		case spool := <-probed:
+			s.publish(spool)
+			return
+		case <-time.After(s.hungAfter):
+			s.publish(&apiv1.Condition{
+				Code: codeHung, Severity: Failed,
+				Reason: fmt.Sprintf("a write to the agent's directory %s has been hanging for over %v", s.cfg.Dir, s.hungAfter),
+				Clears: "thaw its file system with `fsfreeze --unfreeze`, or see `dmesg` and repair its disk or server",
+			})
+		}
+	}
+}
+
+// publish reports the directory's condition, which may be nil, with the results of the other checks.
+func (s *SelfCheck) publish(spool *apiv1.Condition) {
 	now := time.Now()
 	var found []*apiv1.Condition
-	for _, c := range []*apiv1.Condition{checkSpool(s.cfg.Dir), s.checkClock(), s.checkCgroups(), s.stuck.check()} {
+	for _, c := range []*apiv1.Condition{spool, s.checkClock(), s.checkCgroups(), s.stuck.check()} {
 		if c != nil {
 			c.Owner, c.Since, c.Reason = OwnerAgent, timestamppb.New(now), health.Line(c.Reason)
 			found = append(found, c)
