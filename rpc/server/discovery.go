@@ -3,8 +3,9 @@ package server
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
@@ -44,11 +45,13 @@ func (s *Server) ownMember() *apiv1.Member {
 func (s *Server) greetPeers(ctx context.Context) {
 	for {
 		view := s.replica.View()
-		var group sync.WaitGroup
+		var group errgroup.Group
 		for _, address := range s.addressesToGreet(view) {
-			group.Go(func() { s.greet(ctx, address) })
+			group.Go(func() error { return wake.Catch(func() { s.greet(ctx, address) }) })
 		}
-		group.Wait()
+		if err := group.Wait(); err != nil {
+			panic(err) // only this goroutine is supervised
+		}
 		s.recordRaftAddress(ctx, s.ownMember())
 		wait := greetEvery
 		if s.replica.Leader().ID == "" && s.replica.Quarantined() == "" {

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -188,14 +189,18 @@ func (s *Server) routes() http.Handler {
 // It returns when ctx ends and everything that calls have started has ended.
 func (s *Server) Run(ctx context.Context) error {
 	var group sync.WaitGroup
-	group.Go(func() { s.hub.Run(ctx) })
-	group.Go(func() { s.admission.Run(ctx, s.hasManyAgents) })
-	group.Go(func() { s.announce(ctx) })
-	group.Go(func() { s.core.WatchQuorum(ctx) })
-	group.Go(func() { s.core.WatchStalls(ctx) })
-	group.Go(func() { s.greetPeers(ctx) })
-	group.Go(func() { s.agents.AnnounceControllers(ctx) })
-	group.Go(func() { s.identity.Run(ctx) })
+	for name, loop := range map[string]func(context.Context){
+		"long polls":      s.hub.Run,
+		"admission":       func(ctx context.Context) { s.admission.Run(ctx, s.hasManyAgents) },
+		"membership":      s.announce,
+		"quorum check":    s.core.WatchQuorum,
+		"stall check":     s.core.WatchStalls,
+		"discovery":       s.greetPeers,
+		"calls to agents": s.agents.AnnounceControllers,
+	} {
+		group.Go(func() { wake.Supervise(ctx, name, loop) })
+	}
+	group.Go(func() { s.identity.Run(ctx) }) // supervises its own loops
 	<-ctx.Done()
 	s.core.Stop()
 	group.Wait()

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/turnstile"
 )
@@ -67,7 +68,12 @@ func (a *restingAgent) wakeInTurn() {
 func (a *restingAgent) wakeIfNews() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.isOver && a.hold.hasNewsOrQuestions(a.hold.service.core.Replica.View()) {
+	if a.isOver {
+		return
+	}
+	hasNews := true // after a panic too: the agent's next Sync then meets it in a handler, whose guard logs it
+	_ = wake.Catch(func() { hasNews = a.hold.hasNewsOrQuestions(a.hold.service.core.Replica.View()) })
+	if hasNews {
 		a.isOver = true
 		_ = a.send(&nodev1.SyncsResponse{Wake: true}) // A broken stream wakes the agent too.
 	}

@@ -69,6 +69,7 @@ func (h *Hub) register(table map[uint32]map[*waiter]struct{}, key uint32, w *wai
 
 // Run follows the publications until ctx ends.
 func (h *Hub) Run(ctx context.Context) {
+	h.wakeEveryWaiter() // a panic may have cut a publication short
 	for {
 		changed := h.replica.Changed() // before View, so that no publication is missed
 		h.publish(h.replica.View())
@@ -132,6 +133,13 @@ func (h *Hub) publishSuspect(view *fsm.View, number uint32, asked map[*apiv1.Att
 			}
 		}
 	}
+}
+
+func (h *Hub) wakeEveryWaiter() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	wakeAll(h.nodes)
+	wakeAll(h.jobs)
 }
 
 func wakeAll(table map[uint32]map[*waiter]struct{}) {

@@ -111,12 +111,16 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { s.keepCAKeys(ctx) })
-	group.Go(func() {
+	group.Go(func() { wake.Supervise(ctx, "CA keys", s.keepCAKeys) })
+	group.Go(func() { wake.Supervise(ctx, "certificates", s.watchCertificateInputs) })
+	wake.Supervise(ctx, "CA rotation", func(ctx context.Context) {
 		for wake.Sleep(ctx, certificateCheck) {
 			s.advanceRotation(ctx)
 		}
 	})
+}
+
+func (s *Service) watchCertificateInputs(ctx context.Context) {
 	var seen certificateInputs
 	for wake.Sleep(ctx, certificateCheck) {
 		if inputs := s.readCertificateInputs(s.core.Replica.View()); inputs != seen {
