@@ -15,6 +15,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -200,5 +201,73 @@ func TestUploadsThatASmallRequestCopiesAreCharged(t *testing.T) {
 		sha256.Sum256(job.Environment))
 	if answer := (rawCall{header: jsonHeader(), body: strings.NewReader(body), length: len(body)}).send(t, c, token); !isOverShare(answer) {
 		t.Errorf("%.500s", answer)
+	}
+}
+
+// heapProbe is a Control that measures the live heap when the job "last" is checked.
+type heapProbe struct {
+	Control
+	atLast int64
+}
+
+func liveHeap() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+func (p *heapProbe) CheckFit(_ *fsm.View, spec *apiv1.JobSpec, _ *apiv1.Principal) *apiv1.ErrorDetail {
+	if spec.Name == "last" {
+		p.atLast = liveHeap()
+	}
+	return nil
+}
+
+func TestARequestDoesNotHoldACopyOfAnUploadForEachJob(t *testing.T) {
+	const jobs = 60
+	for name, test := range map[string]struct {
+		variants     int
+		partitions   []string
+		validateOnly bool
+	}{
+		"equal":     {variants: 1},
+		"different": {variants: 20},
+		"refused":   {variants: jobs, partitions: []string{"unknown"}},
+		"validated": {variants: jobs, validateOnly: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			config := configOfOnlyController(t)
+			probe := &heapProbe{Control: config.Control}
+			config.Control = probe
+			service := New(config).changes
+			ctx := rpc.WithPrincipal(t.Context(), &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Name: "alice"})
+			first, upload := batch("first"), []byte("A="+strings.Repeat("x", 1<<20-100)+"\x00")
+			first.Environment = upload
+			if _, err := service.SubmitJobs(ctx, &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{first}}); err != nil {
+				t.Fatal(err)
+			}
+			request, hash := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), ValidateOnly: test.validateOnly}, sha256.Sum256(upload)
+			for i := range jobs - 1 {
+				job := batch("copy")
+				job.Spec.EnvironmentBlob, job.Spec.Partitions = fmt.Sprintf("%x", hash), test.partitions
+				job.Environment, job.Env = nil, map[string]string{"B": fmt.Sprint(i % test.variants)}
+				request.Jobs = append(request.Jobs, job)
+			}
+			request.Jobs = append(request.Jobs, batch("last"))
+			response, err := service.SubmitJobs(ctx, request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, result := range response.Results[:jobs-1] {
+				if (result.Refusal != nil) != (test.partitions != nil) {
+					t.Fatal(result)
+				}
+			}
+			held := probe.atLast - liveHeap() // what the state keeps does not count
+			if probe.atLast == 0 || held > 2*rpc.MaxRequestBytes {
+				t.Errorf("the request held %d MiB", held>>20)
+			}
+		})
 	}
 }

@@ -55,7 +55,7 @@ func MergeEnv(job *apiv1.JobSubmission) error {
 	if len(job.Env) == 0 {
 		return nil
 	}
-	var merged []byte
+	merged := slices.Grow([]byte(nil), len(job.Environment))
 	for pair := range bytes.SplitSeq(job.Environment, []byte{0}) {
 		name, _, _ := bytes.Cut(pair, []byte("="))
 		if _, replaced := job.Env[string(name)]; len(pair) > 0 && !replaced {

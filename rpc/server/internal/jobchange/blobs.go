@@ -21,6 +21,39 @@ func blobOf(content []byte) *logv1.BlobContent {
 	return &logv1.BlobContent{Sha256: hex.EncodeToString(hash[:]), Data: content}
 }
 
+// heldBlobs are the distinct scripts and environments of one request that are still to be stored.
+type heldBlobs struct {
+	list  []*logv1.BlobContent
+	bytes int
+}
+
+// holdBlobs keeps a request within the memory that it can be charged for, although each of its jobs may get a copy of an upload.
+// Equal copies are shared. When the different ones exceed the size of a request, they are uploaded at once and lose their Data.
+func (s *Service) holdBlobs(ctx context.Context, held *heldBlobs, principal *apiv1.Principal, sub *submission) error {
+	if sub.refusal != nil {
+		sub.spec, sub.blobs = nil, nil
+	}
+	for i, blob := range sub.blobs {
+		if known := slices.IndexFunc(held.list, func(b *logv1.BlobContent) bool { return b.Sha256 == blob.Sha256 }); known >= 0 {
+			sub.blobs[i] = held.list[known]
+			continue
+		}
+		held.list = append(held.list, blob)
+		held.bytes += len(blob.Data)
+	}
+	if held.bytes <= rpc.MaxRequestBytes {
+		return nil
+	}
+	if err := s.putBlobs(ctx, principal, held.list); err != nil {
+		return err
+	}
+	for _, blob := range held.list {
+		blob.Data = nil
+	}
+	*held = heldBlobs{}
+	return nil
+}
+
 // putBlobs stores blobs piece by piece, before the command that refers to them.
 func (s *Service) putBlobs(ctx context.Context, principal *apiv1.Principal, blobs []*logv1.BlobContent) error {
 	for _, blob := range blobs {

@@ -69,8 +69,12 @@ func (s *Service) submit(ctx context.Context, request *apiv1.SubmitJobsRequest) 
 		return s.validate(ctx, view, newest, request, printed, ids)
 	}
 	refused := false
+	var held heldBlobs
 	for i, job := range request.Jobs {
 		if submissions[i], err = s.prepareOnce(ctx, view, newest, i, job, printed, ids); err != nil {
+			return nil, err
+		}
+		if err := s.holdBlobs(ctx, &held, command.Principal, submissions[i]); err != nil {
 			return nil, err
 		}
 		refused = refused || submissions[i].refusal != nil
@@ -236,7 +240,7 @@ func (s *Service) store(ctx context.Context, command *logv1.Command, all []*subm
 		for _, sub := range submissions {
 			op.Specs = append(op.Specs, sub.spec)
 			for _, blob := range sub.blobs {
-				if blobs[blob.Sha256] == nil {
+				if isUploaded := blob.Data == nil; !isUploaded && blobs[blob.Sha256] == nil {
 					blobs[blob.Sha256] = blob
 					op.Blobs = append(op.Blobs, blob)
 					size += len(blob.Data)

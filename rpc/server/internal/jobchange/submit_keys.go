@@ -91,6 +91,9 @@ func (s *Service) completeAndPrepare(ctx context.Context, view *fsm.View, newest
 	if job.Spec == nil {
 		return refusedSubmission(index, intake.Malformed("spec", "job %d of the request has no specification and no script", index)), nil
 	}
+	// The request outlives this call, so it keeps what was sent, and no copy of an upload.
+	spec, script, environment := job.Spec, job.Script, job.Environment
+	defer func() { job.Spec, job.Script, job.Environment = spec, script, environment }()
 	sent := len(job.Script) + len(job.Environment)
 	warnings, err := s.completeJob(ctx, view, job)
 	if err != nil {
