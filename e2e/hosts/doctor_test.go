@@ -17,6 +17,15 @@ func TestTheDoctorPageFindsAStoppedAgent(t *testing.T) {
 	controller.Must("muster doctor")
 	site.RunPage("docs/operator/monitoring.md", "Run muster doctor")
 
+	for daemon, host := range map[string]*Host{"controller": controller, "agent": node} {
+		pid := host.Must("muster host status " + daemon + ` | grep -oP 'pid \K[0-9]+'`)
+		host.Must("kill -STOP " + pid)
+		status := host.Run("muster host status " + daemon)
+		host.Must("kill -CONT " + pid)
+		if status.Code == 0 || !strings.Contains(status.Stdout, "paused or hung") {
+			t.Errorf("a paused %s: exit %d\n%s", daemon, status.Code, status.Stdout)
+		}
+	}
 	node.Must("muster doctor host")
 	node.Must("chmod 644 " + node.Layout.AgentDir() + "/tls/key.pem")
 	if got := node.Run("muster doctor host --strict"); got.Code != 1 || !strings.Contains(got.Stdout, "chmod 600") {

@@ -51,7 +51,8 @@ func SkipEntry(dir string, index uint64, report io.Writer) error {
 		_, err = fmt.Fprintf(report, "entry %d was skipped already\n", index)
 		return err
 	case survivor.Last.Index < index:
-		_, err = fmt.Fprintf(report, "this controller has not received entry %d; copy %s from another one before you start it\n", index, skippedPath(dir, index))
+		_, err = fmt.Fprintf(report, "nothing was skipped: this controller's log ends at entry %d. If %d is the right index, copy %s from another controller "+
+			"before you start this one\n", survivor.Last.Index, index, skippedPath(dir, index))
 		return err
 	default:
 		return fmt.Errorf("entry %d is not skipped, because this program can apply it: start the controller, or let it rejoin if the others have skipped the entry", index)

@@ -148,7 +148,7 @@ func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) strin
 		name := n.Spec.GetName()
 		switch {
 		case nodestatus.IsPoweredOff(n) && n.Drain:
-			c.add(name, Warning, "drained, so its pool does not use it: "+n.Reason, "run `muster nodes resume`")
+			c.add(name, Warning, "drained, so its pool does not use it: "+n.Reason, "run `muster nodes resume NODE`")
 			continue
 		case nodestatus.IsPoweredOff(n):
 			off++
@@ -159,7 +159,7 @@ func checkNodes(c *check, nodes []*apiv1.Node, silent []*apiv1.SilentNode) strin
 		case n.Suspect || isSilent[n.Number]:
 			c.add(name, Warning, "not responding: the leader has not heard from it for a whole lease", "run `muster doctor host` there")
 		case n.Drain && !n.Power.GetReleaseWhenIdle():
-			c.add(name, Warning, "drained: "+n.Reason, "repair it, then run `muster nodes resume`")
+			c.add(name, Warning, "drained: "+n.Reason, "repair it, then run `muster nodes resume NODE`")
 		}
 		for _, condition := range n.Conditions {
 			if condition.Severity > apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO {

@@ -118,12 +118,16 @@ func checkDaemons(ctx context.Context, c *check, host *hostctl.Host) (daemons []
 		var trouble hostctl.Trouble
 		if kind == hostctl.Controller {
 			trouble = hostctl.FindTrouble(ctx, config)
+		} else if hostctl.IsHung(ctx, config) {
+			trouble = hostctl.Hung
 		}
 		switch {
 		case trouble.IsQuarantine():
 			c.fail(kind.Program()+" is "+string(trouble), quarantineRemedy)
 		case trouble.IsStall():
 			c.fail(kind.Program()+" is "+string(trouble), stallRemedy)
+		case trouble == hostctl.Hung:
+			c.fail(kind.Program()+": "+string(trouble), fmt.Sprintf("run `muster host restart %s`, which kills it after 90 s", kind))
 		case trouble != "":
 			c.warn(kind.Program()+" is not ready: "+string(trouble), "see `muster cluster status`, and its log: "+host.LogLocation(kind))
 		case err != nil:

@@ -128,7 +128,7 @@ func (e *endpoint) checkReachable(c *check) {
 	case errors.As(e.err, &lookup):
 		c.add(e.subject(), Failure, "the advertised host name does not resolve here", "correct DNS, or `advertise` in its configuration file")
 	case errors.As(e.err, &timeout) && timeout.Timeout(), errors.Is(e.err, syscall.EHOSTUNREACH), errors.Is(e.err, syscall.ENETUNREACH):
-		c.add(e.subject(), Failure, what+" cannot be reached from here", "check that the host is up, and open the port in routes and firewalls")
+		c.add(e.subject(), Failure, what+" cannot be reached from here", "check that the host is up and `muster host status` passes there, and open the port in routes and firewalls")
 	default:
 		c.add(e.subject(), Failure, fmt.Sprintf("%s does not answer as Muster: %v", what, e.err),
 			"see what listens there (`ss -ltnp`), and the daemon's log")

@@ -3,6 +3,7 @@ package hostctl
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -19,6 +20,9 @@ const (
 
 	quarantinedPrefix = "quarantined: "
 	stalledPrefix     = "stalled: "
+
+	// Hung is the trouble of a daemon whose port is open, but which does not answer.
+	Hung Trouble = "it does not answer, as if it were paused or hung"
 )
 
 // Trouble is why a controller does not serve, in the words of its /readyz. It is empty if nothing is known against it.
@@ -30,15 +34,25 @@ func (t Trouble) IsQuarantine() bool { return strings.HasPrefix(string(t), quara
 // IsStall reports whether the controller waits for a disk or for log entries.
 func (t Trouble) IsStall() bool { return strings.HasPrefix(string(t), stalledPrefix) }
 
-// FindTrouble asks this host's controller. If that does not answer, only the mark of a quarantine in its directory counts.
+// FindTrouble asks this host's controller. If that does not answer, the mark of a quarantine in its directory comes first.
 func FindTrouble(ctx context.Context, controller Config) Trouble {
-	if trouble, err := askReadiness(ctx, controller.LocalAddress()); err == nil {
+	trouble, err := askReadiness(ctx, controller.LocalAddress())
+	if err == nil {
 		return trouble
 	}
 	if reason, err := os.ReadFile(filepath.Join(controller.Dir, "quarantine")); err == nil {
 		return Trouble(quarantinedPrefix + strings.TrimSpace(string(reason)))
 	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return Hung
+	}
 	return ""
+}
+
+// IsHung reports whether a daemon of this host leaves a call unanswered.
+func IsHung(ctx context.Context, daemon Config) bool {
+	_, err := askReadiness(ctx, daemon.LocalAddress())
+	return errors.Is(err, context.DeadlineExceeded)
 }
 
 // askReadiness accepts any certificate: it sends no credential, and callers may be unable to read the CA.

@@ -246,6 +246,9 @@ func printVerification(a *cli.App, v verification) error {
 	default:
 		f.Add("Result", "checksums OK; give the recovery key with --key-file to authenticate and load the state")
 	}
+	if v.CA == caNotCompared {
+		f.Add("Warning", "its cluster did not answer. If the CA was rotated after this backup, the hosts would refuse the restored controller")
+	}
 	f.Write(a.Out)
 	return nil
 }

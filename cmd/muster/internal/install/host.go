@@ -27,7 +27,7 @@ type daemonState struct {
 	PID     int            `json:"pid"`
 	Config  string         `json:"config"`
 	Log     string         `json:"log"`
-	// Trouble is why a controller is not ready.
+	// Trouble is why the daemon is not ready.
 	Trouble hostctl.Trouble `json:"trouble,omitempty"`
 }
 
@@ -111,8 +111,10 @@ func printDaemons(ctx context.Context, a *cli.App, host *hostctl.Host, daemons [
 		state := daemonState{Daemon: d, Running: status.Running, PID: status.PID, Config: host.ConfigPath(d), Log: host.LogLocation(d)}
 		if config, err := host.ReadConfig(d); err == nil && withTrouble && d == hostctl.Controller {
 			state.Trouble = hostctl.FindTrouble(ctx, config)
+		} else if err == nil && withTrouble && hostctl.IsHung(ctx, config) {
+			state.Trouble = hostctl.Hung
 		}
-		allRun = allRun && state.Running && !state.Trouble.IsQuarantine() && !state.Trouble.IsStall()
+		allRun = allRun && state.Running && !state.Trouble.IsQuarantine() && !state.Trouble.IsStall() && state.Trouble != hostctl.Hung
 		states = append(states, state)
 	}
 	if a.JSON {
