@@ -107,9 +107,12 @@ test-integration: build ## slow cluster tests, and tests that need root or other
 test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)
 	$(TEST) -tags integration -count 1 -timeout 45m -v -run TaggedTests ./e2e/chaos/planted
 
-.PHONY: test-systemd
-test-systemd: ## install and upgrade the deb under a real systemd in a QEMU guest (needs root, qemu-system-x86 and mmdebstrap)
-	MUSTER_TEST_SYSTEMD=1 $(TEST) -tags integration -count 1 -timeout 90m -v -run Systemd ./e2e/packages
+.PHONY: test-hosts test-systemd
+test-hosts: ## run the debs in QEMU guests with systemd, cgroup v2, NFS, LDAP and arm64; STAGES=a,b selects (needs root and Debian)
+	.ci/install-guests
+	MUSTER_TEST_STAGES='$(or $(STAGES),all)' $(TEST) -tags integration -count 1 -timeout 90m -v ./e2e/guests
+
+test-systemd: test-hosts
 
 .PHONY: test-kubernetes
 test-kubernetes: ## install, use and upgrade the chart under a real kubelet (needs root, cgroup v1 and .ci/install-kubelet)

@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/e2e/internal/manualpage"
 )
 
 func repository(t *testing.T) string {
@@ -23,18 +25,7 @@ func repository(t *testing.T) string {
 // procedure returns the commands under a heading of the manual's page.
 func procedure(t *testing.T, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(repository(t), "docs/operator/install.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	_, commands, _ := strings.Cut(section, "```sh\n")
-	commands, _, found := strings.Cut(commands, "```")
-	if !found {
-		t.Fatalf("the page has no commands under %q", heading)
-	}
-	return commands
+	return manualpage.Block(t, "install.md", heading)
 }
 
 func needPrograms(t *testing.T, names ...string) {

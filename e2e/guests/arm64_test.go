@@ -1,0 +1,39 @@
+//go:build integration
+
+package guests
+
+import (
+	"fmt"
+	"os"
+)
+
+// checkArm64 founds a cluster of its own on an arm64 guest, and adds two amd64 controllers.
+func checkArm64(l lab) {
+	for _, g := range l.guests() {
+		if _, err := os.Stat(g.file("monitor")); err == nil {
+			g.control(powerOff)
+		}
+	}
+	arm := guest{t: l.t, name: "arm", number: 4, arch: arm64, dir: l.dir}
+	arm.create()
+	arm.powerOn("")
+	arm.await("uname -m | grep aarch64")
+	arm.setClock(0)
+	arm.copyIn(buildPackages(l.t, arm64), "/srv/current")
+	arm.run(`for deb in /srv/current/*.deb; do dpkg-deb -x $deb /; done; modprobe overlay
+echo researcher:x:` + researcherID + `:5000::/home/researcher:/bin/bash >>/etc/passwd; echo lab:x:5000: >>/etc/group
+install -d -o researcher /home/researcher; muster init`)
+	l.joinControllers(arm)
+	l.login = arm.as(researcher)
+
+	j := l.submit(fmt.Sprintf("-n2 --requeue --checkpoint-dir=run --wrap 'srun %s --dir run --steps 60'", trainer))
+	l.login.await("test -e run/step-00000016.safetensors")
+	arm.run("kill -KILL $(ps -o ppid= -p $(pgrep -ox train))")
+	j.wantEnd("COMPLETED", 1)
+	l.login.wantParts("cat "+j.output(), "resumed from", "accuracy")
+
+	arm.run("muster cluster transfer") // Both architectures have then proposed entries.
+	l.login.want(makeImage+"; srun -Q --container-remap-root --container-image=./tiny.sqsh /bin/sh -c 'uname -m; grep Seccomp: /proc/self/status'", "aarch64\nSeccomp:\t2")
+	arm.run("muster-gpu --version; muster-pmix --version")
+	l.t.Log(arm.await(`muster cluster members | tee /tmp/members; grep -oE '[0-9a-f]{32} *$' /tmp/members | uniq -c | grep -E '^ *3 '`))
+}
