@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/supervisors"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/supervise"
 )
@@ -76,7 +77,7 @@ func TestASupervisorKilledOrStoppedAnywhereLeavesTheTruthOrAFailure(t *testing.T
 				l := f.begin(dir, func(c *Config) { c.Supervisor = faulty(t, point, signal, "once") })
 				l.a.timeouts.ping = pingTimeouts{300 * time.Millisecond, 500 * time.Millisecond, 20 * time.Second}
 				t.Cleanup(func() { // Nobody continues a supervisor that is stopped after it has written its result.
-					if _, err := killSupervisor(filepath.Join(stepsDir(dir), label(attemptKey{job: 4, attempt: 1}, environ.BatchStep))); err != nil {
+					if _, err := supervisors.Kill(filepath.Join(stepsDir(dir), label(attemptKey{job: 4, attempt: 1}, environ.BatchStep))); err != nil {
 						t.Error(err)
 					}
 				})

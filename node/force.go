@@ -1,19 +1,11 @@
 package node
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/muster-hpc/muster/node/internal/supervisors"
 	"github.com/muster-hpc/muster/node/run"
-	"github.com/muster-hpc/muster/node/run/cgroup"
 )
 
 // armForce arranges that a step which should be over by then is ended without its supervisor's help. a.mu is held.
@@ -36,7 +28,7 @@ func (a *Agent) forceEnd(s *step) {
 	a.armForce(s, forceAgain)
 	a.mu.Unlock()
 	_, noResult := run.ReadResult(s.dir)
-	killed, err := killSupervisor(s.dir)
+	killed, err := supervisors.Kill(s.dir)
 	switch {
 	case err != nil:
 		a.log.Error("a supervisor that did not end its step in time could not be killed", "step", label(s.key, s.id), "err", err)
@@ -89,47 +81,4 @@ func (a *Agent) deadlineOver(s *step) {
 		}
 	}
 	a.forceEnd(s)
-}
-
-// killSupervisor kills the processes that were started as supervisors of a step's directory, by their command lines:
-// one that hangs does not tell its process id.
-func killSupervisor(dir string) (killed int, err error) { return signalSupervisor(dir, unix.SIGKILL) }
-
-// signalSupervisor signals them (with CONT those that are stopped), and returns how many were.
-func signalSupervisor(dir string, sig unix.Signal) (signalled int, err error) {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return 0, fmt.Errorf("look for a supervisor: %w", err)
-	}
-	for _, e := range entries {
-		pid, notPID := strconv.Atoi(e.Name())
-		if notPID != nil || !supervises(pid, dir) {
-			continue
-		}
-		// The descriptor holds on to this very process: the number may be another's by the time of the signal.
-		fd, openErr := unix.PidfdOpen(pid, 0)
-		if openErr != nil {
-			continue // it has ended
-		}
-		// A task whose exec takes long looks like its supervisor, which traces it: any signal but KILL would stop both for good.
-		if p, _ := cgroup.Look(pid); supervises(pid, dir) && (sig == unix.SIGKILL || p.State == "T") {
-			if sendErr := unix.PidfdSendSignal(fd, sig, nil, 0); sendErr == nil {
-				signalled++
-			} else if !errors.Is(sendErr, unix.ESRCH) {
-				err = errors.Join(err, fmt.Errorf("signal the supervisor %d: %w", pid, sendErr))
-			}
-		}
-		err = errors.Join(err, unix.Close(fd))
-	}
-	return signalled, err
-}
-
-// supervises reports whether a process was started as "…/muster-supervisor DIR".
-func supervises(pid int, dir string) bool {
-	cmdline, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
-	if err != nil {
-		return false
-	}
-	args := bytes.Split(bytes.TrimRight(cmdline, "\x00"), []byte{0}) // one that was started ahead has room behind it
-	return len(args) >= 2 && string(args[len(args)-1]) == dir
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/internal/supervisors"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -56,7 +57,7 @@ func (a *Agent) checkLiveness(ctx context.Context, s *step, handle *run.Handle, 
 	if live.untilNextPing() > 0 || live.ping(ctx, handle, live.timeouts.response) || ctx.Err() != nil {
 		return
 	}
-	continued, err := signalSupervisor(s.dir, unix.SIGCONT)
+	continued, err := supervisors.Signal(s.dir, unix.SIGCONT)
 	a.mu.Lock()
 	preparing := s.phase == PhasePreparing
 	a.mu.Unlock()
@@ -70,7 +71,7 @@ func (a *Agent) checkLiveness(ctx context.Context, s *step, handle *run.Handle, 
 		return
 	}
 	silence := live.silence().Round(time.Second)
-	killed, err := killSupervisor(s.dir)
+	killed, err := supervisors.Kill(s.dir)
 	a.log.Error("a supervisor is still not responding; killing it and the step's processes", "step", label(s.key, s.id),
 		"killed", killed, "silent_for", silence, "err", err)
 	a.mu.Lock()
