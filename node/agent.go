@@ -24,6 +24,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/retention"
+	"github.com/muster-hpc/muster/node/internal/sessions"
 	"github.com/muster-hpc/muster/node/journal"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/progress"
@@ -157,6 +158,7 @@ type Agent struct {
 	paths       jobPaths
 	binder      binding.Binder
 	isolation   confine.Node
+	sessions    sessions.Manager
 	supervisors *run.Pool
 	ledger      *ledger.Keeper
 	progress    *progress.Watch
@@ -284,6 +286,7 @@ func (a *Agent) serve(ctx context.Context) error {
 		a.isolation.RemoveStale(ctx, a.unreapedAttempts(), a.log)
 	}
 	a.adopt(ctx)
+	start(a.sessions.Run)
 	a.mu.Lock()
 	a.busyNow()
 	a.mu.Unlock()

@@ -3,8 +3,10 @@ package node
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 
 	"github.com/muster-hpc/muster/node/internal/conditions"
@@ -24,9 +26,11 @@ func (a *Agent) reapCgroups(ctx context.Context, at *attempt) bool {
 	began, lastLogged := a.boot(), ""
 	for !a.hasOtherPlacement(at) { // which has taken the cgroups over
 		var err error
+		inSessions := a.sessions.End(ctx, id)
 		survivors := a.unkillableProcesses(at)
 		alreadyWaited := len(survivors) > 0
 		if alreadyWaited {
+			survivors = append(survivors, inSessions...)
 			err = fmt.Errorf("%s: blocked in a driver or a file system; repair that, or reboot the node", cgroup.Describe(survivors))
 		} else {
 			survivors, err = a.isolation.Destroy(ctx, id)
@@ -63,15 +67,18 @@ func (a *Agent) quarantine(at *attempt, survivors []cgroup.Process) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(at.steps) == 0 {
+	order := a.knownOrder(at)
+	if order == nil {
 		return false // its devices are unknown
 	}
 	if at.noted == 0 {
 		at.noted = a.boot()
-		for _, s := range at.steps { // any step has the devices of the attempt
-			a.health.selfCheck.AddStuck(s.describeStuck(&supervisorv1.StepState{Stuck: run.StuckProcesses(survivors)}))
-			break
+		step := uint32(cgroup.FencedSessionStep) // Without a step here, they are those of login sessions.
+		if len(at.steps) > 0 {
+			step = slices.Min(slices.Collect(maps.Keys(at.steps)))
 		}
+		name := label(keyOf(at.record.GetJobId(), at.record.GetFence()), step)
+		a.health.selfCheck.AddStuck(describeStuck(name, order, run.StuckProcesses(survivors)))
 	}
 	return a.lease.RenewedAt() > at.noted+a.timeouts.stuckAfter/10
 }
@@ -100,13 +107,12 @@ func (a *Agent) unkillableProcesses(at *attempt) []cgroup.Process {
 	return survivors
 }
 
-// describeStuck returns the unkillable processes in a state of the step, with the devices of its attempt. a.mu is held.
-func (s *step) describeStuck(state *supervisorv1.StepState) []conditions.StuckProcess {
-	order := s.record.GetOrder()
+// describeStuck returns the unkillable processes of a step, with the devices of its attempt.
+func describeStuck(step string, order *nodev1.DesiredAttempt, processes []*supervisorv1.StuckProcess) []conditions.StuckProcess {
 	var stuck []conditions.StuckProcess
-	for _, p := range state.GetStuck() {
+	for _, p := range processes {
 		stuck = append(stuck, conditions.StuckProcess{
-			Step: label(s.key, s.id), PID: p.GetPid(), StartTicks: p.GetStartTicks(), Name: p.GetName(), WaitsIn: p.GetWaitsIn(),
+			Step: step, PID: p.GetPid(), StartTicks: p.GetStartTicks(), Name: p.GetName(), WaitsIn: p.GetWaitsIn(),
 			GPUs: order.GetGpuMask(), CPUs: order.GetCpuMask(),
 		})
 	}

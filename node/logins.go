@@ -1,20 +1,63 @@
 package node
 
-import "slices"
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/muster-hpc/muster/node/internal/sessions"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+)
 
 // UserJobs returns the jobs of a user that have this node, in ascending order. It relies on the node's own records, so it needs no
 // controller. A job that is still preparing here counts, because its script may already run on another node.
-func (a *Agent) UserJobs(uid uint32) []uint32 {
+func (a *Agent) UserJobs(uid uint32) []uint32 { return slices.Sorted(maps.Keys(a.userOrders(uid))) }
+
+// AdoptSession moves the process that opens a user's login session into the last of UserJobs. An error's text is meant for that user.
+func (a *Agent) AdoptSession(ctx context.Context, uid uint32, pid int) error {
+	if a.handover.Superseded() { // The job may have been cleaned up meanwhile.
+		return sessions.ErrNoContact
+	}
+	return a.sessions.Adopt(ctx, uid, pid)
+}
+
+// userOrders is sessions.Config.Jobs.
+func (a *Agent) userOrders(uid uint32) map[uint32]*nodev1.DesiredAttempt {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var jobs []uint32
+	orders := map[uint32]*nodev1.DesiredAttempt{}
 	for key, at := range a.attempts {
 		owner := at.record.GetOwner()
-		isOver := at.ended || at.reaping || at.record.GetReaped() || at.record.GetBootId() != a.instance.GetBootId()
+		isOver := at.ended || at.reaping || at.record.GetReaped() || a.ofEarlierBoot(at)
 		if owner != nil && owner.Uid == uid && !isOver {
-			jobs = append(jobs, key.job)
+			orders[key.job] = a.knownOrder(at)
 		}
 	}
-	slices.Sort(jobs)
-	return slices.Compact(jobs)
+	return orders
+}
+
+// knownOrder is nil for an attempt without steps, from a restart of the agent until a controller answers. a.mu is held.
+func (a *Agent) knownOrder(at *attempt) *nodev1.DesiredAttempt {
+	for _, order := range a.control.desired {
+		if a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())] == at {
+			return order
+		}
+	}
+	return cmp.Or(at.recordedOrder(), at.started)
+}
+
+func (a *Agent) connectSessions() {
+	opened := a.boot()
+	a.sessions.Config = sessions.Config{Node: a.isolation, Jobs: a.userOrders, Log: a.log, UntilDeadline: func() time.Duration {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		_, deadline := a.lease.OfNode()
+		ofUnknownLease := opened + a.peerBook.LeaseLength() + a.peerBook.FenceWindow()
+		return cmp.Or(deadline, ofUnknownLease) - a.boot()
+	}}
+	if a.cfg.KeeperSetup != nil {
+		a.sessions.Unit = a.cfg.KeeperSetup.Unit
+	}
 }

@@ -85,6 +85,7 @@ func newAgent(cfg Config) *Agent {
 	if a.supervisors == nil {
 		a.supervisors = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log)
 	}
+	a.connectSessions()
 	a.binder = binding.New(a.isolation)
 	a.records = recordStore{dir: cfg.Dir, node: cfg.Spec.GetName(), isKeeper: a.isKeeper(), log: a.log, writes: new(writequeue.Queue)}
 	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)

@@ -73,7 +73,7 @@ func (a *Agent) discard(s *step) {
 func (a *Agent) finish(ctx context.Context, s *step, state *supervisorv1.StepState) bool {
 	a.mu.Lock()
 	a.tell(s, state)
-	a.health.selfCheck.AddStuck(s.describeStuck(state))
+	a.health.selfCheck.AddStuck(describeStuck(label(s.key, s.id), s.record.GetOrder(), state.GetStuck()))
 	s.final = state
 	s.startNS = max(s.startNS, state.GetStartBootNs())
 	s.closePort()

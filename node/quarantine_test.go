@@ -59,6 +59,10 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	if !a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers know, and the rest of the attempt is held")
 	}
+	onlySessions := &attempt{record: at.record, started: order}
+	if a.quarantine(onlySessions, []cgroup.Process{asleep}); onlySessions.noted == 0 {
+		t.Error("a stuck session holds an attempt without steps for ever")
+	}
 	if unknown := (&attempt{record: at.record}); a.quarantine(unknown, []cgroup.Process{asleep}) {
 		t.Error("nobody knows which devices they have")
 	}

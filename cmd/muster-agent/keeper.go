@@ -65,7 +65,7 @@ func keepNode(ctx context.Context, dir string, log *slog.Logger) error {
 	groups, store := d.confinement(dir, proto.CloneOf(record.GetSpec())) // the recorded spec has its limitations already
 	return runNode(ctx, identity, listener, nil, node.Config{
 		Dir: dir, Spec: record.GetSpec(), BootID: record.GetBootId(), Addresses: record.GetControllers(), Commands: record.GetCommands(),
-		Groups: groups, Private: store, Checkpoints: ledger.Disk{}, Log: log,
+		Groups: groups, Private: store, BindCPUs: !record.GetSpec().GetDeclared(), Checkpoints: ledger.Disk{}, Log: log,
 		Keeper: &node.Keeper{Board: board, GPUConditions: record.GetConditions()},
 	})
 }

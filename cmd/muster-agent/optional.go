@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+
 	"github.com/muster-hpc/muster/node/serve"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -17,6 +19,7 @@ var (
 	_ interface {
 		serve.HostDirectory
 		UserJobs(uid uint32) []uint32
+		AdoptSession(ctx context.Context, uid uint32, pid int) error
 		RestoredIncarnation() uint64
 	} = host{}
 )

@@ -33,6 +33,9 @@ func RenewingLocalHandler(host Host, node string, signer Signer, log *slog.Logge
 		nodev1connect.RegisterLoginServiceHandler(server, loginService{jobs: jobs, node: node})
 	}
 	mux := http.NewServeMux()
+	if adopter, ok := host.(sessionAdopter); ok {
+		mux.Handle(sessionRoute, sessionHandler(adopter))
+	}
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxPiece))
 	return mux
 }

@@ -79,6 +79,9 @@ func (h *Hierarchy) main() string {
 	return Unified
 }
 
+// FencedSessionStep names the step cgroup for the login sessions of a self-fencing job. No step has this id.
+const FencedSessionStep = 0xfffffff1
+
 // Name names the group of a job, or of one of its steps.
 type Name struct {
 	// Job and Attempt.

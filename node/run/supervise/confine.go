@@ -19,6 +19,8 @@ const removeTimeout = 500 * time.Millisecond
 type confinement struct {
 	step  *cgroup.Group
 	tasks []*cgroup.Group
+	// sessions has the login sessions that end when the job self-fences. It need not exist.
+	sessions *cgroup.Group
 	// missing are sentences about limits that the machine does not offer.
 	missing []string
 	// denied: killing by group failed; it was said.
@@ -44,6 +46,7 @@ func confine(plan *supervisorv1.StepPlan) (*confinement, error) {
 		return nil, fmt.Errorf("the job's cgroups: %w", err)
 	}
 	c := new(confinement)
+	c.sessions = h.Find(cgroup.Name{Job: where.GetJobId(), Attempt: where.GetAttempt(), Step: cgroup.FencedSessionStep, IsStep: true})
 	if err := c.limit(job, where.GetJob()); err != nil {
 		return nil, fmt.Errorf("limiting the job: %w", err)
 	}
@@ -104,6 +107,16 @@ func (c *confinement) kill(log *slog.Logger) {
 	if err := c.step.Kill(); err != nil && !c.denied {
 		c.denied = true
 		log.Error("the step's cgroup cannot be killed; killing its processes one by one", "error", err)
+	}
+}
+
+// killSessions ends the job's login sessions at the fencing deadline, when there may be no agent to do so.
+func (c *confinement) killSessions(log *slog.Logger) {
+	if c == nil {
+		return
+	}
+	if err := c.sessions.Kill(); err != nil {
+		log.Error("the job's login sessions cannot be killed", "error", err)
 	}
 }
 

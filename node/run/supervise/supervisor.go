@@ -269,6 +269,9 @@ func (s *supervisor) tick(now bootTime) {
 		s.log.Warn("the lease deadline passed")
 		s.say("The lease deadline of this node passed; the step was ended so that it can run elsewhere.")
 		s.end(0, s.words("DUE TO NODE FAILURE"))
+		if s.ready != nil {
+			s.ready.groups.killSessions(s.log)
+		}
 	}
 	if s.suspension.again.reached(now) {
 		s.stopAll(now)
