@@ -14,26 +14,27 @@ import (
 
 const loginSection = "Restrict SSH to users with a job"
 
-// pamStack is the page's PAM line as the only service of a private /etc/pam.d.
+// pamStack is the page's PAM lines as the only service of a private /etc/pam.d.
 type pamStack struct {
 	s   *site
 	dir string
 }
 
 func newPAMStack(s *site, socket, adminGroup string) pamStack {
-	line := strings.NewReplacer("/usr/bin/muster", filepath.Join(cluster.Bin(s.t), "muster"), "admins", adminGroup).
+	command := fmt.Sprintf("pam-check --socket %s --timeout %v", socket, patience/10)
+	lines := strings.NewReplacer("pam-check", command, "/usr/bin/muster", filepath.Join(cluster.Bin(s.t), "muster"), "admins", adminGroup).
 		Replace(strings.TrimSpace(s.blocks(loginSection)[0]))
 	dir := s.t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "sshd"), fmt.Appendf(nil, "%s --socket %s --timeout %v\n", line, socket, patience/10), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "sshd"), []byte(lines+"\n"), 0o644); err != nil {
 		s.t.Fatal(err)
 	}
 	return pamStack{s, dir}
 }
 
-// expect runs PAM's account check in a mount namespace. denial is part of the message; "" means that the user is admitted.
+// expect runs PAM's account and session phases in a mount namespace. denial is part of the message; "" means that the user is admitted.
 func (p pamStack) expect(name, denial string) {
 	p.s.t.Helper()
-	const script = `mount --bind "$1" /etc/pam.d && exec pamtester -- sshd "$2" acct_mgmt 2>&1`
+	const script = `mount --bind "$1" /etc/pam.d && exec pamtester -- sshd "$2" acct_mgmt open_session close_session 2>&1`
 	out := p.s.shell(`unshare --mount --propagation private sh -c "$@"`, script, "sh", p.dir, name)
 	if (out.Code == 0) != (denial == "") || !strings.Contains(out.Stdout, denial) {
 		p.s.t.Errorf("%q: exit %d, %q%s; want the denial %q", name, out.Code, out.Stdout, out.Stderr, denial)
@@ -76,6 +77,9 @@ func TestPAMAdmitsOnlyUsersWithAJobOnTheNode(t *testing.T) {
 		pam.expect(name, "cannot look up the user")
 	}
 
+	const openSession = "PAM_TYPE=open_session PAM_USER=nobody setpriv --reuid %s muster pam-check --socket $N2_SOCKET"
+	s.await(fmt.Sprintf(openSession, "nobody"), "Access denied: only root may put a session into a job")
+
 	s.Dev("stop", "c1")
 	pam.expect("nobody", "")
 	pam.expect("bin", "has no job")
@@ -88,6 +92,7 @@ func TestPAMAdmitsOnlyUsersWithAJobOnTheNode(t *testing.T) {
 	s.must("scancel " + id)
 	s.awaitNode("n2", "idle none")
 	pam.expect("nobody", "has no job")
+	s.await(fmt.Sprintf(openSession, "root"), "Access denied: you have no job on this node; get one with salloc or sbatch first")
 	s.Dev("kill", "n2")
 	pam.expect("nobody", "did not answer")
 	pam.expect("root", "")

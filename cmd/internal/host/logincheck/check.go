@@ -46,6 +46,11 @@ type Policy struct {
 
 // Check returns nil if the user may log in. The error's text is meant for that user.
 func (p Policy) Check(ctx context.Context, name string) error {
+	return p.unlessRoot(ctx, name, p.checkGroupsOrJobs)
+}
+
+// unlessRoot admits root, and leaves other users to decide. Both together have p.Timeout.
+func (p Policy) unlessRoot(ctx context.Context, name string, decide func(context.Context, nss.User) error) error {
 	if name == "root" { // Root gets in even if the name service hangs.
 		return nil
 	}
@@ -58,7 +63,10 @@ func (p Policy) Check(ctx context.Context, name string) error {
 	if user.UID == 0 {
 		return nil
 	}
+	return decide(ctx, user)
+}
 
+func (p Policy) checkGroupsOrJobs(ctx context.Context, user nss.User) error {
 	// Either answer admits, so a slow directory does not keep out a job's owner, nor a dead agent an admin.
 	verdicts := make(chan error, 2)
 	go func() { verdicts <- p.checkGroups(ctx, user) }()
@@ -98,12 +106,20 @@ func (p Policy) isAllowedGroup(gid uint32) bool {
 	return err == nil && slices.Contains(p.AllowedGroups, name)
 }
 
-func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+func (p Policy) agentClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", p.Socket)
-	}}
-	defer transport.CloseIdleConnections()
-	agent := nodev1connect.NewLoginServiceClient(connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: transport}, "http://agent")))
+	}}}
+}
+
+func (p Policy) noAnswer() error {
+	return fmt.Errorf("the node's agent did not answer at %s within %v; try again, or tell an administrator", p.Socket, p.Timeout)
+}
+
+func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
+	client := p.agentClient()
+	defer client.CloseIdleConnections()
+	agent := nodev1connect.NewLoginServiceClient(connect.NewClient(connecthttp.NewTransport(client, "http://agent")))
 	for {
 		answer, err := agent.ListUserJobs(ctx, &nodev1.ListUserJobsRequest{Uid: user.UID})
 		switch {
@@ -117,7 +133,7 @@ func (p Policy) checkJobs(ctx context.Context, user nss.User) error {
 			return errors.New(rpc.Sentence(err))
 		}
 		if !wake.Sleep(ctx, retryDelay) {
-			return fmt.Errorf("the node's agent did not answer at %s within %v; try again, or tell an administrator", p.Socket, p.Timeout)
+			return p.noAnswer()
 		}
 	}
 }

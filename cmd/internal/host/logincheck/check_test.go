@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -114,4 +115,31 @@ func TestTheCheckOutlastsARestartOfTheAgent(t *testing.T) {
 		}
 	}))
 	expect(t, p, map[string]string{"alice": ""})
+}
+
+func TestASessionOpensOnlyInAJobOrForAnAdmin(t *testing.T) {
+	p := newPolicy(t, time.Minute)
+	var isSynced atomic.Bool
+	serve(t, p.Socket, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path != "/sessions/1":
+			http.Error(w, "no job", http.StatusForbidden)
+		case isSynced.Swap(true):
+			w.WriteHeader(http.StatusNoContent)
+		default:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	for _, user := range []string{"root", "toor", "carol", "alice"} {
+		if err := p.OpenSession(t.Context(), user); err != nil {
+			t.Errorf("%s: %v", user, err)
+		}
+	}
+	old := newPolicy(t, time.Minute)
+	serve(t, old.Socket, agentHandler())
+	for want, p := range map[string]Policy{"no job": p, "too old": old, "did not answer": newPolicy(t, time.Second)} {
+		if err := p.OpenSession(t.Context(), "bob"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
 }
