@@ -25,7 +25,7 @@ type Finding struct {
 	// Hosts are the members to which it applies; empty for the examined host or the cluster as a whole.
 	Hosts   []string `json:"hosts,omitempty"`
 	Message string   `json:"message"`
-	// Remedy is empty only if the check passed.
+	// Remedy is empty only if the check passed, or does not apply.
 	Remedy string `json:"remedy,omitempty"`
 }
 

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/cmd/internal/host/qualify"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -23,18 +26,38 @@ const doctorTimeout = 5 * time.Second
 type diagnosis struct {
 	Host    doctor.Report `json:"host,omitempty"`
 	Cluster doctor.Report `json:"cluster,omitempty"`
+	Nodes   doctor.Report `json:"nodes,omitempty"`
 }
 
 // DoctorCommand is `muster doctor`.
 func DoctorCommand(a *cli.App) *cobra.Command {
-	var strict bool
+	var strict, deep bool
+	var options qualify.Options
+	needDeep := deepFlags(&options)
 	c := &cobra.Command{
 		Use: "doctor [host|cluster]", Short: "Check this host and the cluster, and name a remedy for each problem",
 		Long: `Check this host (daemons, ports, clock, certificates and keys, disk, cgroups, limits, GPU driver) and the cluster
 (controllers, nodes, versions, ports, clocks, certificates, the last backup). It changes nothing. Before "muster init" or
-"muster join" it checks whether the host is ready. The exit code is 1 if a check fails.`,
+"muster join" it checks whether the host is ready. The exit code is 1 if a check fails.
+
+With --deep it instead runs one job, as you, on each idle node, and tests launch, CPU and memory limits, GPU visibility and isolation,
+shared storage, a container, and a restart from a checkpoint. --timeout is then the time for one node (default 10m).`,
 		ValidArgs: []string{"host", "cluster"},
 		RunE: func(c *cobra.Command, args []string) error {
+			var deepFlag string
+			needDeep.VisitAll(func(f *pflag.Flag) {
+				if f.Changed {
+					deepFlag = f.Name
+				}
+			})
+			switch {
+			case deep && len(args) > 0:
+				return cli.Usagef("--deep takes no argument; choose nodes with --nodes")
+			case deep:
+				return qualifyNodes(c.Context(), a, options, strict)
+			case deepFlag != "":
+				return cli.Usagef("--%s needs --deep", deepFlag)
+			}
 			if len(args) > 1 || cobra.OnlyValidArgs(c, args) != nil {
 				return cli.Usagef("doctor takes \"host\" or \"cluster\", or no argument for both")
 			}
@@ -46,6 +69,8 @@ func DoctorCommand(a *cli.App) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&strict, "strict", false, "exit with 1 on warnings too")
+	c.Flags().BoolVar(&deep, "deep", false, "test nodes with real jobs")
+	c.Flags().AddFlagSet(needDeep)
 	return c
 }
 
@@ -89,8 +114,8 @@ func knownMembers(ctx context.Context, api *client.Client) doctor.Members {
 }
 
 func printDiagnosis(a *cli.App, found diagnosis, strict bool) error {
-	failures := found.Host.Count(doctor.Failure) + found.Cluster.Count(doctor.Failure)
-	warnings := found.Host.Count(doctor.Warning) + found.Cluster.Count(doctor.Warning)
+	all := slices.Concat(found.Host, found.Cluster, found.Nodes)
+	failures, warnings := all.Count(doctor.Failure), all.Count(doctor.Warning)
 	if a.JSON {
 		if err := a.PrintValue(found); err != nil {
 			return err
@@ -98,6 +123,7 @@ func printDiagnosis(a *cli.App, found diagnosis, strict bool) error {
 	} else {
 		printFindings(a, "This host", found.Host)
 		printFindings(a, "Cluster", found.Cluster)
+		printFindings(a, "Nodes", found.Nodes)
 		fmt.Fprintf(a.Out, "Failures: %d, warnings: %d\n", failures, warnings)
 	}
 	if failures > 0 || (strict && warnings > 0) {

@@ -1,0 +1,255 @@
+package qualify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
+	"github.com/muster-hpc/muster/proto/nodestatus"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+const (
+	// pollInterval is below the first launch back-off, so that a job that cannot launch is cancelled before it tries again.
+	pollInterval = 500 * time.Millisecond
+	// queueTimeout bounds the wait for a node that is idle, but reserved for other jobs.
+	queueTimeout = 30 * time.Second
+	// jobMemoryMB has room for a container runtime or NVML.
+	jobMemoryMB = 512
+	environment = "PATH=/usr/local/bin:/usr/bin:/bin\x00LC_ALL=C\x00"
+	// prelude defines `own`, which runs one of the node's Muster programs. The agent appends their links to PATH.
+	prelude = `own() {
+	link=${PATH##*:}/srun program=$1; shift
+	if [ -e "$link" ]; then link=$(readlink -f "$link"); PATH=${link%/*}:$PATH; fi
+	"$program" "$@"
+}
+`
+	seeNode  = "see `muster nodes show NODE` and the agent's log"
+	whenIdle = "test the node when it is idle and in service; for a reserved node, give --reservation"
+)
+
+// errNotPlaced is no fault of the node.
+var errNotPlaced = errors.New("the job did not get the node")
+
+// poll calls isDone until it returns true or an error.
+func poll(ctx context.Context, isDone func() (bool, error)) error {
+	for {
+		if done, err := isDone(); done || err != nil {
+			return err
+		}
+		if !wake.Sleep(ctx, pollInterval) {
+			return ctx.Err()
+		}
+	}
+}
+
+// readNode updates t.node, and returns why the node must not get the job; "" if it may.
+func (t *nodeTest) readNode(ctx context.Context) (obstacle string, _ error) {
+	list, err := t.api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: []string{t.nodeName}})
+	if err != nil || len(list.Nodes) == 0 {
+		return "the node was removed", err
+	}
+	t.node = list.Nodes[0]
+	isOtherJob := func(owner uint64) bool { return uint32(owner>>32) != t.jobID }
+	switch status := nodestatus.Of(t.node, len(list.Silent) > 0); status {
+	case queryv1.NodeStatus_NODE_STATUS_IDLE, queryv1.NodeStatus_NODE_STATUS_DEGRADED,
+		queryv1.NodeStatus_NODE_STATUS_MIXED, queryv1.NodeStatus_NODE_STATUS_ALLOCATED:
+		if slices.ContainsFunc(t.node.Owners, isOtherJob) {
+			return "the node is busy", nil
+		}
+		return "", nil
+	default:
+		return "the node is " + strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(status.String(), "NODE_STATUS_"), "_", " ")), nil
+	}
+}
+
+// submit tries the node's partitions in turn.
+func (t *nodeTest) submit(ctx context.Context) error {
+	refusal := "it is in no selected partition that is up"
+	for _, partition := range t.partitions[t.nodeName] {
+		job := &apiv1.JobSubmission{Spec: t.jobSpec(partition), Environment: []byte(environment)}
+		job.Script = fmt.Appendf(nil, "#!/bin/sh\nexec sleep %d\n", job.Spec.TimeLimitS)
+		t.mayHaveJob = true
+		// An interrupted submission could be applied after its cancellation.
+		answer, err := t.api.Jobs().SubmitJobs(context.WithoutCancel(ctx),
+			&apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{job}})
+		if err != nil {
+			return err
+		}
+		if t.jobID = answer.Results[0].JobId; t.jobID != 0 {
+			return nil
+		}
+		t.mayHaveJob, refusal = false, answer.Results[0].Refusal.GetSentence()
+	}
+	return fmt.Errorf("%w: %s", errNotPlaced, refusal)
+}
+
+func (t *nodeTest) jobName() string { return t.name + "-" + t.nodeName }
+
+func (t *nodeTest) jobSpec(partition *apiv1.Partition) *apiv1.JobSpec {
+	limitS := uint32(t.Timeout/time.Second) + 1
+	spec := &apiv1.JobSpec{
+		Name: t.jobName(), Partitions: []string{partition.Name}, Account: t.Account, Qos: t.QOS, Reservation: t.Reservation,
+		// With a directory on shared storage, a missing mount would give the node a condition.
+		WorkDir: "/", StdoutPath: "/dev/null",
+		Resources:  &apiv1.ResourceRequest{NodeList: []string{t.nodeName}, MemoryPerNodeMb: jobMemoryMB},
+		TimeLimitS: min(limitS, cmp.Or(partition.MaxTimeS, limitS)), KillGraceS: 1,
+		Deadline: timestamppb.New(time.Now().Add(2*t.Timeout + cleanupTimeout)),
+		Requeue:  true,
+		Recovery: &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{
+			// In place, the job keeps its resources and competes with no other job.
+			{Failure: apiv1.FailureClass_FAILURE_CLASS_USER_CODE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE, Tries: 1},
+			{Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, Action: apiv1.RecoveryAction_RECOVERY_ACTION_FAIL},
+			{Failure: apiv1.FailureClass_FAILURE_CLASS_PREEMPTION, Action: apiv1.RecoveryAction_RECOVERY_ACTION_FAIL},
+		}},
+	}
+	if partition.ContainerImage != "" {
+		spec.TaskOptions = &apiv1.TaskOptions{Container: &apiv1.Container{None: true}}
+	}
+	if hasUsableGPU(t.node) {
+		spec.Resources.GpusPerNode = 1
+	}
+	return spec
+}
+
+// awaitAttempt waits until an attempt runs. It gives up at the first launch failure, because three would drain the node.
+func (t *nodeTest) awaitAttempt(ctx context.Context, number uint32) error {
+	giveUp := time.Now().Add(min(queueTimeout, t.Timeout/2))
+	giveUpOnQuota := time.Now().Add(t.Timeout / 2) // The run's other jobs may be using the quota.
+	return poll(ctx, func() (bool, error) {
+		job, err := t.api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: t.jobID})
+		if err != nil {
+			return false, err
+		}
+		for _, attempt := range job.Attempts {
+			switch {
+			case attempt.Number != number:
+			case len(attempt.Unprepared) > 0:
+				return false, errors.New(attempt.Unprepared[0].Sentence)
+			case attempt.EndTime != nil:
+				return false, fmt.Errorf("the job ended: %s", attempt.EndSentence)
+			default:
+				return attempt.StartTime != nil, nil
+			}
+		}
+		status := job.Job.Status
+		reason := cmp.Or(status.Sentence, status.Reason.String())
+		if status.State >= apiv1.JobState_JOB_STATE_COMPLETED || status.Held != 0 {
+			return false, fmt.Errorf("the job ended or was held: %s", reason)
+		}
+		if number > 1 {
+			return false, nil
+		}
+		if status.Reason == apiv1.WaitReason_WAIT_REASON_ASSOCIATION_LIMIT || status.Reason == apiv1.WaitReason_WAIT_REASON_QOS_LIMIT {
+			giveUp = giveUpOnQuota
+		}
+		obstacle, err := t.readNode(ctx)
+		if err == nil && (obstacle != "" || time.Now().After(giveUp)) {
+			err = fmt.Errorf("%w: %s", errNotPlaced, cmp.Or(obstacle, reason))
+		}
+		return false, err
+	})
+}
+
+// signalJob signals the batch script; 0 cancels the job.
+func (t *nodeTest) signalJob(ctx context.Context, signal uint32) error {
+	filter := &apiv1.JobFilter{JobIds: []uint32{t.jobID}}
+	if t.jobID == 0 { // The answer to the submission was lost.
+		filter = &apiv1.JobFilter{Names: []string{t.jobName()}}
+	}
+	// A refusal means that the job has ended, which the caller's wait finds out.
+	_, err := t.api.Jobs().CancelJobs(ctx,
+		&apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: filter, Signal: signal, BatchOnly: signal != 0})
+	return err
+}
+
+// endJob cancels the job, and waits until the node has confirmed the cleanup.
+func (t *nodeTest) endJob(ctx context.Context) doctor.Report {
+	if !t.mayHaveJob {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	err := t.signalJob(ctx, 0)
+	if err == nil && t.jobID != 0 {
+		err = poll(ctx, func() (bool, error) {
+			job, err := t.api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: t.jobID})
+			status := job.GetJob().GetStatus()
+			return status.GetState() >= apiv1.JobState_JOB_STATE_COMPLETED && !status.GetCompleting(), err
+		})
+	}
+	if err == nil {
+		return nil
+	}
+	finding := fail("the job's end is not confirmed: "+err.Error(), "see `squeue`, and run `scancel --name "+t.name+"-NODE`")
+	return doctor.Report{named("cleanup", finding, t.nodeName)}
+}
+
+// shellStep is a step of one CPU that runs a script. The first command that fails ends it.
+func shellStep(name, script string, args ...string) *apiv1.StepSpec {
+	return &apiv1.StepSpec{
+		Name: name, Args: append([]string{"/bin/sh", "-ec", prelude + script, "sh"}, args...), WorkDir: "/", StdinPath: "/dev/null",
+		Resources:   &apiv1.ResourceRequest{Ntasks: 1, CpusPerTask: 1, Exact: true},
+		TaskOptions: &apiv1.TaskOptions{Mpi: "none"},
+	}
+}
+
+// stepResult is what a step had and did.
+type stepResult struct {
+	share  *apiv1.NodeShare
+	state  apiv1.StepState
+	output string
+}
+
+// runStep returns an error unless the step completes. The result is filled in as far as it is known.
+func (t *nodeTest) runStep(ctx context.Context, spec *apiv1.StepSpec) (result stepResult, _ error) {
+	created, err := t.api.Jobs().CreateStep(ctx,
+		&apiv1.CreateStepRequest{RequestId: client.NewRequestID(), JobId: t.jobID, Spec: spec, Environment: []byte(environment)})
+	if err != nil {
+		return result, err
+	}
+	step := created.Step
+	err = poll(ctx, func() (bool, error) {
+		answer, err := t.api.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: t.jobID, StepId: step.Id})
+		step = answer.GetStep()
+		return step.GetState() >= apiv1.StepState_STEP_STATE_COMPLETED, err
+	})
+	if err != nil {
+		return result, err
+	}
+	log, err := t.api.Logs().ReadLog(ctx, &apiv1.ReadLogRequest{JobId: t.jobID, StepId: &step.Id, Attempt: step.Attempt})
+	result = stepResult{share: created.Shares[0], state: step.State, output: strings.TrimSpace(log.GetText())}
+	if step.State != apiv1.StepState_STEP_STATE_COMPLETED {
+		task := step.FirstFailure
+		exit := fmt.Sprintf("exit code %d, signal %d", task.GetCode(), task.GetSignal())
+		cause := cmp.Or(strings.Join(strings.Fields(task.GetLastLines()), " "), step.EndSentence, exit)
+		err = fmt.Errorf("the step ended as %s: %s", strings.TrimPrefix(step.State.String(), "STEP_STATE_"), cause)
+	}
+	return result, err
+}
+
+// expectOutput runs a step that must complete, and print want. A task prolog may print other lines.
+func (t *nodeTest) expectOutput(ctx context.Context, spec *apiv1.StepSpec, want string) error {
+	result, err := t.runStep(ctx, spec)
+	if err == nil && !strings.Contains(result.output, want) {
+		return fmt.Errorf("the task printed %.200q instead of %q", result.output, want)
+	}
+	return err
+}
+
+// value returns the rest of the output line that begins with "key=".
+func (r stepResult) value(key string) string {
+	_, rest, _ := strings.Cut("\n"+r.output, "\n"+key+"=")
+	line, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(line)
+}

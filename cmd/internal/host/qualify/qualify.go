@@ -1,0 +1,220 @@
+package qualify
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+const (
+	// parallelNodes bounds the nodes that are kept from other work, and the calls to the controllers.
+	parallelNodes = 32
+	// cleanupTimeout allows for an epilog, or for a file server's restart.
+	cleanupTimeout = 2 * time.Minute
+	// progressEvery is the number of nodes between progress lines.
+	progressEvery = 50
+)
+
+// checkOrder is the order of the report.
+var checkOrder = []string{"launch", "cpus", "memory", "gpu", "gpu-denial", "storage", "container", "restart", "cleanup", "run"}
+
+// Options select the nodes and say how jobs are submitted. Only Timeout and Progress are required.
+type Options struct {
+	// Nodes is empty for all nodes, or for all of Partition.
+	Nodes []string
+	// Dir should be shared with the nodes; empty means the working directory, if that is writable.
+	Dir string
+	// Image is as in Container.image; empty means an empty directory.
+	Image string
+
+	Partition, Account, QOS, Reservation string
+	// Timeout bounds the checks of one node.
+	Timeout  time.Duration
+	Progress io.Writer
+}
+
+// run is what the tests of all nodes share.
+type run struct {
+	Options
+	api *client.Client
+	// name is random. It names the scratch directory, begins the jobs' names, and is the content of the test files.
+	name string
+	// scratch exists unless scratchErr is set.
+	scratch    string
+	scratchErr error
+	// partitions has each node's candidates, best first.
+	partitions map[string][]*apiv1.Partition
+}
+
+// Run tests the nodes, and cleans up even if ctx ends. Nodes with the same result share a finding. An error means that nothing ran.
+func Run(ctx context.Context, api *client.Client, options Options) (doctor.Report, error) {
+	r := &run{Options: options, api: api, name: "muster-doctor-" + rand.Text()[:10]}
+	nodes, err := r.selectNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if r.scratchErr = r.makeScratch(ctx); r.scratchErr != nil && r.Dir != "" {
+		return nil, fmt.Errorf("%w; give --dir a shared directory in which you can write", r.scratchErr)
+	}
+	fmt.Fprintf(r.Progress, "Testing %s with jobs named %s-NODE\n", notation.Fold(nodes), r.name)
+	report := r.testNodes(ctx, nodes)
+	hasLaunched := func(f doctor.Finding) bool { return f.Check == "launch" && f.Status != doctor.Skipped }
+	if ctx.Err() != nil {
+		report = append(report, named("run", fail("interrupted", "run the command again")))
+	} else if !slices.ContainsFunc(report, hasLaunched) {
+		report = append(report, named("run", fail("no node was tested", "choose idle nodes with --nodes")))
+	}
+	if r.scratchErr == nil {
+		if err := doFileIO(context.WithoutCancel(ctx), func() error { return os.RemoveAll(r.scratch) }); err != nil {
+			report = append(report, named("cleanup", fail(err.Error(), "remove "+r.scratch)))
+		}
+	}
+	return merge(report), nil
+}
+
+// selectNodes returns the names of the nodes to test, and finds their partitions.
+func (r *run) selectNodes(ctx context.Context) ([]string, error) {
+	list, err := r.api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	var all []string
+	for _, node := range list.Nodes {
+		all = append(all, node.Spec.GetName())
+	}
+	for _, name := range r.Nodes {
+		if !slices.Contains(all, name) {
+			return nil, fmt.Errorf("there is no node %q; see `muster nodes`", name)
+		}
+	}
+	// A job in a node's lowest tier has no other partition's jobs to preempt there.
+	slices.SortStableFunc(list.Partitions, func(a, b *apiv1.Partition) int { return cmp.Compare(a.PriorityTier, b.PriorityTier) })
+	r.partitions = map[string][]*apiv1.Partition{}
+	for _, partition := range list.Partitions {
+		if partition.Down || (r.Partition != "" && r.Partition != partition.Name) {
+			continue
+		}
+		members := all
+		if partition.Nodes != "ALL" {
+			members, _ = notation.Expand(partition.Nodes) // The controllers have validated it.
+		}
+		for _, name := range members {
+			r.partitions[name] = append(r.partitions[name], partition)
+		}
+	}
+	selected := slices.DeleteFunc(all, func(name string) bool {
+		if len(r.Nodes) > 0 {
+			return !slices.Contains(r.Nodes, name)
+		}
+		return r.Partition != "" && r.partitions[name] == nil
+	})
+	if len(selected) == 0 {
+		return nil, fmt.Errorf("%s has no nodes in service; see `sinfo`", cmp.Or(r.Partition, "the cluster"))
+	}
+	return selected, nil
+}
+
+func (r *run) makeScratch(ctx context.Context) (err error) {
+	if r.scratch, err = filepath.Abs(filepath.Join(r.Dir, r.name)); err != nil {
+		return err
+	}
+	return doFileIO(context.WithoutCancel(ctx), func() error {
+		if err := os.Mkdir(r.scratch, 0o700); err != nil {
+			return err
+		}
+		err := os.WriteFile(filepath.Join(r.scratch, "request"), []byte(r.name), 0o600)
+		if err != nil {
+			_ = os.RemoveAll(r.scratch) // The first error is the cause.
+		}
+		return err
+	})
+}
+
+// doFileIO abandons an operation on a hung mount, which must not keep the jobs from being cancelled.
+func doFileIO(ctx context.Context, operation func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- operation() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("the file system does not answer on this host: %w", ctx.Err())
+	}
+}
+
+func (r *run) testNodes(ctx context.Context, nodes []string) doctor.Report {
+	var group errgroup.Group
+	var mu sync.Mutex
+	reports, done := make([]doctor.Report, len(nodes)), 0
+	group.SetLimit(parallelNodes)
+	for i, name := range nodes {
+		group.Go(func() error {
+			test := &nodeTest{run: r, nodeName: name}
+			reports[i] = test.examine(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			if done++; done%progressEvery == 0 && ctx.Err() == nil {
+				fmt.Fprintf(r.Progress, "%d of %d nodes done\n", done, len(nodes))
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // Failures are findings.
+	return slices.Concat(reports...)
+}
+
+// merge joins the findings that differ only in their node.
+func merge(findings doctor.Report) (merged doctor.Report) {
+	for _, f := range findings {
+		if len(f.Hosts) > 0 {
+			ownName := regexp.MustCompile(`(node[ -]|on )` + regexp.QuoteMeta(f.Hosts[0]) + `\b`)
+			f.Message = ownName.ReplaceAllString(f.Message, "${1}NODE")
+		}
+		isSame := func(m doctor.Finding) bool {
+			return m.Check == f.Check && m.Status == f.Status && m.Message == f.Message
+		}
+		if at := slices.IndexFunc(merged, isSame); at >= 0 {
+			merged[at].Hosts = append(merged[at].Hosts, f.Hosts...)
+		} else {
+			merged = append(merged, f)
+		}
+	}
+	slices.SortStableFunc(merged, func(a, b doctor.Finding) int {
+		return slices.Index(checkOrder, a.Check) - slices.Index(checkOrder, b.Check)
+	})
+	return merged
+}
+
+func pass(evidence string) doctor.Finding {
+	return doctor.Finding{Status: doctor.Passed, Message: evidence}
+}
+
+func skip(reason, remedy string) doctor.Finding {
+	return doctor.Finding{Status: doctor.Skipped, Message: reason, Remedy: remedy}
+}
+
+func fail(cause, remedy string) doctor.Finding {
+	return doctor.Finding{Status: doctor.Failure, Message: cause, Remedy: remedy}
+}
+
+func named(check string, f doctor.Finding, hosts ...string) doctor.Finding {
+	f.Check, f.Hosts = check, hosts
+	return f
+}
