@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -93,7 +94,7 @@ func (a *Agent) firstFailure(ctx context.Context, s *step) *apiv1.FailedTask {
 	}
 	failed := &apiv1.FailedTask{Rank: first.GetRank(), Node: node, Code: exit.GetCode(), Signal: exit.GetSignal()}
 	if ns := first.GetUnixNs(); ns != 0 {
-		failed.Time = timestamppb.New(time.Unix(0, ns))
+		failed.Time = timestamppb.New(time.Unix(0, ns).Add(clustertime.Offset()))
 	}
 	path, spool := "", rights.User{} // the agent's own
 	from, most := int64(first.GetStderrOffset()), int64(maxLastWords+maxBeginning)

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -49,7 +50,7 @@ func (a *Agent) tellGrace(ctx context.Context, s *step, handle *run.Handle) {
 		a.mu.Unlock()
 		return
 	}
-	grace := notice.Grace(ordered.notice, order.GetJob().GetSpec(), order.GetSteps()[0].GetStep(), s.id == environ.BatchStep, time.Now())
+	grace := notice.Grace(ordered.notice, order.GetJob().GetSpec(), order.GetSteps()[0].GetStep(), s.id == environ.BatchStep, clustertime.Now())
 	limit, _ := a.timing(s)
 	a.mu.Unlock()
 

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -129,7 +130,7 @@ func (a *Agent) heartbeats(at *attempt, order *nodev1.DesiredAttempt) progress.A
 		return p
 	}
 	p.Rules = progress.Rules{Hang: hang, Several: environ.CountNodes(order.GetNodeList()) > 1, Suspended: suspension.Holds(order.GetSuspension())}
-	p.IsSaving = func() bool { return notice.InGrace(order.GetNotice(), time.Now()) }
+	p.IsSaving = func() bool { return notice.InGrace(order.GetNotice(), clustertime.Now()) }
 	if hang.GetFile() == "" {
 		return p
 	}
@@ -233,13 +234,13 @@ func (a *Agent) giveNotice(at *attempt, order *nodev1.DesiredAttempt) {
 		a.log.Info("a job's termination notice was withdrawn", "job", job.GetId())
 		a.records.write("cannot remove a withdrawn notice file", job.GetId(), func() error { return notice.Withdraw(path) })
 	} else {
-		a.log.Info("a job has a termination notice", "job", job.GetId(), "at", notice.End(n), "why", n.GetSentence())
+		a.log.Info("a job has a termination notice", "job", job.GetId(), "at", clustertime.ToLocal(notice.End(n)), "why", n.GetSentence())
 		a.records.write("cannot deliver a job's termination notice", job.GetId(), func() error {
 			return notice.Write(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), n)
 		})
 		lead := time.Duration(job.GetSpec().GetWarnSignal().GetLeadS()) * time.Second
 		if !notice.ReplacesOwnSignal(n, job.GetSpec().GetWarnSignal()) {
-			at.signalAt = a.boot() + max(0, time.Until(notice.End(n))-lead)
+			at.signalAt = a.boot() + max(0, time.Until(clustertime.ToLocal(notice.End(n)))-lead)
 		}
 	}
 	if job.GetSpec().GetWarnSignal() == nil {

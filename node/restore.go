@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/runlog"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -207,7 +208,7 @@ func (a *Agent) describeLive(at *attempt, blobRoom *int) *logv1.LiveAttempt {
 	}
 	ranFor := a.boot() - time.Duration(at.record.GetStartBootNs())
 	live.Job, live.NodeList, live.NodeIndex, live.Share = order.GetJob(), order.GetNodeList(), order.GetNodeIndex(), a.shareOf(order)
-	live.StartTime, live.TimeLimitS, live.ImexChannel = timestamppb.New(time.Now().Add(-ranFor)), order.GetTimeLimitS(), order.GetImexChannel()
+	live.StartTime, live.TimeLimitS, live.ImexChannel = timestamppb.New(clustertime.Now().Add(-ranFor)), order.GetTimeLimitS(), order.GetImexChannel()
 	ended := 0
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(at.steps))) {
 		s := at.steps[id]

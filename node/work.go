@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
@@ -56,7 +57,7 @@ func (a *Agent) local() Local {
 			named[want.GetStep().GetId()] = true
 		}
 	}
-	l := Local{Node: a.control.number, Leased: a.lease.IsValid(), Told: a.control.holds != nil, Now: time.Now()}
+	l := Local{Node: a.control.number, Leased: a.lease.IsValid(), Told: a.control.holds != nil, Now: clustertime.Now()}
 	now := a.boot()
 	l.Keeper = a.isKeeper()
 	l.Lapsed = !l.Leased && a.lease.WasGranted()

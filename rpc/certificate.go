@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
 // Role is what the holder of a certificate is; it is the certificate's organisational unit.
@@ -60,6 +62,7 @@ func Roots(caPEM []byte) (*x509.CertPool, error) {
 func CheckingTLS(roots *x509.CertPool, role Role, name string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
+		Time:               clustertime.Now,
 		RootCAs:            roots,
 		InsecureSkipVerify: true, // VerifyConnection checks the chain; only the host name is not checked
 		VerifyConnection: func(state tls.ConnectionState) error {
@@ -77,8 +80,9 @@ func CheckPeer(chain []*x509.Certificate, roots *x509.CertPool, role Role, name 
 		return fmt.Errorf("%w: it presented no certificate", ErrWrongPeer)
 	}
 	if _, err := chain[0].Verify(x509.VerifyOptions{
-		Roots:     roots,
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Roots:       roots,
+		CurrentTime: clustertime.Now(),
+		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}); err != nil {
 		return fmt.Errorf("%w: its certificate is not from this cluster's CA: %w", ErrWrongPeer, err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -249,7 +250,7 @@ type knownToken struct {
 	roots *x509.CertPool
 }
 
-// NewVerifier returns a Verifier against the given CA of tokens for one audience. A nil now means time.Now.
+// NewVerifier returns a Verifier against the given CA of tokens for one audience. A nil now means the cluster's time.
 func NewVerifier(roots *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
 	return NewRotatingVerifier(func() *x509.CertPool { return roots }, audience, now)
 }
@@ -257,7 +258,7 @@ func NewVerifier(roots *x509.CertPool, audience nodev1.TokenAudience, now func()
 // NewRotatingVerifier is NewVerifier for CAs that change. When roots returns another pool, every token is verified anew.
 func NewRotatingVerifier(roots func() *x509.CertPool, audience nodev1.TokenAudience, now func() time.Time) *Verifier {
 	if now == nil {
-		now = time.Now
+		now = clustertime.Now
 	}
 	return &Verifier{roots: roots, audience: audience, now: now, known: make(map[[sha256.Size]byte]knownToken)}
 }

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
@@ -121,6 +123,14 @@ func serveLife(ctx context.Context, d *declared, dir string, port heldPort, iden
 
 // runNode connects an agent or a lease keeper to the controllers and to its peers, and runs it. A lease keeper has no observer.
 func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, observer *agentmetrics.Node, cfg node.Config) error {
+	clustertime.Inherit(node.SocketIn(cfg.Dir)) // with a wrong wall clock, the first handshake may need it
+	if cfg.Keeper == nil {                      // a keeper must be able to exit while the directory hangs
+		var publisher sync.WaitGroup
+		defer publisher.Wait()
+		publishing, stop := context.WithCancel(ctx)
+		defer stop()
+		publisher.Go(func() { clustertime.Publish(publishing, node.SocketIn(cfg.Dir), atomicfile.Write) })
+	}
 	direct := client.Direct{
 		Controllers: cfg.Addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
 		NodeName: cfg.Spec.GetName(), Log: cfg.Log,
@@ -223,6 +233,16 @@ type controllers struct{ *client.Client }
 
 func (c controllers) Join(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	return c.Agents(address).Join(ctx, req)
+}
+
+// Sync also takes the cluster's time from the response.
+func (c controllers) Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
+	sent := time.Now()
+	res, err := c.Client.Sync(ctx, address, req)
+	if at := res.GetControllerTime(); at != nil {
+		clustertime.Observe(at.AsTime(), time.Since(sent))
+	}
+	return res, err
 }
 
 func (c controllers) GetBlob(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error) {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node"
@@ -51,6 +52,7 @@ func runWitness(ctx context.Context, args []string, stdout, stderr io.Writer) in
 		fmt.Fprintf(stderr, "muster-agent witness: %v\n", err)
 		return 2
 	}
+	clustertime.Inherit(node.SocketIn(*dir))
 	deadline, err := askAround(ctx, *dir, *limit)
 	if err != nil {
 		fmt.Fprintf(stderr, "muster-agent witness: %v\n", err)

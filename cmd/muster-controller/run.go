@@ -155,6 +155,7 @@ func (c *controller) serve(ctx context.Context, listener net.Listener, stdout io
 	part("serve requests", func() error { return c.server.Run(background) })
 	group.Go(func() { c.history.Run(background, c.server) })
 	group.Go(func() { c.renewer.Run(background) })
+	group.Go(func() { c.control.ConfirmTime(background) })
 	group.Go(func() { c.control.Standby(background) })
 	part("lead", func() error { return c.member.Lead(background, c.monitoring.whileLeading(c.lead)) })
 	group.Go(func() { c.reportMetrics(background) })

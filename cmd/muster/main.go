@@ -24,12 +24,15 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/reports"
 	"github.com/muster-hpc/muster/cmd/muster/internal/tools"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/version"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 )
 
 func main() {
 	store.Main() // does not return in the child process that looks at checkpoints
 	replica.CheckFilesMain()
+	clustertime.Inherit(agentsocket.DefaultPath())
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	a := &cli.App{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr, Colour: term.IsTerminal(int(os.Stdout.Fd())) && os.Getenv("NO_COLOR") == ""}
 	code := a.Execute(ctx, newRoot(a), os.Args[1:])

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -36,7 +37,7 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if refusal := cmp.Or(m.checkLevel(cmd), m.checkNotSkipped(cmd)); refusal != nil {
 		return &logv1.Result{Refusal: refusal}, nil
 	}
-	cmd.ProposedAt = timestamppb.Now()
+	cmd.ProposedAt = timestamppb.New(clustertime.Now())
 	data, err := proto.Marshal(cmd)
 	if err != nil {
 		return nil, fmt.Errorf("propose: encode the command: %w", err)

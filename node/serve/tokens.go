@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -55,7 +56,7 @@ type tokenIssuer struct {
 }
 
 func newTokenIssuer(node string, signer Signer, log *slog.Logger) *tokenIssuer {
-	return &tokenIssuer{node: node, signer: signer, log: log, now: time.Now, recent: map[userKey]userTokens{}}
+	return &tokenIssuer{node: node, signer: signer, log: log, now: clustertime.Now, recent: map[userKey]userTokens{}}
 }
 
 // issue returns tokens for a caller. Errors are refusals.

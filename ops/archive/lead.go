@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -58,7 +59,7 @@ func (k *Keeper) lead(ctx context.Context) {
 
 // moveBatch completes the open batch, or a new one of the jobs from an id on. It returns where to go on at once; 0 if no more is due.
 func (k *Keeper) moveBatch(ctx context.Context, view *fsm.View, fromID uint32) (nextID uint32, err error) {
-	now := time.Now()
+	now := clustertime.Now()
 	open := view.Archive().GetOpen()
 	if open == nil || now.Sub(time.Unix(0, open.Batch)) > reopenAfter {
 		var ids []uint32

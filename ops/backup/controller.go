@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -34,7 +35,7 @@ func (c Controller) Source(view *fsm.View, now time.Time) (Source, error) {
 
 // WriteBackup writes the backup that an admin asked for.
 func (c Controller) WriteBackup(w io.Writer, view *fsm.View, key *apiv1.BackupKey) error {
-	source, err := c.Source(view, time.Now())
+	source, err := c.Source(view, clustertime.Now())
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/atomicfile"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -67,7 +68,7 @@ func NewCA(cluster string) (*CA, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
+	now := clustertime.Now()
 	template := &x509.Certificate{
 		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: "Muster CA of " + cluster},
@@ -230,7 +231,7 @@ func VerifyIgnoringExpiry(chain []*x509.Certificate, roots *x509.CertPool) (*x50
 	options := x509.VerifyOptions{
 		Roots:         roots,
 		Intermediates: x509.NewCertPool(),
-		CurrentTime:   time.Now(),
+		CurrentTime:   clustertime.Now(),
 		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	for _, cert := range chain[1:] {

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
 // DefaultHostLifetime is the lifetime of a joined host's certificate unless the cluster sets another. Hosts renew after
@@ -98,7 +100,7 @@ func (c *CA) Sign(csr []byte, subject Subject) ([]byte, error) {
 
 // SignKey returns a certificate in PEM for a key whose holder the caller has authenticated.
 func (c *CA) SignKey(key *ecdsa.PublicKey, subject Subject) ([]byte, error) {
-	template, err := c.newHostTemplate(subject, time.Now())
+	template, err := c.newHostTemplate(subject, clustertime.Now())
 	if err != nil {
 		return nil, err
 	}

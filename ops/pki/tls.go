@@ -3,6 +3,7 @@ package pki
 import (
 	"crypto/tls"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/rpc"
 )
 
@@ -13,6 +14,7 @@ func (i *Identity) ServerTLS() *tls.Config {
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{i.Certificate},
 		ClientAuth:   tls.VerifyClientCertIfGiven,
+		Time:         clustertime.Now,
 		ClientCAs:    i.Roots,
 		NextProtos:   []string{"h2", "http/1.1"},
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pool/provider"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -106,7 +107,7 @@ func (l *Loop) setAlarms(pool string, messages []string) {
 
 // decisionTime is the leader's clock, but never behind the times in the state.
 func decisionTime(view *state.View) time.Time {
-	now := time.Now()
+	now := clustertime.Now()
 	if stateTime := view.StateTime(); stateTime.After(now) {
 		return stateTime
 	}

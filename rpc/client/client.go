@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -160,7 +161,7 @@ func build(direct Direct) *Client {
 	scheme, controllers := newTransport(direct.TLS, direct.Dial)
 	nodeScheme, nodes := newTransport(direct.NodeTLS, nil)
 	c := &Client{
-		credentials: &credentials{now: time.Now},
+		credentials: &credentials{now: clustertime.Now},
 		controllers: controllers,
 		nodes:       nodes,
 		nodeScheme:  nodeScheme,

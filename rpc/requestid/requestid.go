@@ -10,15 +10,16 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"math/rand/v2"
-	"time"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
-// New returns a UUID of version 7: 48 bits of milliseconds since 1970, and random bits. The time is the clock's present reading,
-// also after the clock was set back, because controllers refuse ids from the future.
+// New returns a UUID of version 7: 48 bits of milliseconds since 1970, and random bits. The time is the cluster's present time,
+// also after that was set back, because controllers refuse ids from the future.
 func New() string {
 	const version, variant = 0x7 << 12, 0b10 << 62
 	var id [16]byte
-	binary.BigEndian.PutUint64(id[:8], uint64(time.Now().UnixMilli())<<16|version|rand.Uint64N(1<<12))
+	binary.BigEndian.PutUint64(id[:8], uint64(clustertime.Now().UnixMilli())<<16|version|rand.Uint64N(1<<12))
 	binary.BigEndian.PutUint64(id[8:], variant|rand.Uint64N(1<<62))
 	text := hex.EncodeToString(id[:])
 	return text[:8] + "-" + text[8:12] + "-" + text[12:16] + "-" + text[16:20] + "-" + text[20:]

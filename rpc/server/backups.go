@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -116,7 +117,7 @@ func (s backupService) GetBackupStatus(ctx context.Context, request *apiv1.GetBa
 		Schedule:  view.BackupSchedule(),
 		Last:      view.Backups().GetLast(),
 		Outcomes:  backupOutcomes(view, members),
-		Alarms:    backupAlarms(view, members, time.Now()),
+		Alarms:    backupAlarms(view, members, clustertime.Now()),
 		Level:     view.Level(),
 		ClusterId: view.ClusterID(),
 		Info:      s.core.ReadInfo(view),
@@ -229,11 +230,11 @@ func addStorageAlarms(response *apiv1.GetClusterResponse, view *fsm.View) {
 	if response.Scheduler == nil {
 		return
 	}
-	alarms := backupAlarms(view, response.Members, time.Now())
+	alarms := backupAlarms(view, response.Members, clustertime.Now())
 	for _, member := range response.Members {
 		if slices.Contains(member.Troubles, diskFull) {
 			alarms = append(alarms, fmt.Sprintf("the disk of controller %s is full: free space in its data directory's file system", member.Name))
 		}
 	}
-	response.Scheduler.Alarms = slices.Concat(response.Scheduler.Alarms, alarms, webhook.Alarms(view, time.Now()), mail.Alarms(view, time.Now()))
+	response.Scheduler.Alarms = slices.Concat(response.Scheduler.Alarms, alarms, webhook.Alarms(view, clustertime.Now()), mail.Alarms(view, clustertime.Now()))
 }

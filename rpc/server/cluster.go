@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -61,7 +62,7 @@ func (s clusterService) ListNodes(ctx context.Context, request *apiv1.ListNodesR
 	if request.Read.GetConsistency() != apiv1.ReadConsistency_READ_CONSISTENCY_STALE {
 		s.askLiveness(ctx, response, request.WithLoads)
 	}
-	explainAbsentAgents(response, time.Now())
+	explainAbsentAgents(response, clustertime.Now())
 	response.NoReservations = !hasReservations(view)
 	return response, nil
 }
@@ -144,7 +145,7 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		ControllerUid: proto.Uint32(uint32(os.Geteuid())),
 	}
 	_, response.AccessWarnings = fsm.CheckPartitionLists(view, view.Configuration())
-	response.CertificateWarnings = s.identity.CertificateWarnings(view, time.Now())
+	response.CertificateWarnings = s.identity.CertificateWarnings(view, clustertime.Now())
 	for state, n := range view.JobCounts() {
 		response.JobsByState[strings.TrimPrefix(state.String(), "JOB_STATE_")] = uint64(n)
 	}

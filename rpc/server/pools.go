@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
-	"time"
 
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
@@ -33,7 +33,7 @@ func (s poolService) ListPools(ctx context.Context, request *apiv1.ListPoolsRequ
 	response := &apiv1.ListPoolsResponse{Info: s.core.ReadInfo(view)}
 	for _, pool := range pools.All(view) {
 		summary := &apiv1.PoolSummary{
-			Pool: pool.Config, Status: viewer.PoolStatus(pool.Status), BackingOff: pool.IsBackingOff(time.Now()),
+			Pool: pool.Config, Status: viewer.PoolStatus(pool.Status), BackingOff: pool.IsBackingOff(clustertime.Now()),
 			Up: uint32(pool.Counts.Up), Starting: uint32(pool.Counts.Starting), Stopping: uint32(pool.Counts.Stopping), Down: uint32(pool.Counts.Down),
 		}
 		for node := range pool.Nodes() {

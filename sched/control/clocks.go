@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
 // clockOff is how far a leader's clock may be from the median of a quorum's before it hands over. It exceeds network delay.
@@ -48,12 +51,27 @@ func median(clocks map[string]time.Duration, voters map[string]bool) (time.Durat
 	return high, true
 }
 
+// describeIgnoredClocks names the controllers whose wall clocks are too far from the cluster's time to be used; empty if there is none.
+func (r *leaderTerm) describeIgnoredClocks(clocks map[string]time.Duration) string {
+	var found []string
+	for member := range r.cfg.Replica.View().Members() {
+		off, hasAnswered := clocks[member.Id]
+		if off -= clustertime.Offset(); hasAnswered && off.Abs() > clustertime.Tolerance {
+			found = append(found, fmt.Sprintf("%s by %+.0f s", member.Name, off.Seconds()))
+		}
+	}
+	if len(found) == 0 {
+		return ""
+	}
+	return "a controller's clock differs from the cluster's time (" + strings.Join(found, ", ") + "); correct it before that controller restarts"
+}
+
 // keepTime hands leadership over if this controller's clock is wrong: state time never goes back, so that a clock that is ahead would make
 // request ids too old and jobs begin too early, for good. wrong are members that must not lead either.
 func (r *leaderTerm) keepTime(ctx context.Context, clocks map[string]time.Duration, voters map[string]bool, wrong []string) {
 	off, known := median(clocks, voters)
 	if !known || off.Abs() <= clockOff {
-		r.alarm("clock", "")
+		r.alarm("clock", r.describeIgnoredClocks(clocks))
 		return
 	}
 	best := ""

@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -201,7 +202,7 @@ func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Du
 	r.commits.wake = wake.NewSignal()
 	r.rollbackCheck.confirmed, r.rollbackCheck.checking = make(chan struct{}), make(chan struct{}, 1)
 	c.mu.Lock()
-	c.term, c.status = r, apiv1.SchedulerStatus{Since: stamp(time.Now())}
+	c.term, c.status = r, apiv1.SchedulerStatus{Since: stamp(clustertime.Now())}
 	c.mu.Unlock()
 	for _, duty := range []struct {
 		name string
@@ -385,9 +386,9 @@ func (r *leaderTerm) promises() map[uint32]bool {
 	return r.promised
 }
 
-// now is the time for decisions: the leader's clock, never behind the state's.
+// now is the time for decisions: the cluster's time, never behind the state's.
 func now(v *fsm.View) time.Time {
-	t := time.Now()
+	t := clustertime.Now()
 	if s := v.StateTime(); s.After(t) {
 		return s
 	}

@@ -3,11 +3,11 @@ package control
 import (
 	"context"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -128,6 +128,6 @@ func (s *culpritSearch) load(count int) (*planning, sched.Time) {
 	for p.followState(s.view); p.mirror.IsReading() && s.ctx.Err() == nil; {
 		p.mirror.ReadOn(s.view)
 	}
-	p.mirror.Reweigh(s.view, time.Now())
+	p.mirror.Reweigh(s.view, clustertime.Now())
 	return p, sched.Time(now(s.view).UnixMilli())
 }

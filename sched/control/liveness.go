@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -264,8 +265,8 @@ func (r *leaderTerm) wasLeaderless() bool {
 
 // trackNodes begins the term's knowledge of nodes. Leadership may move while nodes still return from an outage, so that counts as cold too.
 func (r *leaderTerm) trackNodes(v *fsm.View) {
-	r.nodes = liveness.New(r.began, v.StateTime())
-	followsOutage := v.Outage() != nil && r.began.Sub(v.Outage().EndTime.AsTime()) < liveness.TimingOf(v).Deadline()
+	r.nodes = liveness.New(r.began, clustertime.ToLocal(v.StateTime()))
+	followsOutage := v.Outage() != nil && r.began.Sub(clustertime.ToLocal(v.Outage().EndTime.AsTime())) < liveness.TimingOf(v).Deadline()
 	if r.wasLeaderless() || followsOutage {
 		r.nodes.BeginCold(v)
 	}

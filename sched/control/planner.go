@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -110,7 +111,7 @@ func (p *planning) round(ctx context.Context) time.Duration {
 		return time.Minute
 	}
 	p.followState(v)
-	weigh := p.mirror.Reweigh(v, time.Now())
+	weigh := p.mirror.Reweigh(v, clustertime.Now())
 	if p.r.isBlocked() {
 		return failedWait
 	}

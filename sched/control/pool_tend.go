@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/reserve"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -67,7 +68,7 @@ func (r *leaderTerm) checkPools(v *fsm.View, jobs demand, at time.Time) *poolCha
 	}
 	book := fsm.BookOf(v)
 	// A new leader needs a lease to find out whether there is a mass outage.
-	outageKnownAt := r.began.Add(liveness.TimingOf(v).Lease)
+	outageKnownAt := clustertime.FromLocal(r.began).Add(liveness.TimingOf(v).Lease)
 	for _, pool := range all {
 		check := newPoolCheck(v, pool, book, at, changes)
 		if jobs.known {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -118,7 +119,7 @@ func (r *leaderTerm) doubtRollback(v *fsm.View, request *peerv1.CheckHistoryRequ
 		return refuse("node %s has seen incarnation %d and the cluster is in %d; its records are wrong: stop its agent and run `muster-agent leave`",
 			name, seen.GetRevision().GetIncarnation(), v.Incarnation())
 	}
-	if last := r.rollbackCheck.rollback.Load(); last != nil && time.Since(last.Time.AsTime()) < rollbackSpacing {
+	if last := r.rollbackCheck.rollback.Load(); last != nil && time.Since(clustertime.ToLocal(last.Time.AsTime())) < rollbackSpacing {
 		return refuse("node %s reports another lost state within %v of the last rollback; it retries automatically", name, rollbackSpacing)
 	}
 	return nil
@@ -163,7 +164,7 @@ func (r *leaderTerm) updateRollbackAlarm() {
 	r.rollbackCheck.alarmMu.Lock()
 	defer r.rollbackCheck.alarmMu.Unlock()
 	rollback := r.lastRollback()
-	if rollback.GetNode() == "" || time.Since(rollback.Time.AsTime()) > rollbackAlarmFor {
+	if rollback.GetNode() == "" || time.Since(clustertime.ToLocal(rollback.Time.AsTime())) > rollbackAlarmFor {
 		r.alarm("rollback", "")
 		return
 	}
@@ -202,7 +203,7 @@ func (r *leaderTerm) planWhenConfirmed(ctx context.Context) error {
 		return nil
 	}
 	if rollback := r.lastRollback(); rollback.GetNode() != "" {
-		r.awaitLostWork(ctx, rollback.Time.AsTime())
+		r.awaitLostWork(ctx, clustertime.ToLocal(rollback.Time.AsTime()))
 	}
 	return r.plan(ctx)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
@@ -64,7 +65,7 @@ func (s *standby) catchUp(v *fsm.View) time.Duration {
 	updated := s.mirror
 	s.mirror = mirror.Mirror{}
 	updated.Follow(v)
-	updated.Reweigh(v, time.Now())
+	updated.Reweigh(v, clustertime.Now())
 	if time.Since(s.compacted) >= compactEvery {
 		updated.View().Compact()
 		s.compacted = time.Now()

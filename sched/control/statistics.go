@@ -3,6 +3,7 @@ package control
 import (
 	"time"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched"
 )
@@ -19,7 +20,7 @@ func (c *Control) NodeLoads() []*apiv1.NodeLoad {
 // countPass adds a pass to the term's counters. placed is the number of its placements that were committed.
 func countPass(s *apiv1.SchedulerStatus, d *sched.Decisions, took time.Duration, placed int) {
 	s.Passes++
-	s.LastPassTime = stamp(time.Now())
+	s.LastPassTime = stamp(clustertime.Now())
 	s.LastPassUs = uint64(took.Microseconds())
 	s.MaxPassUs = max(s.MaxPassUs, s.LastPassUs)
 	s.TotalPassUs += s.LastPassUs

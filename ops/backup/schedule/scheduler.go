@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -107,7 +108,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 func (s *Scheduler) repeatRounds(ctx context.Context) {
 	retry := firstRetry
 	for ctx.Err() == nil {
-		wait, err := s.runRound(ctx, time.Now())
+		wait, err := s.runRound(ctx, clustertime.Now())
 		if ctx.Err() != nil {
 			return
 		}
@@ -139,7 +140,7 @@ func (s *Scheduler) watchNewest(ctx context.Context, wait time.Duration) {
 func (s *Scheduler) isNewestStored(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, presenceInterval)
 	defer cancel()
-	r := s.newRound(s.Cluster.View(), time.Now())
+	r := s.newRound(s.Cluster.View(), clustertime.Now())
 	outcomes := r.view.Backups().GetOutcomes()
 	own := slices.IndexFunc(outcomes, func(outcome *apiv1.BackupOutcome) bool { return outcome.Controller == r.owner })
 	if own < 0 || r.openStore() != nil {

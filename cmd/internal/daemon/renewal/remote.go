@@ -5,8 +5,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"time"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -32,7 +32,7 @@ func (r *Remote) SyncCertificate(ctx context.Context, request *apiv1.SyncCertifi
 	if err != nil {
 		return nil, err
 	}
-	if time.Now().After(r.Identity.Current().Certificate.Leaf.NotAfter) {
+	if clustertime.Now().After(r.Identity.Current().Certificate.Leaf.NotAfter) {
 		answer, err = r.renewExpired(ctx, address)
 	} else {
 		answer, err = apiv1connect.NewRenewalServiceClient(r.Client.Peer(address)).SyncCertificate(ctx, request)
@@ -59,7 +59,7 @@ func (r *Remote) chooseController() (string, error) {
 	if len(untried) == 0 {
 		untried, r.failed = addresses, nil
 	}
-	if isDue := time.Now().After(pki.RenewalTime(r.Identity.Current().Certificate.Leaf)); isDue {
+	if isDue := clustertime.Now().After(pki.RenewalTime(r.Identity.Current().Certificate.Leaf)); isDue {
 		return untried[rand.N(len(untried))], nil
 	}
 	return untried[0], nil

@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -64,7 +65,7 @@ func (r *Renewer) watchFiles(ctx context.Context) {
 	renewals := failureLog{log: r.Log, message: "the controller cannot renew its own certificate"}
 	for wake.Sleep(ctx, reloadInterval) {
 		reloads.note(r.Identity.Reload())
-		if r.isOverdue(time.Now()) {
+		if r.isOverdue(clustertime.Now()) {
 			renewals.note(RenewLocally(r.Identity, r.Log))
 		}
 	}
@@ -80,7 +81,7 @@ func (r *Renewer) isOverdue(now time.Time) bool {
 // RenewLocally renews a controller's certificate with its own copy of the CA's key, if the certificate is due. A
 // controller calls it before it opens a connection.
 func RenewLocally(identity *pki.Live, log *slog.Logger) error {
-	renewed, err := identity.RenewLocally(time.Now())
+	renewed, err := identity.RenewLocally(clustertime.Now())
 	if renewed {
 		logRenewal(identity, log)
 	}
@@ -99,7 +100,7 @@ func (r *Renewer) Poll(ctx context.Context) {
 			retry, warned = firstRetry, ""
 			continue
 		}
-		if cause := rpc.Sentence(err); cause != warned && r.isOverdue(time.Now()) {
+		if cause := rpc.Sentence(err); cause != warned && r.isOverdue(clustertime.Now()) {
 			warned = cause
 			r.warnOverdue(cause)
 		}

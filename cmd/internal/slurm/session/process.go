@@ -7,10 +7,11 @@ import (
 	"runtime/debug"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/submission"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/slurmnames"
+	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/requestid"
 )
 
@@ -43,6 +44,7 @@ func SplitCommandLine(args []string) (name string, rest []string) {
 func Run(command Command, program string, args []string, dial func(ctx context.Context, patient bool) (Cluster, error)) int {
 	// A command lives for milliseconds, or holds one listing: collecting garbage early only costs time.
 	debug.SetGCPercent(gcPercent)
+	clustertime.Inherit(agentsocket.DefaultPath())
 	dir, err := os.Getwd()
 	if err != nil {
 		dir = "/"
@@ -63,7 +65,7 @@ func Run(command Command, program string, args []string, dial func(ctx context.C
 		Umask:     Umask(),
 		UID:       uint32(os.Getuid()),
 		GID:       uint32(os.Getgid()),
-		Now:       time.Now,
+		Now:       clustertime.Now,
 		RequestID: requestid.New,
 		Signals:   signals,
 		Mounts:    submission.Mounts,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
@@ -273,7 +274,7 @@ func (h *hold) news(view *fsm.View) bool {
 
 // answer makes the response from a view.
 func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
-	response := &nodev1.SyncResponse{Revision: view.Revision(), Acknowledged: h.acknowledged, ControllerTime: timestamppb.Now()}
+	response := &nodev1.SyncResponse{Revision: view.Revision(), Acknowledged: h.acknowledged, ControllerTime: timestamppb.New(clustertime.Now())}
 	if stranger(view, h.request) {
 		response.Rejoin = true
 		return response

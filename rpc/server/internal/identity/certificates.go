@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -51,7 +52,7 @@ func (s certificateService) GetCertificates(ctx context.Context, request *apiv1.
 		Lagging:       fsm.RotationLags(rotation, page),
 		SkippedHosts:  rotation.SkippedHosts,
 		LifetimeS:     uint32(certificateLifetime(view) / time.Second),
-		Warnings:      s.CertificateWarnings(view, time.Now()),
+		Warnings:      s.CertificateWarnings(view, clustertime.Now()),
 		NextPageToken: next,
 		Info:          s.core.ReadInfo(view),
 	}

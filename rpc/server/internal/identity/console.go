@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -103,7 +104,7 @@ func (s consoleService) RedeemConsoleLink(ctx context.Context, request *apiv1.Re
 		return nil, err
 	}
 	link := findToken(view, request.Secret)
-	if !fsm.IsConsoleLink(link) || fsm.StateOfToken(view, link, timestamppb.Now()) != apiv1.TokenState_TOKEN_STATE_VALID {
+	if !fsm.IsConsoleLink(link) || fsm.StateOfToken(view, link, timestamppb.New(clustertime.Now())) != apiv1.TokenState_TOKEN_STATE_VALID {
 		return nil, rpc.FromDetail(fsm.RefuseConsoleLink())
 	}
 	loginID := fsm.ServiceTokenID([sha256.Size]byte(request.LoginSha256))

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -136,7 +137,7 @@ func (e *externalTokens) authenticateOidc(ctx context.Context, view *fsm.View, t
 }
 
 func checkedCaller(view *fsm.View, caller *apiv1.Principal) (*apiv1.Principal, error) {
-	if refusal := fsm.CheckCredential(view, caller, timestamppb.Now()); refusal != nil {
+	if refusal := fsm.CheckCredential(view, caller, timestamppb.New(clustertime.Now())); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	return caller, nil

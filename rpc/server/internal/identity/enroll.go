@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
@@ -84,7 +85,7 @@ func (s enrollmentService) Enroll(ctx context.Context, request *apiv1.EnrollRequ
 		return nil, err
 	}
 	token := findJoinToken(view, request.Secret)
-	if refusal := fsm.CheckJoinToken(token, request.Role, timestamppb.Now()); refusal != nil {
+	if refusal := fsm.CheckJoinToken(token, request.Role, timestamppb.New(clustertime.Now())); refusal != nil {
 		return nil, rpc.FromDetail(refusal)
 	}
 	ca, err := s.LoadCA(ctx)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -76,7 +77,7 @@ func (s *Service) syncCertificate(ctx context.Context, name string, controller b
 	}
 	wait := min(time.Duration(request.WaitMs)*time.Millisecond, maxCertificatePoll)
 	if signer := s.signingCA(view); signer != nil {
-		untilDue, ever := timeUntilRenewal(view, signer, held, time.Now())
+		untilDue, ever := timeUntilRenewal(view, signer, held, clustertime.Now())
 		if ever && untilDue <= 0 {
 			answer.CertificatePem, err = signer.Renew(held.cert, certificateLifetime(view))
 			return answer, err
@@ -119,7 +120,7 @@ func (s *Service) RenewExpired(ctx context.Context, request *apiv1.RenewExpiredR
 	if err != nil {
 		return nil, err
 	}
-	if err := checkMayReturn(view, held, request.Csr, time.Now()); err != nil {
+	if err := checkMayReturn(view, held, request.Csr, clustertime.Now()); err != nil {
 		return nil, err
 	}
 	signer := s.signingCA(view)

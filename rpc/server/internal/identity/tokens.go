@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/roles"
@@ -96,7 +97,7 @@ func (s tokenService) changeTokens(ctx context.Context, command *logv1.Command, 
 func showToken(view *fsm.View, token *apiv1.ServiceToken) *apiv1.ServiceToken {
 	shown := proto.CloneOf(token)
 	shown.SecretSha256 = nil
-	shown.State = fsm.StateOfToken(view, token, timestamppb.Now())
+	shown.State = fsm.StateOfToken(view, token, timestamppb.New(clustertime.Now()))
 	return shown
 }
 
@@ -114,7 +115,7 @@ func (s tokenService) ListTokens(ctx context.Context, request *apiv1.ListTokensR
 		if !isWanted || !fsm.MaySeeToken(view, rpc.PrincipalOf(ctx), token) {
 			continue
 		}
-		if token.Console != nil && fsm.StateOfToken(view, token, timestamppb.Now()) != apiv1.TokenState_TOKEN_STATE_VALID {
+		if token.Console != nil && fsm.StateOfToken(view, token, timestamppb.New(clustertime.Now())) != apiv1.TokenState_TOKEN_STATE_VALID {
 			continue
 		}
 		if len(response.Tokens) == size {

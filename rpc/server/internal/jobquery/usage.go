@@ -8,6 +8,7 @@ import (
 	_ "time/tzdata" // Every controller must know every zone, whatever its host has installed.
 
 	"github.com/muster-hpc/muster/checkpoint/usage"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -29,7 +30,7 @@ func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsag
 	if err != nil {
 		return nil, err
 	}
-	layout, err := usageLayout(request, time.Now())
+	layout, err := usageLayout(request, clustertime.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
 	"github.com/muster-hpc/muster/proto/jobmail"
@@ -148,7 +149,7 @@ func (d *delivery) send(ctx context.Context, message *logv1.Mail) error {
 }
 
 func (d *delivery) reportDueTimers(ctx context.Context) {
-	due := dueTimers(d.cluster.View(), time.Now())
+	due := dueTimers(d.cluster.View(), clustertime.Now())
 	if len(due) == 0 {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/proto/adoption"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -77,7 +78,7 @@ func (g *Gate) CheckAttempt(ctx context.Context, view *fsm.View, job, attempt ui
 	}
 	// The srun may be on a login host, and its job on nodes that have yet to be pointed to the controllers.
 	isInDoubt := isLostJob(view, job) || view.Job(job).GetStatus().GetRestoreHold() != apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED
-	expectsLateNodes := isInDoubt && time.Since(restore.SettleTime.AsTime()) < adoption.Wait
+	expectsLateNodes := isInDoubt && time.Since(clustertime.ToLocal(restore.SettleTime.AsTime())) < adoption.Wait
 	if expectsLateNodes || (restore.SettleTime == nil && view.Job(job) != nil) {
 		return notAdoptedYet(job)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -49,7 +50,7 @@ func (p *pass) clearSuspects() {
 
 // recordOutage tells the state machine, twice a lease, that more nodes are overdue than the limit allows.
 func (p *pass) recordOutage() {
-	isRecorded := p.at.Sub(p.view.Outage().GetEndTime().AsTime()) < p.timing.Lease/2
+	isRecorded := p.at.Sub(clustertime.ToLocal(p.view.Outage().GetEndTime().AsTime())) < p.timing.Lease/2
 	if p.Overdue > p.Limit && p.view.Level() >= level.ControlPlaneFailures && !isRecorded {
 		p.decide(nil, "", &logv1.Command{Op: &logv1.Command_Tick{Tick: &logv1.Tick{Outage: true}}})
 	}
@@ -167,7 +168,7 @@ func (p *pass) concludeSelfFencedWork(n *absentNode) {
 // endSelfFencedAttempt blames the node, unless it is alive and has only not got through to the controllers since an outage.
 func (p *pass) endSelfFencedAttempt(n *absentNode, a *apiv1.Attempt) {
 	outage := p.view.Outage()
-	if outage != nil && !n.lastSign.After(outage.EndTime.AsTime()) && p.probesOf(n, a) == reachable {
+	if outage != nil && !n.lastSign.After(clustertime.ToLocal(outage.EndTime.AsTime())) && p.probesOf(n, a) == reachable {
 		p.endAttempt(n, a, apiv1.FailureClass_FAILURE_CLASS_CONTROL_PLANE,
 			fmt.Sprintf("node %s has not reached the controllers since their outage, and the job's tasks on it have self-fenced", n.Spec.Name))
 		return
@@ -186,7 +187,7 @@ func (p *pass) confirmUnstartedAttempts(n *absentNode) {
 }
 
 func (p *pass) endAttempt(n *absentNode, a *apiv1.Attempt, class apiv1.FailureClass, message string) {
-	end := &logv1.EndAttempt{JobId: a.JobId, Fence: a.Fence, Failure: class, FaultTime: timestamppb.New(n.lastSign), Sentence: message}
+	end := &logv1.EndAttempt{JobId: a.JobId, Fence: a.Fence, Failure: class, FaultTime: timestamppb.New(clustertime.FromLocal(n.lastSign)), Sentence: message}
 	if class == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
 		end.FaultNode, end.SilentSinceOutage = n.Number, p.tracker.SilentSinceOutage(p.view, n.Node)
 	}

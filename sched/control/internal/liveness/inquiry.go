@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/outage"
@@ -233,7 +234,7 @@ func (p *pass) mayHoldLostExtension(n *apiv1.Node) bool {
 	if rollback == nil || !mayPollPeers(n) {
 		return false
 	}
-	restored := later(rollback.Time.AsTime(), p.tracker.lastRestoring)
+	restored := later(clustertime.ToLocal(rollback.Time.AsTime()), p.tracker.lastRestoring)
 	return p.at.Sub(restored) < milliseconds(p.timing.extensionMS())
 }
 

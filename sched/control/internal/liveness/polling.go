@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -123,7 +124,7 @@ func (h *pollHistory) earliestBook(p *pass, n *absentNode) time.Time {
 		if a.StartTime == nil || !selfFences(p.view, a) {
 			continue
 		}
-		if start := a.StartTime.AsTime(); firstStart.IsZero() || start.Before(firstStart) {
+		if start := clustertime.ToLocal(a.StartTime.AsTime()); firstStart.IsZero() || start.Before(firstStart) {
 			firstStart = start
 		}
 	}
@@ -164,7 +165,7 @@ func (h *pollHistory) takeCensus(p *pass) *census {
 		}
 		if !pools.IsOff(n) {
 			h.leftAt[n.Number] = time.Time{}
-			c.joined = append(c.joined, n.Power.Since.AsTime())
+			c.joined = append(c.joined, clustertime.ToLocal(n.Power.Since.AsTime()))
 			continue
 		}
 		left, wasUp := h.leftAt[n.Number]

@@ -1,0 +1,100 @@
+package control
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/clustertime"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
+)
+
+// confirmEvery bounds how long a controller that was paused keeps an old time. confirmRetry applies while nothing confirms the time.
+const confirmEvery, confirmRetry = 5 * time.Second, time.Second
+
+// ConfirmTime checks this process's cluster time against other hosts until ctx ends. Leaders and followers run it.
+func (c *Control) ConfirmTime(ctx context.Context) {
+	wake.Supervise(c.ReportPanics(ctx), "clock", func(ctx context.Context) {
+		for pause := time.Duration(0); wake.Sleep(ctx, pause); {
+			pause = confirmRetry
+			began := time.Now()
+			if confirmed, ok := c.findTime(ctx); ok {
+				clustertime.Observe(confirmed, time.Since(began))
+				pause = confirmEvery
+			}
+		}
+	})
+}
+
+func (c *Control) findTime(ctx context.Context) (time.Time, bool) {
+	voters := slices.DeleteFunc(slices.Clone(c.cfg.Replica.Servers()), func(s replica.Server) bool { return !s.Voter })
+	if len(voters) == 1 && voters[0].ID == c.cfg.Replica.ID() {
+		return c.findTimeByNodes()
+	}
+	ctx, cancel := context.WithTimeout(ctx, digestAsk)
+	defer cancel()
+	clocks := make([]time.Time, len(voters))
+	var group sync.WaitGroup
+	for i, voter := range voters {
+		if voter.ID == c.cfg.Replica.ID() {
+			clocks[i] = time.Now().Round(0)
+			continue
+		}
+		group.Go(func() {
+			if response, err := c.cfg.Peers.Digest(ctx, voter.ID, 0); err == nil && response.ClockNs != 0 {
+				clocks[i] = time.Unix(0, response.ClockNs)
+			}
+		})
+	}
+	group.Wait()
+	return voteOnTime(slices.DeleteFunc(clocks, time.Time.IsZero), len(voters), clustertime.Now())
+}
+
+// voteOnTime returns the time that the wall clocks of a majority of the voters show. Among clocks that disagree, the held time stands
+// if one of them shows it.
+func voteOnTime(clocks []time.Time, voters int, held time.Time) (time.Time, bool) {
+	countVotes := func(t time.Time) (votes int) {
+		for _, clock := range clocks {
+			if clock.Sub(t).Abs() <= clustertime.Tolerance {
+				votes++
+			}
+		}
+		return votes
+	}
+	for _, clock := range clocks {
+		if 2*countVotes(clock) > voters {
+			return clock, true
+		}
+	}
+	return held, len(clocks) > 1 && countVotes(held) > 0
+}
+
+// findTimeByNodes serves the only controller. A node reports CLOCK_OFF if its wall clock disagrees with the time that is held.
+func (c *Control) findTimeByNodes() (time.Time, bool) {
+	r, err := c.current()
+	if err != nil {
+		return time.Time{}, false
+	}
+	v, at := c.cfg.Replica.View(), time.Now()
+	if _, heard, _ := r.nodes.CountSynced(v); heard == 0 {
+		return time.Time{}, false
+	}
+	agree, disagree := 0, 0
+	for n := range v.Nodes() {
+		switch {
+		case n.State != apiv1.NodeState_NODE_STATE_UP || r.nodes.SilenceOf(n, at) > liveness.TimingOf(v).Lease:
+		case slices.ContainsFunc(n.Conditions, func(found *apiv1.Condition) bool { return found.Code == "CLOCK_OFF" }):
+			disagree++
+		default:
+			agree++
+		}
+	}
+	if disagree > max(agree, 1) { // One node may be this very host.
+		return at, true
+	}
+	return clustertime.Now(), agree > 0
+}
