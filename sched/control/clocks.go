@@ -93,7 +93,12 @@ func (r *leaderTerm) keepTime(ctx context.Context, clocks map[string]time.Durati
 		return
 	}
 	r.log.Error("clock skew is too large; transferring leadership", "off", -off, "to", best)
-	if err := r.cfg.Replica.Transfer(ctx, best); err != nil && ctx.Err() == nil {
-		r.log.Warn("leadership transfer failed", "to", best, "error", err)
-	}
+	// Transfer cancels the control loops and waits for them, so this loop can neither lend it its context nor wait for it.
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), digestEvery)
+		defer cancel()
+		if err := r.cfg.Replica.Transfer(ctx, best); err != nil {
+			r.log.Warn("leadership transfer failed", "to", best, "error", err)
+		}
+	}()
 }
