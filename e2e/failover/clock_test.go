@@ -61,6 +61,7 @@ func (c clockCluster) runStepsDuring(faults func()) {
 
 func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
 	c := upWithClocks(t, "3")
+	c.Must(c.Dir, "muster", "certs", "import-key", "ca/ca-key.pem")
 	c.runStepsDuring(func() {
 		for step, alarm := range map[time.Duration]string{time.Hour: " by +3", -time.Hour: " by -3"} {
 			leader := c.Leader()
@@ -76,7 +77,7 @@ func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
 	c.await("the state follows", func() bool { return c.isStateAhead(time.Hour) })
 	srunWorks := func() bool { return c.Run(c.Dir, "srun", "-N2", "echo", "ran").Stdout == "ran\nran\n" }
 	c.await("srun works", srunWorks)
-	c.Must(c.Dir, "muster", "certs", "renew", "c1", "c2", "c3", "n1", "n2")
+	c.Must(c.Dir, "muster", "certs", "renew")
 	c.Dev("kill", "n1")
 	c.Dev("start", "n1")
 	c.await("srun works with new certificates and a new agent", srunWorks)
