@@ -176,6 +176,7 @@ func (o *order) scan() (a answer, err error) {
 			options.Memory = &layout.Memory{} // of another version
 		}
 	}
+	revalidatePath(o.Path)
 	if _, err := os.Stat(o.Path); errors.Is(err, fs.ErrNotExist) {
 		return a, nil
 	}
@@ -203,6 +204,7 @@ func (o *order) inspect(path, manifest string) ([]checkpoint.Found, error) {
 
 // meant returns the path of a checkpoint that somebody named: where a link such as "latest" leads now.
 func meant(path string) (string, error) {
+	revalidatePath(path)
 	info, err := os.Lstat(path)
 	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		return filepath.EvalSymlinks(path)
@@ -218,6 +220,9 @@ func judge(root string, o layout.Options) []checkpoint.Found {
 	} else {
 		defer dir.Close()
 		files = dir.FS()
+		if isNFS(root) {
+			files = uncachedFS{files.(fs.ReadLinkFS), root}
+		}
 	}
 	found := layout.Judge(files, o)
 	for i := range found {

@@ -64,13 +64,17 @@ func LocateAll(dirs ...string) ([]Location, error) {
 func (l *Location) open(dir string) {
 	l.walk(dir)
 	if l.Err == nil {
-		// Unlike stat, open makes an NFS client ask its server.
-		fd, err := syscall.Open(l.Last, syscall.O_RDONLY|syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
-		if err == nil {
-			_ = syscall.Close(fd) // nothing was written
-		}
-		l.Err = err
+		l.Err = revalidate(l.Last)
 	}
+}
+
+// revalidate opens a directory. Unlike stat, that makes an NFS client ask its server. Tests replace it.
+var revalidate = func(dir string) error {
+	fd, err := syscall.Open(dir, syscall.O_RDONLY|syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
+	if err == nil {
+		_ = syscall.Close(fd) // nothing was written
+	}
+	return err
 }
 
 func (l *Location) walk(dir string) {
@@ -101,6 +105,10 @@ func (l *Location) lookUp(path string) (target string) {
 	}
 	l.Last = path
 	info, err := os.Lstat(path)
+	// An NFS client remembers a missing name until it sees the directory change, although another host may have created it.
+	if errors.Is(err, fs.ErrNotExist) && revalidate(filepath.Dir(path)) == nil {
+		info, err = os.Lstat(path)
+	}
 	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		target, err = os.Readlink(path)
 	}
