@@ -22,6 +22,8 @@ const (
 	// scriptTimeout bounds a script, a boot or a wait. The longest, `muster doctor --deep`, takes a minute or two.
 	scriptTimeout = 5 * time.Minute
 	pollInterval  = 2 * time.Second
+	// fastEmulation are kernel options. With random addresses, QEMU translates the libraries anew for every process.
+	fastEmulation = "norandmaps mitigations=off init_on_alloc=0 no_timer_check tsc=reliable audit=0 cryptomgr.notests"
 )
 
 // guest is a machine under QEMU. testdata/build-image describes its shell.
@@ -56,14 +58,14 @@ func (g guest) create() {
 // powerOn starts QEMU, which ends with the sandbox at the latest.
 func (g guest) powerOn(kernelOptions string) {
 	g.t.Helper()
-	machine, console := "qemu-system-x86_64", "ttyS0"
+	machine, console := "qemu-system-x86_64 -cpu qemu64,+rdrand", "ttyS0"
 	if g.arch == arm64 {
 		machine, console = "qemu-system-aarch64 -machine virt -cpu cortex-a72", "ttyAMA0"
 	}
-	shell(g.t, machine+` -accel tcg -smp 2 -m 2048 -nodefaults -display none -daemonize "$@"`,
+	shell(g.t, machine+` -accel tcg,thread=single -smp 2 -m 2048 -nodefaults -display none -daemonize "$@"`,
 		"-kernel", filepath.Join(buildImage(g.t, g.arch), "vmlinuz"),
-		"-append", fmt.Sprintf("root=/dev/nvme0n1 rootwait rw quiet mitigations=off no_timer_check console=%s hostname=%s address=%s %s",
-			console, g.name, g.address(), kernelOptions),
+		"-append", fmt.Sprintf("root=/dev/nvme0n1 rootwait rw quiet console=%s hostname=%s address=%s %s %s",
+			console, g.name, g.address(), fastEmulation, kernelOptions),
 		"-drive", "id=root,if=none,cache.no-flush=on,file="+g.file("disk"), "-device", "nvme,serial=guest,drive=root",
 		"-netdev", "tap,id=net,script=no,downscript=no,ifname="+g.name,
 		"-device", fmt.Sprintf("virtio-net-pci,netdev=net,romfile=,mac=02:00:00:00:00:%02x", g.number),

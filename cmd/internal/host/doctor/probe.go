@@ -147,7 +147,7 @@ func (e *endpoint) checkClock(c *check) {
 		severity = Failure
 	}
 	c.add(e.subject(), severity, fmt.Sprintf("the clock is %v %s this host's", e.offset.Abs().Round(time.Second), direction),
-		fmt.Sprintf("run chrony or systemd-timesyncd on both hosts; at %v users' tokens are refused", rpc.TokenLeeway))
+		fmt.Sprintf("run chrony or systemd-timesyncd on both hosts; at %v the tokens of a login host are refused", rpc.TokenLeeway))
 }
 
 func (e *endpoint) checkCertificate(c *check, now time.Time) {
