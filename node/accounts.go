@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/ops/nss"
 )
@@ -16,6 +17,8 @@ type account struct {
 	uid, gid uint32
 	groups   []uint32
 	home     string
+	// record is nil for an unknown user.
+	record *nodev1.UserRecord
 }
 
 // findAccount returns the account of a job's owner. It may wait for the name service, so Agent.mu must not be held.
@@ -29,7 +32,8 @@ func findAccount(owner *apiv1.JobOwner) (account, error) {
 	}
 	found, err := nss.System.Account(owner.GetUid())
 	if err == nil {
-		return account{uid: owner.GetUid(), gid: owner.GetGid(), groups: found.Groups, home: found.Home}, nil
+		record := &nodev1.UserRecord{Name: found.Name, Gid: found.GID, Home: found.Home, Groups: found.Groups}
+		return account{uid: owner.GetUid(), gid: owner.GetGid(), groups: found.Groups, home: found.Home, record: record}, nil
 	}
 	knownAtSubmission := owner.GetUser() != "" && owner.GetUser() != strconv.FormatUint(uint64(owner.GetUid()), 10)
 	shouldBeKnown := knownAtSubmission && nss.System.HasDirectory()
@@ -37,4 +41,12 @@ func findAccount(owner *apiv1.JobOwner) (account, error) {
 		return account{uid: owner.GetUid(), gid: owner.GetGid(), home: "/"}, nil
 	}
 	return account{}, fmt.Errorf("cannot look up %s and the user's groups (%w); check the node's connection to the directory", owner.GetUser(), err)
+}
+
+// restoreAccount lets an adopted job start further steps while the directory is down.
+func restoreAccount(record *nodev1.StepRecord) {
+	if user := record.GetUser(); user != nil {
+		uid := record.GetOrder().GetJob().GetOwner().GetUid()
+		nss.System.Restore(nss.User{Name: user.GetName(), UID: uid, GID: user.GetGid(), Home: user.GetHome()}, user.GetGroups())
+	}
 }

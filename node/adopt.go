@@ -96,6 +96,9 @@ func (a *Agent) loadStep(dir string) error {
 		}}
 		a.addAttempt(key, at)
 	}
+	if !at.record.GetReaped() {
+		restoreAccount(record)
+	}
 	a.traces.add(order)
 	s := newStep(key, record, dir)
 	s.adopted = true

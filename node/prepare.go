@@ -160,7 +160,7 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	}
 	dirCtx, cancelDir := context.WithTimeout(ctx, s.prepareTime)
 	defer cancelDir()
-	if err := a.makeDir(dirCtx, s); err != nil {
+	if err := a.makeDir(dirCtx, s, who); err != nil {
 		return nil, err
 	}
 	a.fault("recorded")
@@ -346,7 +346,7 @@ func (a *Agent) findPort(s *step) error {
 }
 
 // makeDir makes the step's directory and its record. What an earlier placement left there is removed: it is over.
-func (a *Agent) makeDir(ctx context.Context, s *step) error {
+func (a *Agent) makeDir(ctx context.Context, s *step, who account) error {
 	for {
 		if _, err := os.Lstat(s.dir); errors.Is(err, os.ErrNotExist) {
 			break
@@ -374,6 +374,7 @@ func (a *Agent) makeDir(ctx context.Context, s *step) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	s.record.User = who.record
 	return writeStep(s.dir, s.record)
 }
 

@@ -91,11 +91,21 @@ func TestDirectoryUsersResolveEverywhereAndSurviveAnOutage(t *testing.T) {
 	}
 
 	d.down()
-	for _, node := range nodes { // new agents have no earlier answer
-		s.Dev("stop", node)
-		s.Dev("start", node)
+	restartAgents := func() {
+		for _, node := range nodes {
+			s.Dev("stop", node)
+			s.Dev("start", node)
+		}
 	}
-	s.Must("/", "scontrol", "requeue", job)
+	restartAgents()
+	if got := s.asAlice("srun -Q --overlap --jobid=" + job + " id -G"); got != "5000 6000" {
+		t.Errorf("a step of the adopted job has the groups %q", got)
+	}
+
+	s.Must("/", "scontrol", "requeuehold", job)
+	s.Must("/", "srun", "--exclusive", "-w", strings.Join(nodes, ","), "true") // waits for the cleanup
+	restartAgents()                                                            // They have no earlier answer now.
+	s.Must("/", "scontrol", "release", job)
 	s.waitForOutage(job, "cannot look up alice")
 	d.up()
 	s.waitForText(lab+"/alice.out", "restart 1"+identity)

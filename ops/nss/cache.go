@@ -56,6 +56,14 @@ func (c *cache[T]) get(k key, lookUp func(last *T) (value T, local bool, err err
 	return *e.good, nil
 }
 
+// restore sets the last good answer, which is expired.
+func (c *cache[T]) restore(k key, value T) {
+	e := c.entry(k)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.good, e.goodAt, e.expires = &value, c.now(), time.Time{}
+}
+
 func (e *entry[T]) update(value T, local bool, err error, now time.Time) {
 	if err == nil {
 		e.good, e.goodAt, e.local, e.expires = &value, now, local, now.Add(answerTTL)

@@ -89,6 +89,16 @@ func (r *Resolver) Account(uid uint32) (Account, error) {
 	return account, nil
 }
 
+// Restore takes an earlier process's answer as the last good one. The name service is still asked first.
+func (r *Resolver) Restore(user User, groups []uint32) {
+	account := Account{User: user, Groups: groups, listed: make(map[uint32]time.Time, len(groups))}
+	for _, gid := range groups {
+		account.listed[gid] = r.sources.now()
+	}
+	r.accounts.restore(byID(user.UID), account)
+	r.users.restore(byID(user.UID), user)
+}
+
 func (r *Resolver) user(k key) (user User, local bool, err error) {
 	fields, local, err := r.sources.find(passwdDatabase, k)
 	if err != nil {

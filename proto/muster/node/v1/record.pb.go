@@ -193,7 +193,9 @@ type StepRecord struct {
 	// Primary group id of its tasks.
 	Gid uint32 `protobuf:"varint,8,opt,name=gid,proto3" json:"gid,omitempty"`
 	// Processes of it that nothing ends: what they may use is given to nobody before they are gone.
-	Stuck         []*StuckProcess `protobuf:"bytes,9,rep,name=stuck,proto3" json:"stuck,omitempty"`
+	Stuck []*StuckProcess `protobuf:"bytes,9,rep,name=stuck,proto3" json:"stuck,omitempty"`
+	// The name service's answer for the job's owner, for an agent that restarts while the directory is down. Unset for an unknown user.
+	User          *UserRecord `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,6 +293,86 @@ func (x *StepRecord) GetStuck() []*StuckProcess {
 	return nil
 }
 
+func (x *StepRecord) GetUser() *UserRecord {
+	if x != nil {
+		return x.User
+	}
+	return nil
+}
+
+// UserRecord is a user as the node's name service knows them.
+type UserRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Login name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Primary group id.
+	Gid uint32 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	// Home directory.
+	Home string `protobuf:"bytes,3,opt,name=home,proto3" json:"home,omitempty"`
+	// All group ids, ascending.
+	Groups        []uint32 `protobuf:"varint,4,rep,packed,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UserRecord) Reset() {
+	*x = UserRecord{}
+	mi := &file_muster_node_v1_record_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UserRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UserRecord) ProtoMessage() {}
+
+func (x *UserRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_record_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UserRecord.ProtoReflect.Descriptor instead.
+func (*UserRecord) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *UserRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UserRecord) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *UserRecord) GetHome() string {
+	if x != nil {
+		return x.Home
+	}
+	return ""
+}
+
+func (x *UserRecord) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // StuckProcess is a process that does not end though it was sent KILL.
 type StuckProcess struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -306,7 +388,7 @@ type StuckProcess struct {
 
 func (x *StuckProcess) Reset() {
 	*x = StuckProcess{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[2]
+	mi := &file_muster_node_v1_record_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -318,7 +400,7 @@ func (x *StuckProcess) String() string {
 func (*StuckProcess) ProtoMessage() {}
 
 func (x *StuckProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[2]
+	mi := &file_muster_node_v1_record_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -331,7 +413,7 @@ func (x *StuckProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckProcess.ProtoReflect.Descriptor instead.
 func (*StuckProcess) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{2}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StuckProcess) GetPid() uint32 {
@@ -370,7 +452,7 @@ type TaskFiles struct {
 
 func (x *TaskFiles) Reset() {
 	*x = TaskFiles{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[3]
+	mi := &file_muster_node_v1_record_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -382,7 +464,7 @@ func (x *TaskFiles) String() string {
 func (*TaskFiles) ProtoMessage() {}
 
 func (x *TaskFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[3]
+	mi := &file_muster_node_v1_record_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -395,7 +477,7 @@ func (x *TaskFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFiles.ProtoReflect.Descriptor instead.
 func (*TaskFiles) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{3}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TaskFiles) GetRank() uint32 {
@@ -431,7 +513,7 @@ type LedgerRecord struct {
 
 func (x *LedgerRecord) Reset() {
 	*x = LedgerRecord{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[4]
+	mi := &file_muster_node_v1_record_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -443,7 +525,7 @@ func (x *LedgerRecord) String() string {
 func (*LedgerRecord) ProtoMessage() {}
 
 func (x *LedgerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[4]
+	mi := &file_muster_node_v1_record_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -456,7 +538,7 @@ func (x *LedgerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerRecord.ProtoReflect.Descriptor instead.
 func (*LedgerRecord) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{4}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LedgerRecord) GetKnown() []*KnownCheckpoint {
@@ -481,7 +563,7 @@ type KnownCheckpoint struct {
 
 func (x *KnownCheckpoint) Reset() {
 	*x = KnownCheckpoint{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[5]
+	mi := &file_muster_node_v1_record_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +575,7 @@ func (x *KnownCheckpoint) String() string {
 func (*KnownCheckpoint) ProtoMessage() {}
 
 func (x *KnownCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[5]
+	mi := &file_muster_node_v1_record_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +588,7 @@ func (x *KnownCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownCheckpoint.ProtoReflect.Descriptor instead.
 func (*KnownCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{5}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KnownCheckpoint) GetPath() string {
@@ -546,7 +628,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[6]
+	mi := &file_muster_node_v1_record_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -558,7 +640,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[6]
+	mi := &file_muster_node_v1_record_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -571,7 +653,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{6}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProgressRecord) GetSigns() uint32 {
@@ -613,7 +695,7 @@ type WitnessRecord struct {
 
 func (x *WitnessRecord) Reset() {
 	*x = WitnessRecord{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[7]
+	mi := &file_muster_node_v1_record_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +707,7 @@ func (x *WitnessRecord) String() string {
 func (*WitnessRecord) ProtoMessage() {}
 
 func (x *WitnessRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[7]
+	mi := &file_muster_node_v1_record_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +720,7 @@ func (x *WitnessRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessRecord.ProtoReflect.Descriptor instead.
 func (*WitnessRecord) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{7}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WitnessRecord) GetBook() *PeerBook {
@@ -690,7 +772,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[8]
+	mi := &file_muster_node_v1_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +784,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[8]
+	mi := &file_muster_node_v1_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +797,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{8}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClusterRecord) GetId() string {
@@ -785,7 +867,7 @@ type KeeperRecord struct {
 
 func (x *KeeperRecord) Reset() {
 	*x = KeeperRecord{}
-	mi := &file_muster_node_v1_record_proto_msgTypes[9]
+	mi := &file_muster_node_v1_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +879,7 @@ func (x *KeeperRecord) String() string {
 func (*KeeperRecord) ProtoMessage() {}
 
 func (x *KeeperRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_record_proto_msgTypes[9]
+	mi := &file_muster_node_v1_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +892,7 @@ func (x *KeeperRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperRecord.ProtoReflect.Descriptor instead.
 func (*KeeperRecord) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{9}
+	return file_muster_node_v1_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *KeeperRecord) GetSpec() *v1.NodeSpec {
@@ -888,7 +970,7 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x0eleft_on_notice\x18\n" +
 	" \x01(\bR\fleftOnNotice\x12;\n" +
 	"\fpublications\x18\v \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
-	"\tcommitted\x18\f \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"\xb7\x02\n" +
+	"\tcommitted\x18\f \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\"\xe7\x02\n" +
 	"\n" +
 	"StepRecord\x124\n" +
 	"\x05order\x18\x01 \x01(\v2\x1e.muster.node.v1.DesiredAttemptR\x05order\x12/\n" +
@@ -899,7 +981,15 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x06cookie\x18\x06 \x01(\tR\x06cookie\x12\x10\n" +
 	"\x03uid\x18\a \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\b \x01(\rR\x03gid\x122\n" +
-	"\x05stuck\x18\t \x03(\v2\x1c.muster.node.v1.StuckProcessR\x05stuck\"c\n" +
+	"\x05stuck\x18\t \x03(\v2\x1c.muster.node.v1.StuckProcessR\x05stuck\x12.\n" +
+	"\x04user\x18\n" +
+	" \x01(\v2\x1a.muster.node.v1.UserRecordR\x04user\"^\n" +
+	"\n" +
+	"UserRecord\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
+	"\x04home\x18\x03 \x01(\tR\x04home\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\rR\x06groups\"c\n" +
 	"\fStuckProcess\x12\x10\n" +
 	"\x03pid\x18\x01 \x01(\rR\x03pid\x12\x1f\n" +
 	"\vstart_ticks\x18\x02 \x01(\x04R\n" +
@@ -960,51 +1050,53 @@ func file_muster_node_v1_record_proto_rawDescGZIP() []byte {
 	return file_muster_node_v1_record_proto_rawDescData
 }
 
-var file_muster_node_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_muster_node_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_muster_node_v1_record_proto_goTypes = []any{
 	(*AttemptRecord)(nil),         // 0: muster.node.v1.AttemptRecord
 	(*StepRecord)(nil),            // 1: muster.node.v1.StepRecord
-	(*StuckProcess)(nil),          // 2: muster.node.v1.StuckProcess
-	(*TaskFiles)(nil),             // 3: muster.node.v1.TaskFiles
-	(*LedgerRecord)(nil),          // 4: muster.node.v1.LedgerRecord
-	(*KnownCheckpoint)(nil),       // 5: muster.node.v1.KnownCheckpoint
-	(*ProgressRecord)(nil),        // 6: muster.node.v1.ProgressRecord
-	(*WitnessRecord)(nil),         // 7: muster.node.v1.WitnessRecord
-	(*ClusterRecord)(nil),         // 8: muster.node.v1.ClusterRecord
-	(*KeeperRecord)(nil),          // 9: muster.node.v1.KeeperRecord
-	(*v1.Fence)(nil),              // 10: muster.api.v1.Fence
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*v1.JobOwner)(nil),           // 12: muster.api.v1.JobOwner
-	(*v1.Revision)(nil),           // 13: muster.api.v1.Revision
-	(*v1.Checkpoint)(nil),         // 14: muster.api.v1.Checkpoint
-	(*DesiredAttempt)(nil),        // 15: muster.node.v1.DesiredAttempt
-	(v1.CheckpointVerdict)(0),     // 16: muster.api.v1.CheckpointVerdict
-	(*PeerBook)(nil),              // 17: muster.node.v1.PeerBook
-	(*WitnessList)(nil),           // 18: muster.node.v1.WitnessList
-	(*v1.NodeSpec)(nil),           // 19: muster.api.v1.NodeSpec
-	(*v1.Condition)(nil),          // 20: muster.api.v1.Condition
+	(*UserRecord)(nil),            // 2: muster.node.v1.UserRecord
+	(*StuckProcess)(nil),          // 3: muster.node.v1.StuckProcess
+	(*TaskFiles)(nil),             // 4: muster.node.v1.TaskFiles
+	(*LedgerRecord)(nil),          // 5: muster.node.v1.LedgerRecord
+	(*KnownCheckpoint)(nil),       // 6: muster.node.v1.KnownCheckpoint
+	(*ProgressRecord)(nil),        // 7: muster.node.v1.ProgressRecord
+	(*WitnessRecord)(nil),         // 8: muster.node.v1.WitnessRecord
+	(*ClusterRecord)(nil),         // 9: muster.node.v1.ClusterRecord
+	(*KeeperRecord)(nil),          // 10: muster.node.v1.KeeperRecord
+	(*v1.Fence)(nil),              // 11: muster.api.v1.Fence
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*v1.JobOwner)(nil),           // 13: muster.api.v1.JobOwner
+	(*v1.Revision)(nil),           // 14: muster.api.v1.Revision
+	(*v1.Checkpoint)(nil),         // 15: muster.api.v1.Checkpoint
+	(*DesiredAttempt)(nil),        // 16: muster.node.v1.DesiredAttempt
+	(v1.CheckpointVerdict)(0),     // 17: muster.api.v1.CheckpointVerdict
+	(*PeerBook)(nil),              // 18: muster.node.v1.PeerBook
+	(*WitnessList)(nil),           // 19: muster.node.v1.WitnessList
+	(*v1.NodeSpec)(nil),           // 20: muster.api.v1.NodeSpec
+	(*v1.Condition)(nil),          // 21: muster.api.v1.Condition
 }
 var file_muster_node_v1_record_proto_depIdxs = []int32{
-	10, // 0: muster.node.v1.AttemptRecord.fence:type_name -> muster.api.v1.Fence
-	11, // 1: muster.node.v1.AttemptRecord.reaped_time:type_name -> google.protobuf.Timestamp
-	12, // 2: muster.node.v1.AttemptRecord.owner:type_name -> muster.api.v1.JobOwner
-	6,  // 3: muster.node.v1.AttemptRecord.progress:type_name -> muster.node.v1.ProgressRecord
-	13, // 4: muster.node.v1.AttemptRecord.publications:type_name -> muster.api.v1.Revision
-	14, // 5: muster.node.v1.AttemptRecord.committed:type_name -> muster.api.v1.Checkpoint
-	15, // 6: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
-	3,  // 7: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
-	2,  // 8: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
-	5,  // 9: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
-	16, // 10: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
-	17, // 11: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
-	18, // 12: muster.node.v1.WitnessRecord.witnesses:type_name -> muster.node.v1.WitnessList
-	19, // 13: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
-	20, // 14: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	11, // 0: muster.node.v1.AttemptRecord.fence:type_name -> muster.api.v1.Fence
+	12, // 1: muster.node.v1.AttemptRecord.reaped_time:type_name -> google.protobuf.Timestamp
+	13, // 2: muster.node.v1.AttemptRecord.owner:type_name -> muster.api.v1.JobOwner
+	7,  // 3: muster.node.v1.AttemptRecord.progress:type_name -> muster.node.v1.ProgressRecord
+	14, // 4: muster.node.v1.AttemptRecord.publications:type_name -> muster.api.v1.Revision
+	15, // 5: muster.node.v1.AttemptRecord.committed:type_name -> muster.api.v1.Checkpoint
+	16, // 6: muster.node.v1.StepRecord.order:type_name -> muster.node.v1.DesiredAttempt
+	4,  // 7: muster.node.v1.StepRecord.files:type_name -> muster.node.v1.TaskFiles
+	3,  // 8: muster.node.v1.StepRecord.stuck:type_name -> muster.node.v1.StuckProcess
+	2,  // 9: muster.node.v1.StepRecord.user:type_name -> muster.node.v1.UserRecord
+	6,  // 10: muster.node.v1.LedgerRecord.known:type_name -> muster.node.v1.KnownCheckpoint
+	17, // 11: muster.node.v1.KnownCheckpoint.verdict:type_name -> muster.api.v1.CheckpointVerdict
+	18, // 12: muster.node.v1.WitnessRecord.book:type_name -> muster.node.v1.PeerBook
+	19, // 13: muster.node.v1.WitnessRecord.witnesses:type_name -> muster.node.v1.WitnessList
+	20, // 14: muster.node.v1.KeeperRecord.spec:type_name -> muster.api.v1.NodeSpec
+	21, // 15: muster.node.v1.KeeperRecord.conditions:type_name -> muster.api.v1.Condition
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_record_proto_init() }
@@ -1020,7 +1112,7 @@ func file_muster_node_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_record_proto_rawDesc), len(file_muster_node_v1_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
