@@ -19,8 +19,10 @@ func checkArm64(l lab) {
 	arm.powerOn("")
 	arm.await("uname -m | grep aarch64")
 	arm.setClock(0)
-	arm.copyIn(buildPackages(l.t, arm64), "/srv/current")
-	arm.run(`for deb in /srv/current/*.deb; do dpkg-deb -x $deb /; done; modprobe overlay
+	files := arm.file("files")
+	shell(l.t, `for deb in "$1"/*.deb; do dpkg-deb -x "$deb" "$2"; done; install -D -t "$2/srv/current" "$1/train"`, buildPackages(l.t, arm64), files)
+	arm.copyIn(files, "/")
+	arm.run(`modprobe overlay
 echo researcher:x:` + researcherID + `:5000::/home/researcher:/bin/bash >>/etc/passwd; echo lab:x:5000: >>/etc/group
 install -d -o researcher /home/researcher; muster init`)
 	l.joinControllers(arm)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/muster-hpc/muster/e2e/chaos/sandbox"
 	"github.com/muster-hpc/muster/e2e/hosts"
@@ -26,27 +27,34 @@ const (
 type stage struct {
 	name  string
 	check func(lab)
+	lease time.Duration
 }
+
+const (
+	defaultLease = 10 * time.Second
+	// longLease is for stages that restart a daemon under a job. An emulated agent can take 20 s to start.
+	longLease = 30 * time.Second
+)
 
 // stages run in this order on one cluster, and each leaves it idle. Any selection works.
 var stages = []stage{
-	{"upgrade", checkUpgrade},
-	{"limits", checkLimits},
-	{"accounting", checkAccounting},
-	{"container", checkContainer},
-	{"ssh", checkSSH},
-	{"qualify", checkQualification},
-	{"agent-outages", checkAgentOutages},
-	{"adoption", checkAdoption},
-	{"nfs-cache", checkStaleNFSCache},
-	{"server-outages", checkServerOutages},
-	{"power-off", checkPowerOff},
-	{"pause", checkPause},
-	{"clocks", checkClocks},
-	{"reboot", checkReboot},
-	{"cgroup-v1", checkCgroupV1},
-	{"removal", checkRemoval},
-	{"arm64", checkArm64},
+	{"upgrade", checkUpgrade, longLease},
+	{"ssh", checkSSH, longLease},
+	{"agent-outages", checkAgentOutages, longLease},
+	{"adoption", checkAdoption, longLease},
+	{"server-outages", checkServerOutages, longLease},
+	{"limits", checkLimits, defaultLease},
+	{"accounting", checkAccounting, defaultLease},
+	{"container", checkContainer, defaultLease},
+	{"qualify", checkQualification, defaultLease},
+	{"nfs-cache", checkStaleNFSCache, defaultLease},
+	{"power-off", checkPowerOff, defaultLease},
+	{"pause", checkPause, defaultLease},
+	{"clocks", checkClocks, defaultLease},
+	{"reboot", checkReboot, longLease},
+	{"cgroup-v1", checkCgroupV1, longLease},
+	{"removal", checkRemoval, defaultLease},
+	{"arm64", checkArm64, defaultLease},
 }
 
 func TestMusterOnRealHosts(t *testing.T) {
@@ -180,12 +188,17 @@ func (l lab) install(packages string) {
 
 // runStages goes on after a failure, so that one run shows as much as it can.
 func (l lab) runStages(selected []stage) {
+	lease := defaultLease
 	for _, s := range selected {
+		if s.lease != lease {
+			lease = s.lease
+			l.head.run(fmt.Sprintf("echo 'settings: {lease_ms: %d}' >/srv/lease.yaml; muster apply -f /srv/lease.yaml; sleep 10", lease.Milliseconds()))
+		}
 		if l.t.Run(s.name, func(t *testing.T) { s.check(newLab(t, l.dir)) }) {
 			continue
 		}
 		for _, g := range l.guests() {
-			logs, _ := g.try("journalctl -q --no-hostname -n 30 -u 'muster-*'", nil)
+			logs, _ := g.try("journalctl -q --no-hostname -n 25 --since -5min -t muster-agent -t muster-controller", nil)
 			l.t.Logf("the log of %s:\n%s", g.name, logs)
 		}
 		state, _ := l.login.try("set +e; muster nodes; squeue; tail $(ls -t *.out | head -2); scancel --me", nil)
@@ -210,9 +223,9 @@ func (l lab) joinControllers(first guest) func(script string) string {
 		return shell(l.t, `export PATH=$1/usr/bin:$1/usr/lib/muster/slurm:$PATH MUSTER_ROOT=$1/$2; cd /; `+script, dir, name)
 	}
 	for i, name := range []string{"c2", "c3"} {
-		token := first.run("muster join-token create --role controller | grep -om1 'muster1[^ ]*'")
+		token := first.run("muster join-token create --role controller 2>&1 | grep -om1 'muster1[^ ]*'")
 		address := fmt.Sprint(subnet, 10*first.number+i)
-		runOn(name, fmt.Sprintf("ip address add %s/24 dev switch; muster join --name %s --address %[1]s %[3]s", address, name, token))
+		runOn(name, fmt.Sprintf("ip address add %s/24 dev switch; muster join --name %s --address %[1]s --bind-address %[1]s %[3]s", address, name, token))
 	}
 	return func(script string) string { return runOn("c2", script) }
 }

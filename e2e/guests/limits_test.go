@@ -28,7 +28,7 @@ func checkLimits(l lab) {
 
 	// A guest has no memory for 65,536 processes, so the step's limit is lowered.
 	forker := l.submit("-w n1 --mem=100M --wrap " + quote("until [ -e /tmp/fork ]; do sleep 1; done; for i in $(seq 30); do sleep 60 & done"))
-	l.n1.await("echo 20 >/sys/fs/cgroup" + jobsCgroup + "/muster/n1/job_" + forker.id + ".1/step_batch/pids.max; pgrep -fx 'sleep 1'; touch /tmp/fork")
+	l.n1.await("echo 20 >/sys/fs/cgroup" + jobsCgroup + "/muster/n1/job_" + forker.id + ".1/step_*/pids.max; pgrep -fx 'sleep 1'; touch /tmp/fork")
 	forker.wantEnd("FAILED", 0)
 	l.n1.as(researcher).wantParts("cat "+forker.output(), "Cannot fork")
 
@@ -39,17 +39,18 @@ func checkLimits(l lab) {
 	j.finish(0)
 }
 
-// checkAccounting compares sacct with a task that holds 100 MiB, and is killed by the kernel after 8 s of CPU time.
+// checkAccounting compares sacct with what a task that holds 100 MiB has measured itself.
 func checkAccounting(l lab) {
-	j := l.submit("-w n1 --mem=300M --wrap " + quote(`srun bash -c 'sleep 5; (ulimit -t 8; dd if=/dev/zero of=/dev/null bs=100M); echo $SECONDS >/tmp/elapsed'`))
+	j := l.submit("-w n1 --mem=300M --wrap " + quote(`srun bash -c 'sleep 4; timeout 6 dd if=/dev/zero of=/dev/null bs=100M
+read -a stat </proc/$$/stat; echo $SECONDS $((stat[13] + stat[14] + stat[15] + stat[16])) >/tmp/elapsed'`))
 	j.wantEnd("COMPLETED", 0)
 	usage := l.login.run("sacct -nP --units=M -o ElapsedRaw,TotalCPU,MaxRSS -j "+j.id+".0 | tail -1") + " " + l.n1.run("cat /tmp/elapsed")
 	l.t.Log(usage)
-	var elapsed, cpuSeconds, memoryMiB, measured float64
-	_, err := fmt.Sscanf(usage, "%f|00:%f|%fM %f", &elapsed, &cpuSeconds, &memoryMiB, &measured)
+	var elapsed, cpuSeconds, memoryMiB, measured, ticks float64
+	_, err := fmt.Sscanf(usage, "%f|00:%f|%fM %f %f", &elapsed, &cpuSeconds, &memoryMiB, &measured, &ticks)
 	fatal.On(l.t, err)
-	if math.Abs(elapsed-measured) > 3 || math.Abs(cpuSeconds-8) > 1.5 || memoryMiB < 100 || memoryMiB > 115 {
-		l.t.Errorf("sacct has %v s, %v s of CPU and %v MiB; want %v, 8 and 100", elapsed, cpuSeconds, memoryMiB, measured)
+	if math.Abs(elapsed-measured) > 3 || math.Abs(cpuSeconds-ticks/100) > 1 || memoryMiB < 100 || memoryMiB > 115 {
+		l.t.Errorf("sacct has %v s, %v s of CPU and %v MiB; want %v, %v and 100", elapsed, cpuSeconds, memoryMiB, measured, ticks/100)
 	}
 	l.login.want("sacct -nPX -o User,Group,AllocCPUS -j "+j.id, "researcher|lab|1")
 }
@@ -72,7 +73,8 @@ func checkContainer(l lab) {
 
 func checkQualification(l lab) {
 	before := l.login.run("ls -A")
-	l.t.Log(l.login.run("muster doctor --deep --nodes n1,n2"))
+	l.login.want(`set -o pipefail; muster doctor --deep --nodes n1,n2 | awk '$3 == "n[1-2]:" { print $2 "=" $1 }' | xargs`,
+		"launch=ok cpus=ok memory=ok gpu=skipped gpu-denial=skipped storage=ok container=ok restart=ok")
 	l.login.want("squeue -h; ls -A", before)
 	l.awaitIdle()
 }

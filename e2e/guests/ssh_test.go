@@ -5,7 +5,7 @@ package guests
 import "github.com/muster-hpc/muster/e2e/internal/manualpage"
 
 func checkSSH(l lab) {
-	const ssh = "ssh -o BatchMode=yes -o StrictHostKeyChecking=no -o LogLevel=ERROR -o KexAlgorithms=curve25519-sha256 n1 "
+	const ssh = "ssh -o BatchMode=yes -o StrictHostKeyChecking=no -o KexAlgorithms=curve25519-sha256 n1 "
 	l.n1.run("groupadd -f admins; echo " + quote(manualpage.Block(l.t, "nodes.md", "Restrict SSH to users with a job")) + " >>/etc/pam.d/sshd")
 	l.n1.wantParts("muster doctor host || true", "RemoveIPC")
 	l.n1.run("printf 'RemoveIPC=no\nUserStopDelaySec=0\n' >>/etc/systemd/logind.conf; systemctl restart systemd-logind")
@@ -16,7 +16,7 @@ func checkSSH(l lab) {
 
 	j := l.startLongJob("--gres=accel:1", l.n1)
 	l.login.run("srun --overlap --jobid=" + j.id + " touch /dev/shm/batches")
-	l.head.as("visitor").wantParts("! "+ssh+"-o LogLevel=INFO true", "has no job")
+	l.head.as("visitor").wantParts("! "+ssh+"true", "has no job")
 	l.login.wantParts(ssh+quote("cat /proc/self/cgroup; taskset -c 0,1 nproc; "+countAccelerators), "/job_"+j.id+".1/", "\n1\n1")
 	l.n1.await("! loginctl list-users | grep researcher")
 	l.n1.run("test -e /dev/shm/batches")
@@ -29,5 +29,5 @@ func checkSSH(l lab) {
 	j.finish(0)
 	l.n1.run("! pgrep -fx 'sleep 100[12]'")
 	l.head.await("! pgrep -x ssh")
-	l.login.wantParts("! "+ssh+"-o LogLevel=INFO true", "has no job")
+	l.login.wantParts("! "+ssh+"true", "has no job")
 }

@@ -47,6 +47,10 @@ func checkServerOutages(l lab) {
 	j := l.startLongJob("--checkpoint-dir=/home/vision/outage", l.n1, l.n2)
 	waiting := l.submit("--hold -w n2 --mem=100M --wrap 'id -G >/home/vision/groups'")
 	l.head.run("systemctl stop slapd")
+	l.t.Cleanup(func() {
+		l.head.run("systemctl start slapd")
+		l.runOnAll("systemctl restart sssd")
+	})
 	// n1 is left with sssd's offline cache, and n2 with nothing.
 	l.n2.run("systemctl stop sssd; rm /var/lib/sss/{db,mc}/*; systemctl start sssd; ! id researcher")
 	l.head.run("systemctl stop nfs-server; scontrol release " + waiting.id + "; sleep 60; systemctl start nfs-server")
@@ -56,8 +60,6 @@ func checkServerOutages(l lab) {
 
 	l.n2.run("systemctl restart muster-agent")
 	j.wantUndisturbed("a restart of an agent, without LDAP")
-	l.head.run("systemctl start slapd")
-	l.runOnAll("systemctl restart sssd")
 	j.finish(0)
 	l.awaitIdle()
 }

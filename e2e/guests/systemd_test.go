@@ -14,12 +14,8 @@ func mainPID(unit string) string { return "systemctl show --value -p MainPID " +
 func checkUpgrade(l lab) {
 	j := l.startLongJob("", l.n1, l.n2)
 	l.head.wantParts("muster cluster upgrade", releaseCommit)
-	for _, g := range l.guests() {
-		daemons := mainPID("muster-agent muster-controller")
-		before := g.run(daemons)
-		g.run("cd /srv/current\n" + l.procedure("Install a deb or rpm"))
-		g.want(daemons, before)
-	}
+	daemons := mainPID("muster-agent muster-controller")
+	l.runOnAll("cd /srv/current; before=$(" + daemons + ")\n" + l.procedure("Install a deb or rpm") + `test "$before" = "$(` + daemons + `)"`)
 	j.wantUndisturbed("the running daemons' files were replaced")
 	for _, g := range l.guests() {
 		g.run("cd /srv/current\n" + l.procedure("Upgrade a package") + "sync")
@@ -35,7 +31,7 @@ func checkAgentOutages(l lab) {
 	n1.want("systemd-analyze verify --man=no /usr/lib/systemd/system/muster-*.service", "")
 	n1.run("systemctl daemon-reload; systemctl stop muster-agent")
 	n1.await("grep -x 0::" + jobsCgroup + "/supervisors /proc/$(pgrep muster-keeper)/cgroup")
-	n1.run("sleep 20; test -L /run/muster/agent.sock") // beyond the lease and the fence window
+	n1.run("sleep 40; test -L /run/muster/agent.sock") // beyond the lease and the fence window
 	n1.run("systemctl start muster-agent")
 	j.wantUndisturbed("the agent was stopped")
 
