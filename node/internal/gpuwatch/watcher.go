@@ -183,7 +183,8 @@ func (w *Watcher) scanProcesses(ctx context.Context) {
 }
 
 func (w *Watcher) publishConditions(now time.Time) {
-	awaitsFirstReading := w.cfg.Monitor.Readings() == nil && now.Sub(w.started) < unknownAfter
+	// Until this owner has published, the controllers keep the node's old conditions. A node without GPUs never gets a reading.
+	awaitsFirstReading := len(w.cfg.Spec.GetGpus()) > 0 && w.cfg.Monitor.Readings() == nil && now.Sub(w.started) < unknownAfter
 	if awaitsFirstReading {
 		return
 	}

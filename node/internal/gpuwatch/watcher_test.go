@@ -211,3 +211,12 @@ func TestAResumeIsNoticedBetweenTwoResponsesAndAcrossARestart(t *testing.T) {
 		t.Error("the resume counts again after the next restart")
 	}
 }
+
+func TestANodeWithoutGPUsWaitsForNoReading(t *testing.T) {
+	withGPUs(t, &fakeGPUs{}, nil, func(w *Watcher, _ <-chan bool) {
+		synctest.Wait()
+		if list, known := w.cfg.Conditions.List(Owner); !known || len(list) > 0 {
+			t.Errorf("the conditions are %v, known: %v; want none, known", list, known)
+		}
+	})
+}
