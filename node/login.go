@@ -50,7 +50,7 @@ type LoginAgent struct {
 
 // OpenLogin takes possession of the directory. The error wraps ErrDirInUse if another agent has it.
 func OpenLogin(cfg LoginConfig) (*LoginAgent, error) {
-	if err := openDir(cfg.Dir); err != nil {
+	if err := openDir(cfg.Dir, agentDirMode); err != nil {
 		return nil, err
 	}
 	lock, err := lockDir(cfg.Dir)

@@ -95,7 +95,7 @@ func newAgent(cfg Config) *Agent {
 // open first makes this process the one that acts for the node, and only then reads the directory.
 func (a *Agent) open() error {
 	dir := a.cfg.Dir
-	if err := openDir(dir); err != nil {
+	if err := openDir(dir, agentDirMode); err != nil {
 		return err
 	}
 	takeOver := a.takeOverAsAgent
@@ -108,7 +108,7 @@ func (a *Agent) open() error {
 	if err := a.openContact(); err != nil {
 		return err
 	}
-	if err := openDir(stepsDir(dir)); err != nil {
+	if err := openDir(stepsDir(dir), stepsDirMode); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(attemptsDir(dir), 0o700); err != nil {
@@ -197,15 +197,18 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// openDir makes a directory through which users reach the agent's socket and their scripts: others may pass through, but
-// not look around.
-func openDir(dir string) error {
-	if err := os.MkdirAll(dir, 0o711); err != nil {
+// Users pass through these directories to the agent's socket and their scripts. They must also be able to open the agent's
+// directory, as crun does when it mounts that read-only.
+const agentDirMode, stepsDirMode os.FileMode = 0o755, 0o711
+
+// openDir makes a directory and gives users at least the permissions of mode.
+func openDir(dir string, mode os.FileMode) error {
+	if err := os.MkdirAll(dir, mode); err != nil {
 		return fmt.Errorf("make the agent's directory: %w", err)
 	}
 	info, err := os.Stat(dir)
-	if err == nil && info.Mode().Perm()&0o111 != 0o111 {
-		err = os.Chmod(dir, info.Mode().Perm()|0o111)
+	if forUsers := mode & 0o155; err == nil && info.Mode().Perm()&forUsers != forUsers {
+		err = os.Chmod(dir, info.Mode().Perm()|forUsers)
 	}
 	if err != nil {
 		return fmt.Errorf("let users through the agent's directory: %w", err)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,7 +16,7 @@ func TestStepDirectoryLetsItsUserThroughWhateverTheUmask(t *testing.T) {
 	for _, umask := range []int{0o077, 0} {
 		dir := filepath.Join(t.TempDir(), "1.1.0")
 		before := unix.Umask(umask)
-		err := new(Agent).makeDir(t.Context(), &step{dir: dir, record: &nodev1.StepRecord{}})
+		err := new(Agent).makeDir(t.Context(), &step{dir: dir, record: &nodev1.StepRecord{}}, account{})
 		unix.Umask(before)
 		if err != nil {
 			t.Fatal(err)
@@ -26,5 +27,16 @@ func TestStepDirectoryLetsItsUserThroughWhateverTheUmask(t *testing.T) {
 		if info, err := os.Stat(filepath.Join(dir, recordFile)); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("with umask %o the record has mode %v (%v)", umask, info.Mode(), err)
 		}
+	}
+}
+
+// crun runs as the user, and opens what it mounts read-only.
+func TestUsersCanOpenAnExistingAgentDirectory(t *testing.T) {
+	dir := t.TempDir()
+	if err := errors.Join(os.Chmod(dir, 0o711), openDir(dir, agentDirMode)); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o755 {
+		t.Errorf("the directory has mode %v (%v)", info.Mode(), err)
 	}
 }
