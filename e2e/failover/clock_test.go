@@ -10,7 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// clockCluster has two nodes, and daemons whose wall clocks can be stepped. Commands always see the real time.
+// clockCluster has three nodes, and daemons whose wall clocks can be stepped. Commands always see the real time.
 type clockCluster struct {
 	*cluster.Cluster
 	t *testing.T
@@ -21,7 +21,7 @@ func upWithClocks(t *testing.T, controllers string) clockCluster {
 		t.Skip(err)
 	}
 	t.Parallel()
-	return clockCluster{cluster.Up(t, "--nodes", "2", "--controllers", controllers), t}
+	return clockCluster{cluster.Up(t, "--nodes", "3", "--controllers", controllers), t}
 }
 
 func (c clockCluster) await(what string, holds func() bool) {
@@ -86,12 +86,17 @@ func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
 func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
 	c := upWithClocks(t, "1")
 	c.runStepsDuring(func() {
+		c.shift(time.Hour, "n1") // as if on the controller's host
+		c.shift(-time.Hour, "n2")
+		c.awaitOutput("CLOCK_OFF", "nodes", "show", "n1")
+		c.awaitOutput("CLOCK_OFF", "nodes", "show", "n2")
 		c.shift(time.Hour, "c1")
 		c.awaitOutput("c1 by +3600 s", "cluster", "status")
+		c.Must(c.Dir, "srun", "sleep", "6") // The controller counts the nodes every 5 s.
 		c.shift(-time.Hour, "c1")
 		c.awaitOutput("c1 by -3600 s", "cluster", "status")
 		c.shift(0, "c1")
 	})
-	c.shift(time.Hour, "c1", "n1", "n2")
+	c.shift(time.Hour, "c1", "n1", "n2", "n3")
 	c.await("the state follows", func() bool { return c.isStateAhead(time.Hour) })
 }

@@ -93,7 +93,7 @@ func (c *Control) findTimeByNodes() (time.Time, bool) {
 			agree++
 		}
 	}
-	if disagree > max(agree, 1) { // One node may be this very host.
+	if disagree-1 > agree { // One node may be this very host, which cannot confirm its own clock.
 		return at, true
 	}
 	return clustertime.Now(), agree > 0

@@ -128,10 +128,10 @@ func (s *SelfCheck) CheckAfterFailure() {
 
 // ObserveClock takes the controller's time from a response, and the node's time at its arrival.
 func (s *SelfCheck) ObserveClock(controller, local time.Time) {
-	if controller.Sub(local).Abs() < maxClockSkew {
-		s.skewed.Store(0)
-	} else {
+	if controller.Sub(local).Abs() >= maxClockSkew {
 		s.skewed.Add(1)
+	} else if s.skewed.Swap(0) >= skewedResponses {
+		s.due.Notify() // A single controller counts the condition as a vote against the cluster's time.
 	}
 }
 
