@@ -17,6 +17,7 @@ func checkClocks(l lab) {
 	j := l.startLongJob("--reservation=run", l.n1, l.n2)
 	started := time.Now()
 	offsets := []time.Duration{time.Hour, -time.Hour}
+	l.t.Cleanup(func() { l.head.setClock(0) })
 
 	for _, offset := range offsets {
 		l.n1.setClock(offset)
