@@ -10,9 +10,12 @@ fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload || true
 systemctl is-active --quiet muster-jobs.service || exit 0
-# An idle unit has one process, which holds the cgroup.
-if [ "$(systemctl show --property=TasksCurrent --value muster-jobs.service)" = 1 ]; then
-  systemctl stop muster-jobs.service || true
-else
-  echo "Muster jobs may still be running. 'systemctl stop muster-jobs' kills them."
-fi
+# An idle unit has one process, which holds the cgroup. The lease keeper's watchdog stays for 10 s after the last job.
+for _ in $(seq 20); do
+  if [ "$(systemctl show --property=TasksCurrent --value muster-jobs.service)" = 1 ]; then
+    systemctl stop muster-jobs.service || true
+    exit 0
+  fi
+  sleep 1
+done
+echo "Muster jobs may still be running. 'systemctl stop muster-jobs' kills them."
