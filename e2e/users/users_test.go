@@ -168,6 +168,7 @@ func secrets(t *testing.T, p *person, c *cluster.Cluster, id string) {
 		name := filepath.Base(path)
 		switch {
 		case !inside || top == "logs" || name == "ca.pem" || name == "cert.pem": // nothing in them is secret
+		case relative == filepath.Join(top, "clock") && info.Mode().Perm() == 0o644: // users' commands read the cluster's time from it
 		case open:
 			t.Errorf("%s has mode %o", path, info.Mode().Perm())
 		}
