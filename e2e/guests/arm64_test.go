@@ -36,6 +36,6 @@ install -d -o researcher /home/researcher; muster init`)
 
 	arm.run("muster cluster transfer") // Both architectures have then proposed entries.
 	l.login.want(makeImage+"; srun -Q --container-remap-root --container-image=./tiny.sqsh /bin/sh -c 'uname -m; grep Seccomp: /proc/self/status'", "aarch64\nSeccomp:\t2")
-	arm.run("muster-gpu --version; muster-pmix --version")
+	arm.run("muster-gpu inventory; muster-pmix --version")
 	l.t.Log(arm.await(`muster cluster members | tee /tmp/members; grep -oE '[0-9a-f]{32} *$' /tmp/members | uniq -c | grep -E '^ *3 '`))
 }
