@@ -43,10 +43,11 @@ func findAccount(owner *apiv1.JobOwner) (account, error) {
 	return account{}, fmt.Errorf("cannot look up %s and the user's groups (%w); check the node's connection to the directory", owner.GetUser(), err)
 }
 
-// restoreAccount lets an adopted job start further steps while the directory is down.
-func restoreAccount(record *nodev1.StepRecord) {
-	if user := record.GetUser(); user != nil {
+// restoreAccount lets an adopted job start further steps while the directory is down. path is the record's file.
+func restoreAccount(record *nodev1.StepRecord, path string) {
+	file, err := os.Stat(path)
+	if user := record.GetUser(); user != nil && err == nil {
 		uid := record.GetOrder().GetJob().GetOwner().GetUid()
-		nss.System.Restore(nss.User{Name: user.GetName(), UID: uid, GID: user.GetGid(), Home: user.GetHome()}, user.GetGroups())
+		nss.System.Restore(nss.User{Name: user.GetName(), UID: uid, GID: user.GetGid(), Home: user.GetHome()}, user.GetGroups(), file.ModTime())
 	}
 }

@@ -97,7 +97,7 @@ func (a *Agent) loadStep(dir string) error {
 		a.addAttempt(key, at)
 	}
 	if !at.record.GetReaped() {
-		restoreAccount(record)
+		restoreAccount(record, filepath.Join(dir, recordFile))
 	}
 	a.traces.add(order)
 	s := newStep(key, record, dir)

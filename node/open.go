@@ -201,14 +201,14 @@ func lockDir(dir string) (*os.File, error) {
 // directory, as crun does when it mounts that read-only.
 const agentDirMode, stepsDirMode os.FileMode = 0o755, 0o711
 
-// openDir makes a directory and gives users at least the permissions of mode.
+// openDir makes a directory with at least the permissions of mode.
 func openDir(dir string, mode os.FileMode) error {
 	if err := os.MkdirAll(dir, mode); err != nil {
 		return fmt.Errorf("make the agent's directory: %w", err)
 	}
 	info, err := os.Stat(dir)
-	if forUsers := mode & 0o155; err == nil && info.Mode().Perm()&forUsers != forUsers {
-		err = os.Chmod(dir, info.Mode().Perm()|forUsers)
+	if err == nil && info.Mode().Perm()&mode != mode {
+		err = os.Chmod(dir, info.Mode().Perm()|mode)
 	}
 	if err != nil {
 		return fmt.Errorf("let users through the agent's directory: %w", err)

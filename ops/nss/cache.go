@@ -35,6 +35,8 @@ type entry[T any] struct {
 	good   *T
 	goodAt time.Time
 	local  bool
+	// restoredFrom is when the newest restored answer was recorded.
+	restoredFrom time.Time
 	// err is the last failure; it matters while good is nil.
 	err     error
 	expires time.Time
@@ -57,11 +59,13 @@ func (c *cache[T]) get(k key, lookUp func(last *T) (value T, local bool, err err
 }
 
 // restore sets the last good answer, which is expired.
-func (c *cache[T]) restore(k key, value T) {
+func (c *cache[T]) restore(k key, value T, recorded time.Time) {
 	e := c.entry(k)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.good, e.goodAt, e.expires = &value, c.now(), time.Time{}
+	if !recorded.Before(e.restoredFrom) {
+		e.good, e.goodAt, e.restoredFrom, e.expires = &value, c.now(), recorded, time.Time{}
+	}
 }
 
 func (e *entry[T]) update(value T, local bool, err error, now time.Time) {

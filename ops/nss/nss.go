@@ -89,14 +89,15 @@ func (r *Resolver) Account(uid uint32) (Account, error) {
 	return account, nil
 }
 
-// Restore takes an earlier process's answer as the last good one. The name service is still asked first.
-func (r *Resolver) Restore(user User, groups []uint32) {
+// Restore takes an earlier process's answer as the last good one, unless one that was recorded later has been restored.
+// The name service is still asked first.
+func (r *Resolver) Restore(user User, groups []uint32, recorded time.Time) {
 	account := Account{User: user, Groups: groups, listed: make(map[uint32]time.Time, len(groups))}
 	for _, gid := range groups {
 		account.listed[gid] = r.sources.now()
 	}
-	r.accounts.restore(byID(user.UID), account)
-	r.users.restore(byID(user.UID), user)
+	r.accounts.restore(byID(user.UID), account, recorded)
+	r.users.restore(byID(user.UID), user, recorded)
 }
 
 func (r *Resolver) user(k key) (user User, local bool, err error) {

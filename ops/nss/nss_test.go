@@ -166,3 +166,13 @@ func TestCacheIsBounded(t *testing.T) {
 		t.Errorf("%d entries", len(c.entries))
 	}
 }
+
+func TestAnOlderRecordDoesNotRestoreARevokedGroup(t *testing.T) {
+	m := newMachine(t, "files ldap")
+	m.remove("passwd-5001")
+	alice := User{Name: "alice", UID: 5001, GID: 5000}
+	m.Restore(alice, []uint32{5000, 6000}, m.now.Add(-3*time.Hour))
+	m.Restore(alice, []uint32{5000}, m.now.Add(-time.Hour))
+	m.Restore(alice, []uint32{5000, 6000}, m.now.Add(-2*time.Hour))
+	m.wantGroups("directory down", 5001, 5000)
+}
