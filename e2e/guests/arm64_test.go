@@ -25,7 +25,7 @@ func checkArm64(l lab) {
 	arm.run(`modprobe overlay
 echo researcher:x:` + researcherID + `:5000::/home/researcher:/bin/bash >>/etc/passwd; echo lab:x:5000: >>/etc/group
 install -d -o researcher /home/researcher; muster init`)
-	l.joinControllers(arm)
+	onC2 := l.joinControllers(arm)
 	l.login = arm.as(researcher)
 
 	j := l.submit(fmt.Sprintf("-n2 --requeue --checkpoint-dir=run --wrap 'srun %s --dir run --steps 60'", trainer))
@@ -37,5 +37,19 @@ install -d -o researcher /home/researcher; muster init`)
 	arm.run("muster cluster transfer") // Both architectures have then proposed entries.
 	l.login.want(makeImage+"; srun -Q --container-remap-root --container-image=./tiny.sqsh /bin/sh -c 'uname -m; grep Seccomp: /proc/self/status'", "aarch64\nSeccomp:\t2")
 	arm.run("muster-gpu inventory; muster-pmix --version")
-	l.t.Log(arm.await(`muster cluster members | tee /tmp/members; grep -oE '[0-9a-f]{32} *$' /tmp/members | uniq -c | grep -E '^ *3 '`))
+	l.t.Log(onC2(compareDigests))
 }
+
+// compareDigests asks each controller for its own state until all three are at one revision, and fails unless the digests are equal.
+const compareDigests = `cd "$MUSTER_ROOT"; muster token create digests --user root --json >token.json 2>token.log || cat token.log
+jq -r .caPem token.json >token-ca.pem
+for try in $(seq 30); do
+  for address in $(jq -r '.controllers[]' token.json); do
+    curl -sS --noproxy '*' --cacert token-ca.pem -H "Authorization: Bearer $(jq -r .token token.json)" \
+      --json '{"read": {"consistency": "READ_CONSISTENCY_STALE"}}' https://$address/muster.api.v1.ClusterService/GetCluster |
+      jq -c '{answeredBy, index: .info.revision.index, digest}' &
+  done | jq -sc . | tee answers.json
+  jq -e 'unique_by(.index) | length == 1' answers.json && break
+  sleep 1
+done
+jq -e '(unique_by(.answeredBy) | length == 3) and (unique_by(.digest) | length == 1) and all(.digest)' answers.json`
