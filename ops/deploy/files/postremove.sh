@@ -8,14 +8,23 @@ if grep -qs '^# Written by muster-container' $profile; then
   rm $profile
 fi
 [ -d /run/systemd/system ] || exit 0
-systemctl daemon-reload || true
-systemctl is-active --quiet muster-jobs.service || exit 0
+
 # An idle unit has one process, which holds the cgroup. The lease keeper's watchdog stays for 10 s after the last job.
-for _ in $(seq 20); do
-  if [ "$(systemctl show --property=TasksCurrent --value muster-jobs.service)" = 1 ]; then
-    systemctl stop muster-jobs.service || true
-    exit 0
-  fi
-  sleep 1
-done
-echo "Muster jobs may still be running. 'systemctl stop muster-jobs' kills them."
+await_idle() {
+  for _ in $(seq 20); do
+    [ "$(systemctl show --property=TasksCurrent --value muster-jobs.service)" != 1 ] || return 0
+    sleep 1
+  done
+  return 1
+}
+
+# The unit's file is gone. systemd counts its tasks only before the reload, and lets it be stopped only afterwards.
+unit=inactive
+if systemctl is-active --quiet muster-jobs.service; then
+  if await_idle; then unit=idle; else unit=busy; fi
+fi
+systemctl daemon-reload || true
+case $unit in
+idle) systemctl stop muster-jobs.service || true ;;
+busy) echo "Muster jobs may still be running. 'systemctl stop muster-jobs' kills them." ;;
+esac
