@@ -27,6 +27,12 @@ echo researcher:x:` + researcherID + `:5000::/home/researcher:/bin/bash >>/etc/p
 install -d -o researcher /home/researcher; muster init`)
 	onC2 := l.joinControllers(arm)
 	l.login = arm.as(researcher)
+	l.t.Cleanup(func() {
+		if l.t.Failed() {
+			state, _ := l.login.try("set +e; muster nodes; squeue; muster postmortem 1; ls run; tail -n 20 *.out", nil)
+			l.t.Log(state)
+		}
+	})
 
 	j := l.submit(fmt.Sprintf("-n2 --requeue --checkpoint-dir=run --wrap 'srun %s --dir run --steps 60'", trainer))
 	l.login.await("test -e run/step-00000016.safetensors")
