@@ -39,6 +39,8 @@ type Options struct {
 	Format apiv1.CheckpointFormat
 	// Since leaves out checkpoints whose newest file is older; zero leaves out none.
 	Since time.Time
+	// Spared are the absolute paths that Since does not leave out.
+	Spared []string
 	// Now is the time by the file system's clock.
 	Now time.Time
 	// Writing tells that a process lives that may write there.
@@ -204,7 +206,8 @@ func (l *look) keep(f checkpoint.Found) {
 	if l.isMistakenCounter(f) {
 		return
 	}
-	if l.expected(f.Format) && len(l.found) < maxFound && (l.o.Since.IsZero() || f.Unread || !f.Last.Before(l.o.Since)) {
+	isTooOld := f.Last.Before(l.o.Since) && !f.Unread && !slices.Contains(l.o.Spared, path.Join(l.o.Root, f.Path))
+	if l.expected(f.Format) && len(l.found) < maxFound && !isTooOld {
 		l.found = append(l.found, f)
 	}
 }

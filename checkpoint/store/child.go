@@ -43,17 +43,20 @@ type order struct {
 	Declared []string `json:",omitempty"`
 	Known    known
 	Limit    time.Duration
-	Remember bool
-	Memory   json.RawMessage `json:",omitempty"`
-	Entries  []entered       `json:",omitempty"`
-	Remove   []removal       `json:",omitempty"`
-	Subjects []subject       `json:",omitempty"`
+	// ClockOffset is what must be added to the wall clock to get the cluster's time.
+	ClockOffset time.Duration
+	Remember    bool
+	Memory      json.RawMessage `json:",omitempty"`
+	Entries     []entered       `json:",omitempty"`
+	Remove      []removal       `json:",omitempty"`
+	Subjects    []subject       `json:",omitempty"`
 }
 
 // known is what is known about who writes.
 type known struct {
 	Format      apiv1.CheckpointFormat
 	Since       time.Time
+	Spared      []string `json:",omitempty"`
 	Writing     bool
 	Ranks       int
 	LikelyRanks int
@@ -145,7 +148,7 @@ func (o *order) carryOut() (a answer) {
 
 func (o *order) options(root string) layout.Options {
 	return layout.Options{
-		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Now: time.Now(), Writing: o.Known.Writing, Ranks: o.Known.Ranks,
+		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing, Ranks: o.Known.Ranks,
 		LikelyRanks: o.Known.LikelyRanks,
 	}
 }
@@ -180,7 +183,7 @@ func (o *order) scan() (a answer, err error) {
 	if _, err := os.Stat(o.Path); errors.Is(err, fs.ErrNotExist) {
 		return a, nil
 	}
-	a.Found = judge(o.Path, options)
+	a.Found = judge(o.Path, options, o.ClockOffset)
 	if o.Remember {
 		a.Memory, err = json.Marshal(options.Memory)
 	}
@@ -199,7 +202,7 @@ func (o *order) inspect(path, manifest string) ([]checkpoint.Found, error) {
 	if _, err := os.ReadDir(above); err != nil || path == above { // only the path itself may be looked at
 		options.Only, options.Root, above = "", path, path
 	}
-	return judge(above, options), nil
+	return judge(above, options, o.ClockOffset), nil
 }
 
 // meant returns the path of a checkpoint that somebody named: where a link such as "latest" leads now.
@@ -212,8 +215,8 @@ func meant(path string) (string, error) {
 	return path, err
 }
 
-// judge looks at what lies below a directory; no link leads out of it. The paths returned are absolute.
-func judge(root string, o layout.Options) []checkpoint.Found {
+// judge looks at what lies below a directory; no link leads out of it. The paths returned are absolute, and the times the cluster's.
+func judge(root string, o layout.Options, clockOffset time.Duration) []checkpoint.Found {
 	var files fs.FS
 	if dir, err := os.OpenRoot(root); err != nil {
 		files = closed{err}
@@ -224,8 +227,11 @@ func judge(root string, o layout.Options) []checkpoint.Found {
 			files = uncachedFS{files.(fs.ReadLinkFS), root}
 		}
 	}
+	clock := readFileClock(root, clockOffset)
+	o.Now, o.Since = clock.now(), clock.toFileTime(o.Since)
 	found := layout.Judge(files, o)
 	for i := range found {
+		clock.correct(&found[i])
 		found[i].Path = filepath.Join(root, found[i].Path)
 		found[i].OtherUser = isOtherUsers(found[i].Path)
 		if found[i].Unread {

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
@@ -46,7 +47,7 @@ func (r *Request) run(ctx context.Context, o order, limit time.Duration) (*answe
 	if r.Limit > 0 {
 		limit = r.Limit
 	}
-	o.Limit = limit
+	o.Limit, o.ClockOffset = limit, clustertime.Offset()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s: the file system did not respond within %v", where, limit))
 	defer cancel()
 	c, err := r.start(o)

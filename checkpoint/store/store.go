@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,11 +31,12 @@ type Request struct {
 	Groups   []uint32
 	// Format is the layout to expect; unspecified means any.
 	Format apiv1.CheckpointFormat
-	// Since leaves out checkpoints that are older; zero leaves out none.
+	// Since leaves out checkpoints that are older by the cluster's time; zero leaves out none.
 	Since time.Time
 	// Writing tells that tasks live that may write there: what has just changed is not complete.
 	Writing bool
 	// Settled has, by path, the manifest hashes of checkpoints that were complete before. Unchanged, they are complete while tasks write.
+	// Since never leaves them out.
 	Settled map[string]string
 	// Ranks is the number of processes that save, if it is known for certain; otherwise 0.
 	Ranks int
@@ -180,5 +183,7 @@ func (r *Request) declared() (dirs []string) {
 }
 
 func (r *Request) known() known {
-	return known{Format: r.Format, Since: r.Since, Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks}
+	return known{
+		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
+	}
 }

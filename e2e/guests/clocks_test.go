@@ -31,6 +31,7 @@ func checkClocks(l lab) {
 		l.head.run("sleep 16") // beyond the lease and the fence window
 		j.wantUndisturbed(fmt.Sprint("the only controller's clock was stepped to ", offset))
 	}
+	l.checkLateFileServer()
 	l.head.setClock(0)
 
 	onC2 := l.joinControllers(l.head)
@@ -51,4 +52,14 @@ func checkClocks(l lab) {
 		l.t.Errorf("sacct has the elapsed time %v, want %v to %v", elapsed, least, time.Since(submitted))
 	}
 	l.head.run("scontrol delete ReservationName=run")
+}
+
+// checkLateFileServer runs while head's clock is an hour behind, so that a new job's checkpoints have times from before its submission.
+func (l lab) checkLateFileServer() {
+	j := l.startResumingJob(l.head)
+	j.wantResume("none")
+	j.onServer("(" + safetensorsHeader + ";" + safetensorsData + ") >step-1.safetensors")
+	j.requeue()
+	j.wantResume("1")
+	l.login.run("scancel " + j.id)
 }

@@ -99,7 +99,7 @@ var rules = []rule{
 	{"sched/control", []string{"proto", "fsm", "sched", "checkpoint", "ops/subprocess", "ops/wake", "ops/clustertime"}},
 	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint", "ops/pool/lifecycle"}},
 	{"sched", []string{"sched", "proto/wiring", "proto/constraint", "proto/fabric", "proto/notation"}},
-	{"checkpoint/store", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint", "ops/subprocess"}},
+	{"checkpoint/store", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint", "ops/subprocess", "ops/clustertime"}},
 	{"checkpoint", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint"}},
 	{"rpc/server/internal/core", []string{"proto", "fsm", "rpc", "ops/jobtrace", "ops/wake"}},
 	{"rpc/server/internal/desired", []string{"proto", "fsm", "checkpoint"}},

@@ -124,7 +124,7 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 	if err != nil {
 		return nil, err
 	}
-	r.Writing, r.Memory = writing, &b.memory
+	r.Writing, r.Memory, r.Settled = writing, &b.memory, b.listComplete()
 	found, err := b.k.cfg.Files.Scan(limited, r)
 	found, outage := a.withoutOutages(limited, found)
 	err = errors.Join(err, outage)
@@ -150,6 +150,17 @@ func (b *book) scan(limited context.Context, a Attempt, writing bool) ([]*apiv1.
 	}
 	b.found = all
 	return b.reportable(a, slices.Clone(all), otherUsers), err
+}
+
+// listComplete returns, by path, the manifest hashes of the checkpoints that were told as complete.
+func (b *book) listComplete() map[string]string {
+	hashes := map[string]string{}
+	for p, known := range b.known {
+		if known.GetVerdict() == complete {
+			hashes[p] = known.GetManifestHash()
+		}
+	}
+	return hashes
 }
 
 func sameSight(a, b *apiv1.Checkpoint) bool {

@@ -23,6 +23,22 @@ func TestALaterSaveOfALowerStepIsFoundBeforeTheJobRestarts(t *testing.T) {
 	})
 }
 
+func TestAStepOfTheFileServersClockMakesNoEarlierSaveTheLatest(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		w.save("/ckpt/step100", 100, complete, "1")
+		pass(time.Minute)
+		w.save("/ckpt/step500", 500, complete, "2")
+		a := offer(w, "step500")
+		a.Order.Retention = &nodev1.DesiredRetention{ReportWeightsOnly: true}
+		for _, f := range w.files {
+			f.Last = f.Last.Add(time.Hour)
+		}
+		w.keeper().Tend(ctx, a)
+		pass(time.Minute)
+		w.expect("")
+	})
+}
+
 func TestTheLastSaveIsReportedAmongTooManyOfHigherSteps(t *testing.T) {
 	inTime(t, func(ctx context.Context, w *world) {
 		for step := range uint64(maxTold) {

@@ -91,12 +91,7 @@ func (b *book) remove(ctx context.Context, a Attempt, entries []*apiv1.Checkpoin
 		return nil, err
 	}
 	r.Keep, r.Writing, r.Memory = max(a.options().GetKeep(), 1), true, &b.memory
-	r.Settled = map[string]string{}
-	for p, known := range b.known {
-		if known.GetVerdict() == complete {
-			r.Settled[p] = known.GetManifestHash()
-		}
-	}
+	r.Settled = b.listComplete()
 	err = b.k.cfg.Files.Remove(ctx, r, entries)
 	if kept, ok := errors.AsType[*store.KeptError](err); ok {
 		return kept.Reasons, nil

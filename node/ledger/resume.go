@@ -123,7 +123,7 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 	var better, parts []*apiv1.Checkpoint
 	untoldSteps := map[uint64]bool{}
 	for _, c := range found {
-		untoldSteps[c.GetStep()] = untoldSteps[c.GetStep()] || (c.GetStep() > 0 && untold(c, a))
+		untoldSteps[c.GetStep()] = untoldSteps[c.GetStep()] || (c.GetStep() > 0 && untold(c, a, found))
 	}
 	for _, c := range found {
 		b.before[c.GetPath()] = sight{c.GetManifestHash(), now}
@@ -131,7 +131,7 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 			continue // nothing is known of it, or an earlier life of the agent told it
 		}
 		switch {
-		case untold(c, a):
+		case untold(c, a, found):
 			better = append(better, c)
 		case c.GetVerdict() == unknown && untoldSteps[c.GetStep()]:
 			parts = append(parts, c) // without it, its step would seem to lack a part
@@ -150,7 +150,7 @@ func (b *book) catchUp(ctx context.Context, a Attempt) error {
 
 // untold reports whether a checkpoint can be resumed from and the controllers do not know it as it is: it is not behind what they offer, or
 // was written over one of those. (What is behind was told by an earlier attempt, or does not matter.)
-func untold(c *apiv1.Checkpoint, a Attempt) bool {
+func untold(c *apiv1.Checkpoint, a Attempt, found []*apiv1.Checkpoint) bool {
 	if c.GetVerdict() != complete && (c.GetVerdict() != unknown || !a.options().GetAcceptUnknown()) {
 		return false
 	}
@@ -163,19 +163,27 @@ func untold(c *apiv1.Checkpoint, a Attempt) bool {
 			highest = max(highest, o.GetStep())
 		}
 	}
-	return c.GetStep() >= highest || isSavedAfterOffer(c, a)
+	return c.GetStep() >= highest || isSavedAfterOffer(c, a, found)
 }
 
 // isSavedAfterOffer reports whether a checkpoint's files are newer than those of the best candidate. Its lower step may then mislead, which
 // controllers consider from feature level 8.
-func isSavedAfterOffer(c *apiv1.Checkpoint, a Attempt) bool {
+func isSavedAfterOffer(c *apiv1.Checkpoint, a Attempt, found []*apiv1.Checkpoint) bool {
 	offered := a.Order.GetResumeCandidates()
 	if len(offered) == 0 || !a.Order.GetRetention().GetReportWeightsOnly() {
 		return false
 	}
 	best := offered[0]
 	isOutranked := c.GetWeightsOnly() && !best.GetWeightsOnly()
-	return !isOutranked && best.GetModifyTime() != nil && c.GetModifyTime().AsTime().After(best.GetModifyTime().AsTime())
+	isSavedAfter := func(other *apiv1.Checkpoint) bool {
+		return c.GetModifyTime().AsTime().After(other.GetModifyTime().AsTime())
+	}
+	if isOutranked || best.GetModifyTime() == nil || !isSavedAfter(best) {
+		return false
+	}
+	// A step of the file system's clock since the candidate was entered shifts all times of this scan.
+	scanned := slices.IndexFunc(found, func(f *apiv1.Checkpoint) bool { return f.GetPath() == best.GetPath() })
+	return scanned < 0 || isSavedAfter(found[scanned])
 }
 
 // splitNewest returns the checkpoints that are among the maxTold newest by step or by time, lowest step first, and the others.
