@@ -16,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/node/run"
 )
 
-var errIncompleteRecord = errors.New("the record is incomplete, as after a crash of the machine")
+var errIncompleteRecord = errors.New("the record is incomplete")
 
 // load reads what earlier lives of the agent left.
 func (a *Agent) load() error {
@@ -71,19 +71,19 @@ func (at *attempt) reportedAs(id uint32, report uint64) {
 	}
 }
 
-// loadStep reads one step's directory. One without a record was being made when the agent was killed, unless something
-// was started there: that is left for people to look at.
+// loadStep reads one step's directory. One without a record was being made when the agent was killed, or lost the record
+// when the host lost power. If it was started since the host booted, it may still run, and is left for people to look at.
 func (a *Agent) loadStep(dir string) error {
 	record := new(nodev1.StepRecord)
 	err := protofile.Read(filepath.Join(dir, recordFile), record)
 	if err != nil || len(record.GetOrder().GetSteps()) != 1 {
-		if _, started := run.ReadStarted(dir); !errors.Is(started, fs.ErrNotExist) {
+		if _, started := run.ReadStarted(dir); !errors.Is(started, fs.ErrNotExist) && !a.rebooted {
 			a.log.Error("a step was started here but its record cannot be read; remove its directory once its output is not needed",
 				"dir", dir, "err", cmp.Or(err, errIncompleteRecord))
 			return nil
 		}
 		if err := os.RemoveAll(dir); err != nil {
-			return fmt.Errorf("remove the directory of a step that was not prepared: %w", err)
+			return fmt.Errorf("remove the directory of a step without a record: %w", err)
 		}
 		return nil
 	}

@@ -64,6 +64,7 @@ func checkPowerOff(l lab) {
 	t.loseFirstNode(powerOff)
 	l.n1.powerOn("")
 	t.finish()
+	l.n1.want("journalctl -qb -t muster-agent | grep 'level=ERROR' || true", "")
 }
 
 func checkPause(l lab) {
