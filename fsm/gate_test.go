@@ -121,6 +121,23 @@ func TestStateTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
+func TestAnIDOfTheStatesTimeIsAcceptedAfterTheClocksWereSetBack(t *testing.T) {
+	for featureLevel, want := range map[uint32]string{level.ClockCorrections - 1: "REQUEST_FROM_FUTURE", level.ClockCorrections: ""} {
+		r := newRig(t)
+		r.bootAt(featureLevel)
+		stateMs := r.ms
+		r.ms -= 3_600_000
+		cmd := command(&logv1.SubmitJobs{Specs: []*apiv1.JobSpec{runSpec()}})
+		cmd.RequestId, cmd.Principal, cmd.PayloadSha256 = mint(stateMs-13*60_000, "a"), alice, make([]byte, 32)
+		if got := r.entry(cmd)[0].GetRefusal().GetReason(); got != want {
+			t.Errorf("at level %d the refusal is %q, want %q", featureLevel, got, want)
+		}
+		if again := r.entry(cmd)[0]; again.RepeatedRequest != (want == "") {
+			t.Errorf("at level %d a retry is answered with %v", featureLevel, again)
+		}
+	}
+}
+
 func TestRequestIDs(t *testing.T) {
 	r := newRig(t)
 	r.boot()

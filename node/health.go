@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
 // maxConditions is the protocol's bound on the conditions in a Sync.
@@ -57,7 +58,7 @@ func openHealth(cfg *Config, bootID string, liveCookies func() []string, changed
 	}
 	if cfg.Keeper != nil { // it reports that the agent is away, and does not probe the GPUs
 		away := outage.Condition(spec.GetCpus())
-		away.Since = timestamppb.Now()
+		away.Since = timestamppb.New(clustertime.Now())
 		set.Preset(outage.Owner, []*apiv1.Condition{away})
 		set.Preset(gpuwatch.Owner, cfg.Keeper.GPUConditions)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/flock"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
@@ -67,7 +68,7 @@ func OpenLogin(cfg LoginConfig) (*LoginAgent, error) {
 	return &LoginAgent{cfg: cfg, lock: lock, members: members}, nil
 }
 
-// Run follows the cluster's members until ctx ends.
+// Run follows the cluster's members and its time until ctx ends.
 func (a *LoginAgent) Run(ctx context.Context) {
 	connected := sync.OnceFunc(a.cfg.Connected)
 	failing := false
@@ -92,6 +93,7 @@ func (a *LoginAgent) Run(ctx context.Context) {
 
 // refreshMembers reads through the leader: a controller that was removed or cut off would list old members.
 func (a *LoginAgent) refreshMembers(ctx context.Context) error {
+	sent := time.Now()
 	cluster, err := a.cfg.GetCluster(ctx, &apiv1.GetClusterRequest{})
 	if err != nil {
 		return err
@@ -100,6 +102,9 @@ func (a *LoginAgent) refreshMembers(ctx context.Context) error {
 	revision := cluster.GetInfo().GetRevision()
 	if err := a.members.CheckIncarnation(revision.GetIncarnation()); err != nil {
 		return err
+	}
+	if at := cluster.GetControllerTime(); at != nil {
+		clustertime.Observe(at.AsTime(), time.Since(sent), cluster.GetInfo().GetStateTime().AsTime())
 	}
 	a.members.Apply(membership.Response{
 		ClusterName: cluster.GetConfiguration().GetClusterName(), Members: cluster.GetMembers(),

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
@@ -21,11 +22,11 @@ func elapsedMS(final *supervisorv1.StepState) uint64 {
 	return (uint64(end-start) + uint64(time.Millisecond) - 1) / uint64(time.Millisecond)
 }
 
-// execTime is when a step's tasks were executed, by the node's clock; nil if they were not. Supervisors of version 1 tell only when that
+// execTime is when a step's tasks were executed, by the cluster's time; nil if they were not. Supervisors of version 1 tell only when that
 // was noted on disk, just before. a.mu is held.
 func (s *step) execTime() *timestamppb.Timestamp {
 	if ns := s.final.GetStartUnixNs(); ns != 0 {
-		return timestamppb.New(time.Unix(0, ns))
+		return timestamppb.New(time.Unix(0, ns).Add(clustertime.Offset()))
 	}
 	if s.final.GetStartBootNs() == 0 || s.dir == "" {
 		return nil
@@ -34,7 +35,7 @@ func (s *step) execTime() *timestamppb.Timestamp {
 	if err != nil || started.BootID == "" { // torn by a crash of the machine
 		return nil
 	}
-	return timestamppb.New(started.Time)
+	return timestamppb.New(started.Time.Add(clustertime.Offset()))
 }
 
 // usageOf sums up what the tasks of a step used here; nil if nobody counted.

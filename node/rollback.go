@@ -15,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/conditions"
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
 // When the controllers find that their state went back in time, they begin a new incarnation. Work of an earlier incarnation that
@@ -56,7 +57,7 @@ func (a *Agent) noteIncarnation(before, now *logv1.Position) {
 	if !a.noteRestore(before, now) {
 		a.log.Warn("the controllers' state was rolled back; jobs that are missing from it will be terminated",
 			"seen_index", before.GetRevision().GetIndex(), "seen_job_id", before.GetLastJobId(), "incarnation", now.GetRevision().GetIncarnation())
-		a.rollback.since = time.Now()
+		a.rollback.since = clustertime.Now()
 	}
 	for _, at := range a.attempts {
 		at.settled = a.boot() // the exits of steps are reported again before an attempt is reported gone
@@ -183,7 +184,7 @@ func (a *Agent) reportRollback(lost []uint32) {
 	for _, job := range lost {
 		if !slices.Contains(r.ended, job) {
 			a.log.Error("terminating a job that is missing from the controllers' rolled-back state", "job", job)
-			r.since, r.ended = cmp.Or(r.since, time.Now()), append(r.ended, job)
+			r.since, r.ended = cmp.Or(r.since, clustertime.Now()), append(r.ended, job)
 		}
 	}
 	if r.since.IsZero() {

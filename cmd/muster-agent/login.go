@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/serve"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/deploy/systemd"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -14,6 +15,7 @@ import (
 
 // serveLoginHost authenticates local users until ctx ends (nil) or it fails. It listens on no TCP port.
 func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.Live, out *lines, log *slog.Logger) error {
+	clustertime.Inherit(node.SocketIn(dir))
 	calls := client.OpenDirect(client.Direct{Controllers: d.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), Log: log})
 	defer calls.Close()
 	agent, err := node.OpenLogin(node.LoginConfig{
@@ -28,6 +30,7 @@ func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.
 		return err
 	}
 	defer agent.Close()
+	defer publishTime(ctx, dir)()
 	local, err := serve.ListenLocal(node.SocketIn(dir))
 	if err != nil {
 		return err

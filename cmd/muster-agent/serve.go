@@ -125,11 +125,7 @@ func serveLife(ctx context.Context, d *declared, dir string, port heldPort, iden
 func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, observer *agentmetrics.Node, cfg node.Config) error {
 	clustertime.Inherit(node.SocketIn(cfg.Dir)) // with a wrong wall clock, the first handshake may need it
 	if cfg.Keeper == nil {                      // a keeper must be able to exit while the directory hangs
-		var publisher sync.WaitGroup
-		defer publisher.Wait()
-		publishing, stop := context.WithCancel(ctx)
-		defer stop()
-		publisher.Go(func() { clustertime.Publish(publishing, node.SocketIn(cfg.Dir), atomicfile.Write) })
+		defer publishTime(ctx, cfg.Dir)()
 	}
 	direct := client.Direct{
 		Controllers: cfg.Addresses, TLS: identity.ClientTLS(pki.RoleController, ""), NodeTLS: identity.ClientTLS(pki.RoleNode, ""),
@@ -156,6 +152,17 @@ func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, obs
 	}
 	err = answer(ctx, agent, calls, identity, listener, observer, cfg.Spec.GetName(), cfg.Log)
 	return errors.Join(err, agent.Close())
+}
+
+// publishTime passes the cluster's time on to the host's commands. The function that it returns stops that.
+func publishTime(ctx context.Context, dir string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var publisher sync.WaitGroup
+	publisher.Go(func() { clustertime.Publish(ctx, node.SocketIn(dir), atomicfile.Write) })
+	return func() {
+		cancel()
+		publisher.Wait()
+	}
 }
 
 // witnessCommand is what supervisors run when their agent is silent; empty if this program cannot be found.
@@ -240,7 +247,7 @@ func (c controllers) Sync(ctx context.Context, address string, req *nodev1.SyncR
 	sent := time.Now()
 	res, err := c.Client.Sync(ctx, address, req)
 	if at := res.GetControllerTime(); at != nil {
-		clustertime.Observe(at.AsTime(), time.Since(sent))
+		clustertime.Observe(at.AsTime(), time.Since(sent), res.StateTime.AsTime())
 	}
 	return res, err
 }

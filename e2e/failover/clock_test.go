@@ -1,6 +1,8 @@
 package failover
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,18 +12,18 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// clockCluster has three nodes, and daemons whose wall clocks can be stepped. Commands always see the real time.
+// clockCluster has daemons whose wall clocks can be stepped. Commands always see the real time.
 type clockCluster struct {
 	*cluster.Cluster
 	t *testing.T
 }
 
-func upWithClocks(t *testing.T, controllers string) clockCluster {
+func upWithClocks(t *testing.T, options ...string) clockCluster {
 	if err := wallclock.Probe(); err != nil {
 		t.Skip(err)
 	}
 	t.Parallel()
-	return clockCluster{cluster.Up(t, "--nodes", "3", "--controllers", controllers), t}
+	return clockCluster{cluster.Up(t, options...), t}
 }
 
 func (c clockCluster) await(what string, holds func() bool) {
@@ -60,7 +62,7 @@ func (c clockCluster) runStepsDuring(faults func()) {
 }
 
 func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
-	c := upWithClocks(t, "3")
+	c := upWithClocks(t, "--nodes", "3", "--controllers", "3")
 	c.Must(c.Dir, "muster", "certs", "import-key", "ca/ca-key.pem")
 	c.runStepsDuring(func() {
 		for step, alarm := range map[time.Duration]string{time.Hour: " by +3", -time.Hour: " by -3"} {
@@ -84,7 +86,7 @@ func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
 }
 
 func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
-	c := upWithClocks(t, "1")
+	c := upWithClocks(t, "--nodes", "3", "--controllers", "1")
 	c.runStepsDuring(func() {
 		c.shift(time.Hour, "n1") // as if on the controller's host
 		c.shift(-time.Hour, "n2")
@@ -99,4 +101,28 @@ func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
 	})
 	c.shift(time.Hour, "c1", "n1", "n2", "n3")
 	c.await("the state follows", func() bool { return c.isStateAhead(time.Hour) })
+
+	c.shift(0, "c1", "n1", "n2", "n3")
+	c.await("the cluster's time is set back", func() bool {
+		answer, err := c.Client().Cluster().GetCluster(t.Context(), &apiv1.GetClusterRequest{})
+		return err == nil && time.Until(answer.ControllerTime.AsTime()) < time.Minute
+	})
+	for _, node := range []string{"n1", "n2", "n3"} { // Each has had the new time with this order.
+		c.await("srun works", func() bool { return c.Run(c.Dir, "srun", "-w", node, "echo", "ran").Stdout == "ran\n" })
+	}
+	if !c.isStateAhead(time.Hour) {
+		t.Error("the state's time went back")
+	}
+}
+
+func TestCommandsWorkOnALoginHostWithAWrongClock(t *testing.T) {
+	c := upWithClocks(t, "--nodes", "0", "--pool", "1", "--controllers", "1")
+	c.await("the agent has published the time", func() bool {
+		_, err := os.Stat(filepath.Join(filepath.Dir(c.Process("login").Sockets[0]), "clock"))
+		return err == nil
+	})
+	for _, step := range []time.Duration{2 * time.Hour, -2 * time.Hour} { // beyond the lifetime of a token
+		c.shift(step, "login")
+		c.Must(c.Dir, "sbatch", "--hold", "--wrap", "true")
+	}
 }

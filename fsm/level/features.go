@@ -187,4 +187,6 @@ const (
 	RestoreWarnings = 9
 	// Obstacles stores the limit or reservation that a pending job waits for as codes.
 	Obstacles = 9
+	// ClockCorrections accepts request ids up to the state's time after the cluster's time was set back.
+	ClockCorrections = 9
 )

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -82,7 +83,7 @@ func Open(cfg Config) *Monitor {
 		since: map[string]time.Time{}, slowed: map[string]Finding{},
 	}
 	m.facts.Unknown = &nodev1.GpuUnknown{Sentence: sentenceNotReadYet}
-	m.facts.UnknownSince = time.Now()
+	m.facts.UnknownSince = clustertime.Now()
 	if cfg.Memory != "" {
 		kept, err := load(cfg.Memory, cfg.BootID)
 		if err != nil {
@@ -146,7 +147,7 @@ func (m *Monitor) follow(ctx context.Context, p *child) (bool, error) {
 		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(line, event); err != nil {
 			return answered, fmt.Errorf("its output is invalid: %w", err)
 		}
-		m.take(event, time.Now())
+		m.take(event, clustertime.Now())
 		answered = true
 		limit = m.cfg.Interval + m.cfg.Timeout
 	}
@@ -236,7 +237,7 @@ func (m *Monitor) setUnknown(u *nodev1.GpuUnknown, now time.Time) {
 func (m *Monitor) unknown(u *nodev1.GpuUnknown) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := time.Now()
+	now := clustertime.Now()
 	m.setUnknown(u, now)
 	m.judge(now)
 }
@@ -255,7 +256,7 @@ func (m *Monitor) judge(now time.Time) {
 func (m *Monitor) write() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.writeLocked(time.Now())
+	m.writeLocked(clustertime.Now())
 }
 
 // writeLocked writes what must be remembered, unless something was written after the given time: then a later event does it.
@@ -263,7 +264,7 @@ func (m *Monitor) writeLocked(after time.Time) {
 	if !m.unwritten || m.cfg.Memory == "" || m.wroteAt.After(after) {
 		return
 	}
-	m.wroteAt = time.Now()
+	m.wroteAt = clustertime.Now()
 	memory := &nodev1.GpuMemory{BootId: m.cfg.BootID, Inventory: m.facts.Inventory, InventoryTime: timestamppb.New(m.readAt), Xids: m.facts.Xids}
 	if err := save(m.cfg.Memory, memory); err != nil {
 		m.cfg.Log.Warn("after a restart GPU numbers may change, and recorded errors may be lost", "error", err)
@@ -329,7 +330,7 @@ func (m *Monitor) findings(now time.Time) []Finding {
 func (m *Monitor) Inventory() (*nodev1.GpuInventory, time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.facts.Inventory, time.Since(m.readAt)
+	return m.facts.Inventory, clustertime.Now().Sub(m.readAt)
 }
 
 // Readings returns the last reading of all GPUs, nil if there is none. It must not be changed.
@@ -344,7 +345,7 @@ func (m *Monitor) Readings() *nodev1.GpuHealth {
 func (m *Monitor) Health() []Finding {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Clone(m.findings(time.Now()))
+	return slices.Clone(m.findings(clustertime.Now()))
 }
 
 // Changed returns a channel that is closed when inventory or findings change next.
@@ -374,7 +375,7 @@ func (m *Monitor) Forget(uuid string) {
 	}
 	m.unwritten = true
 	m.notify()
-	m.judge(time.Now())
+	m.judge(clustertime.Now())
 }
 
 // UnreadError says that the processes of some GPUs could not be read.

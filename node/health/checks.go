@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -132,7 +133,7 @@ func (c *Checks) Busy(busy bool) {
 func (c *Checks) Conditions() []*apiv1.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := time.Now()
+	now := clustertime.Now()
 	var all []*apiv1.Condition
 	for _, owner := range slices.Sorted(maps.Keys(c.found)) {
 		for _, f := range c.found[owner] {
@@ -276,7 +277,7 @@ func (c *Checks) check(ctx context.Context, h *apiv1.HealthCheck, word string, m
 		return false
 	}
 	severity := cmp.Or(h.Severity, apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED)
-	found := Parse(r.code, r.output, time.Now(), Defaults{
+	found := Parse(r.code, r.output, clustertime.Now(), Defaults{
 		Owner: h.Name, Code: codeFailed, Severity: severity, EndsWork: h.EndsWork, GPU: c.cfg.GPU,
 		Clears: "the next successful run of the check",
 	})
@@ -321,7 +322,7 @@ func (c *Checks) unknown(name string, why error) {
 	}
 	c.replaceFound(name, append(kept, &apiv1.Condition{
 		Owner: name, Code: codeUnknown, Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, Reason: Line(why.Error()),
-		Clears: "the next conclusive run of the check", Since: timestamppb.New(now),
+		Clears: "the next conclusive run of the check", Since: timestamppb.New(clustertime.Now()),
 	}))
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -146,7 +147,7 @@ func (c *Checks) prolog(ctx context.Context, program string, env []string, timeo
 	}
 	d := Defaults{Owner: ownerProlog, Code: "PROLOG_FAILED", GPU: c.cfg.GPU, Clears: "a successful prolog",
 		Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED}
-	found := Parse(r.code, r.output, time.Now(), d)
+	found := Parse(r.code, r.output, clustertime.Now(), d)
 	if r.code == 0 {
 		c.replaceFound(ownerProlog, found)
 		return nil
@@ -222,10 +223,10 @@ func (c *Checks) epilog(ctx context.Context, program string, env []string, timeo
 	const clears = "a successful epilog, or an operator resuming the node"
 	if r.why != nil { // An epilog cleans up: one that did not come to its end may have left something, but nobody knows.
 		c.replaceFound(ownerEpilog, []*apiv1.Condition{{Owner: ownerEpilog, Code: "EPILOG_UNKNOWN", Reason: Line("the epilog was inconclusive: " + r.why.Error()),
-			Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, Clears: clears, Since: timestamppb.Now()}})
+			Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, Clears: clears, Since: timestamppb.New(clustertime.Now())}})
 		return true
 	}
-	c.replaceFound(ownerEpilog, Parse(r.code, r.output, time.Now(), Defaults{Owner: ownerEpilog, Code: "EPILOG_FAILED", GPU: c.cfg.GPU,
+	c.replaceFound(ownerEpilog, Parse(r.code, r.output, clustertime.Now(), Defaults{Owner: ownerEpilog, Code: "EPILOG_FAILED", GPU: c.cfg.GPU,
 		Severity: apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED, Clears: clears}))
 	return true
 }

@@ -22,6 +22,8 @@ type confirmation struct {
 	boot time.Time
 	// uptime is when that was confirmed.
 	uptime time.Duration
+	// recordedNs is the state's time in nanoseconds since 1970 while that is ahead of the cluster's; otherwise 0.
+	recordedNs int64
 }
 
 type clock struct {
@@ -69,15 +71,32 @@ func FromLocal(t time.Time) time.Time {
 	return process.correct(wall).Add(t.Sub(wall))
 }
 
-// Observe takes a reading of the cluster's time that is at most maxAge old.
-func Observe(reading time.Time, maxAge time.Duration) { process.observe(reading, maxAge) }
+// Recorded returns the state's time while that is ahead of the cluster's, and otherwise the zero time. The state's time never goes
+// back, so it stands still after the cluster's time was set back.
+func Recorded() time.Time {
+	if last := process.lastConfirmation(); last != nil && last.recordedNs != 0 {
+		return time.Unix(0, last.recordedNs)
+	}
+	return time.Time{}
+}
+
+// Observe takes a reading of the cluster's time that is at most maxAge old, and the state's time if that is known.
+func Observe(reading time.Time, maxAge time.Duration, stateTime time.Time) {
+	process.observe(reading, maxAge, stateTime)
+}
+
+// lastConfirmation returns nil if there is none.
+func (c *clock) lastConfirmation() *confirmation {
+	last := c.last.Load()
+	if file := c.inherited.Load(); last == nil && file != nil {
+		return file.read(c.uptime())
+	}
+	return last
+}
 
 // held returns the time that follows from the last confirmation, and the age of that.
 func (c *clock) held() (now time.Time, age time.Duration, isValid bool) {
-	last := c.last.Load()
-	if file := c.inherited.Load(); last == nil && file != nil {
-		last = file.read(c.uptime())
-	}
+	last := c.lastConfirmation()
 	if last == nil {
 		return time.Time{}, 0, false
 	}
@@ -93,7 +112,7 @@ func (c *clock) correct(wall time.Time) time.Time {
 	return wall
 }
 
-func (c *clock) observe(reading time.Time, maxAge time.Duration) {
+func (c *clock) observe(reading time.Time, maxAge time.Duration, stateTime time.Time) {
 	now := reading.Round(0)
 	earliest, latest := now.Add(-Tolerance), now.Add(maxAge).Add(Tolerance)
 	agrees := func(t time.Time) bool { return !t.Before(earliest) && !t.After(latest) }
@@ -108,7 +127,11 @@ func (c *clock) observe(reading time.Time, maxAge time.Duration) {
 		return
 	}
 	uptime := c.uptime()
-	c.last.Store(&confirmation{boot: now.Add(-uptime), uptime: uptime})
+	next := &confirmation{boot: now.Add(-uptime), uptime: uptime}
+	if stateTime.After(latest) {
+		next.recordedNs = stateTime.UnixNano()
+	}
+	c.last.Store(next)
 	select {
 	case c.confirmed <- struct{}{}:
 	default:

@@ -29,7 +29,7 @@ func TestOnlyConfirmedStepsAreFollowed(t *testing.T) {
 	} {
 		uptime, wallError = uptime+step.after, step.wall
 		if step.told != nothing {
-			c.observe(at(step.told), step.delay)
+			c.observe(at(step.told), step.delay, time.Time{})
 		}
 		if got := c.correct(c.wall()).Sub(at(0)); got != step.want {
 			t.Fatalf("%s: off by %v, want %v", step.name, got, step.want)
@@ -44,7 +44,7 @@ func TestATimeFromAnotherBootIsNotInherited(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id, want := range map[string]bool{bootID(): true, "another": false} {
-		if err := os.WriteFile(filepath.Join(dir, fileName), fmt.Appendf(nil, fileFormat, id, 1, 1), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, fileName), fmt.Appendf(nil, fileFormat, id, 1, 1, 0), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if got := (&sharedFile{socket: link}).read(0) != nil; got != want {

@@ -12,7 +12,7 @@ import (
 
 const (
 	// The file lies beside the agent's socket. It has the boot id and a confirmation, in nanoseconds.
-	fileName, fileFormat = "clock", "%s %d %d\n"
+	fileName, fileFormat = "clock", "%s %d %d %d\n"
 	// rewriteAfter is well below holdFor. rereadAfter lets a long command follow its agent.
 	rewriteAfter, rereadAfter = time.Minute, time.Second
 )
@@ -36,8 +36,8 @@ func Publish(ctx context.Context, agentSocket string, write func(path string, da
 		case <-process.confirmed:
 		}
 		last := *process.last.Load()
-		isDue := last.boot.Sub(written.boot).Abs() > time.Second || last.uptime-written.uptime > rewriteAfter
-		if isDue && write(path, fmt.Appendf(nil, fileFormat, bootID(), last.boot.UnixNano(), last.uptime), 0o644) == nil {
+		isDue := last.boot.Sub(written.boot).Abs() > time.Second || last.uptime-written.uptime > rewriteAfter || last.recordedNs != written.recordedNs
+		if isDue && write(path, fmt.Appendf(nil, fileFormat, bootID(), last.boot.UnixNano(), last.uptime, last.recordedNs), 0o644) == nil {
 			written = last
 		}
 	}
@@ -65,9 +65,9 @@ func (f *sharedFile) read(uptime time.Duration) *confirmation {
 	}
 	text, _ := os.ReadFile(filepath.Join(filepath.Dir(socket), fileName)) // a missing file does not parse
 	var id string
-	var bootNs, uptimeNs int64
-	if _, err := fmt.Sscanf(string(text), fileFormat, &id, &bootNs, &uptimeNs); err == nil && id == bootID() {
-		f.content = &confirmation{boot: time.Unix(0, bootNs), uptime: time.Duration(uptimeNs)}
+	var bootNs, uptimeNs, recordedNs int64
+	if _, err := fmt.Sscanf(string(text), fileFormat, &id, &bootNs, &uptimeNs, &recordedNs); err == nil && id == bootID() {
+		f.content = &confirmation{boot: time.Unix(0, bootNs), uptime: time.Duration(uptimeNs), recordedNs: recordedNs}
 	}
 	return f.content
 }

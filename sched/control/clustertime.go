@@ -23,7 +23,7 @@ func (c *Control) ConfirmTime(ctx context.Context) {
 			pause = confirmRetry
 			began := time.Now()
 			if confirmed, ok := c.findTime(ctx); ok {
-				clustertime.Observe(confirmed, time.Since(began))
+				clustertime.Observe(confirmed, time.Since(began), c.cfg.Replica.View().StateTime())
 				pause = confirmEvery
 			}
 		}

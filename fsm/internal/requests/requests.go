@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -18,7 +19,7 @@ const (
 	// requestMemoryNs is how long an answer is remembered, and how old a request id may be, in nanoseconds of state time.
 	// No client retries for so long.
 	requestMemoryNs = int64(15 * 60 * 1e9)
-	// requestAheadNs is how far in the future of the leader's clock an id may have been minted. Clocks of login hosts differ, but by less.
+	// requestAheadNs is how far in the future an id may have been minted. Clocks of login hosts differ, but by less.
 	requestAheadNs = int64(2 * 60 * 1e9)
 	// ExpirePerCommand bounds the answers forgotten by one command. Each command adds at most one, so that a backlog shrinks.
 	ExpirePerCommand = 16
@@ -70,7 +71,11 @@ func FindRepeated(v *state.View, cmd *logv1.Command) (id state.RequestID, answer
 		return id, nil, txn.Refuse("REQUEST_TOO_OLD", subject,
 			"the request was made more than 15 minutes ago and its outcome is not remembered; look up whether it was done before asking again")
 	}
-	if minted > cmd.ProposedAt.Seconds*1e9+int64(cmd.ProposedAt.Nanos)+requestAheadNs {
+	present := records.Nanos(cmd.ProposedAt)
+	if v.Level() >= level.ClockCorrections { // Otherwise no id would do after the clocks were set back by more than the memory.
+		present = records.Nanos(v.Now())
+	}
+	if minted > present+requestAheadNs {
 		return id, nil, txn.Refuse("REQUEST_FROM_FUTURE", subject,
 			"the request id was minted more than 2 minutes in the future; set the clock of the machine that sent it")
 	}

@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
 	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
@@ -109,7 +110,7 @@ func (s *SelfCheck) Check() {
 
 // publish reports the directory's condition, which may be nil, with the results of the other checks.
 func (s *SelfCheck) publish(spool *apiv1.Condition) {
-	now := time.Now()
+	now := clustertime.Now()
 	var found []*apiv1.Condition
 	for _, c := range []*apiv1.Condition{spool, s.checkClock(), s.checkCgroups(), s.stuck.check()} {
 		if c != nil {

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -70,7 +70,7 @@ func (s *Set) store(owner string, current []*apiv1.Condition) (changed bool) {
 func (s *Set) List(required ...string) (list []*apiv1.Condition, complete bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now()
+	now := clustertime.Now()
 	for _, owner := range slices.Sorted(maps.Keys(s.byOwner)) {
 		for _, c := range s.byOwner[owner] {
 			if c.Expires == nil || c.Expires.AsTime().After(now) {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/clustertime"
 )
 
 // DrainedFile exists in the agent's directory while an operator has the node drained. Repairs often include a restart of the agent.
@@ -43,7 +45,7 @@ func (d *drainState) observe(drained bool, resumes uint32) (resumed bool) {
 	if !countRose && !drainEnded {
 		return false
 	}
-	d.resumedAt = time.Now()
+	d.resumedAt = clustertime.Now()
 	return true
 }
 

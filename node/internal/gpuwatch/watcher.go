@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/node/gpu"
 	"github.com/muster-hpc/muster/node/internal/conditions"
 	"github.com/muster-hpc/muster/node/internal/usage"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
@@ -188,7 +189,7 @@ func (w *Watcher) publishConditions(now time.Time) {
 	if awaitsFirstReading {
 		return
 	}
-	findings := append(w.healthFindings(now), w.strays...)
+	findings := append(w.healthFindings(), w.strays...)
 	inventory, _ := w.cfg.Monitor.Inventory()
 	list := gpu.Conditions(inventory, findings)
 	for _, c := range list {
@@ -200,12 +201,12 @@ func (w *Watcher) publishConditions(now time.Time) {
 }
 
 // healthFindings returns the monitor's findings. Silence of the probe is left out while it is brief, and then is information only.
-func (w *Watcher) healthFindings(now time.Time) []gpu.Finding {
+func (w *Watcher) healthFindings() []gpu.Finding {
 	var findings []gpu.Finding
 	for _, f := range w.cfg.Monitor.Health() {
 		isSilence := f.UUID == "" && len(f.Devices) == 0 && f.Verdict == gpu.Unknown
 		if isSilence {
-			isBrief := !f.Since.IsZero() && now.Sub(f.Since) < unknownAfter && w.cfg.Monitor.Readings() != nil
+			isBrief := !f.Since.IsZero() && clustertime.Now().Sub(f.Since) < unknownAfter && w.cfg.Monitor.Readings() != nil
 			if isBrief {
 				continue
 			}

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/mounts"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -84,7 +85,7 @@ func (m *Monitor) raise(o outage, remedy string, isOver func(context.Context) bo
 	w.reason, w.last, w.isOver = Printable(o.reason), time.Now(), isOver
 	w.remedy = remedy
 	if !watched {
-		w.since = w.last
+		w.since = clustertime.Now()
 	}
 	m.outages[code] = w
 	m.publishLocked()

@@ -3978,8 +3978,10 @@ type GetClusterResponse struct {
 	Calls *CallStatistics `protobuf:"bytes,360,opt,name=calls,proto3" json:"calls,omitempty"`
 	// User id under which the answering controller runs; unset if it is too old to say.
 	ControllerUid *uint32 `protobuf:"varint,361,opt,name=controller_uid,json=controllerUid,proto3,oneof" json:"controller_uid,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The cluster's time when the controller answered.
+	ControllerTime *timestamppb.Timestamp `protobuf:"bytes,362,opt,name=controller_time,json=controllerTime,proto3" json:"controller_time,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetClusterResponse) Reset() {
@@ -4109,6 +4111,13 @@ func (x *GetClusterResponse) GetControllerUid() uint32 {
 		return *x.ControllerUid
 	}
 	return 0
+}
+
+func (x *GetClusterResponse) GetControllerTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ControllerTime
+	}
+	return nil
 }
 
 // CallStatistics counts the calls of users.
@@ -5332,7 +5341,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"UserLimits\x12&\n" +
 	"\x0fmax_active_jobs\x18\x01 \x01(\rR\rmaxActiveJobs\x12\"\n" +
 	"\rmax_stored_mb\x18\x02 \x01(\rR\vmaxStoredMb\x12\x1e\n" +
-	"\vcalls_per_s\x18\x03 \x01(\rR\tcallsPerS\"\xfe\x05\n" +
+	"\vcalls_per_s\x18\x03 \x01(\rR\tcallsPerS\"\xc4\x06\n" +
 	"\x12GetClusterResponse\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x12/\n" +
 	"\amembers\x18\x02 \x03(\v2\x15.muster.api.v1.MemberR\amembers\x12\x14\n" +
@@ -5349,7 +5358,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\vuser_limits\x18\xe6\x01 \x01(\v2\x19.muster.api.v1.UserLimitsR\n" +
 	"userLimits\x124\n" +
 	"\x05calls\x18\xe8\x02 \x01(\v2\x1d.muster.api.v1.CallStatisticsR\x05calls\x12+\n" +
-	"\x0econtroller_uid\x18\xe9\x02 \x01(\rH\x00R\rcontrollerUid\x88\x01\x01\x1a>\n" +
+	"\x0econtroller_uid\x18\xe9\x02 \x01(\rH\x00R\rcontrollerUid\x88\x01\x01\x12D\n" +
+	"\x0fcontroller_time\x18\xea\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0econtrollerTime\x1a>\n" +
 	"\x10JobsByStateEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x11\n" +
@@ -5601,34 +5611,35 @@ var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	47, // 58: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
 	34, // 59: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
 	36, // 60: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	37, // 61: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	37, // 62: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	48, // 63: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	48, // 64: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	25, // 65: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	49, // 66: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	49, // 67: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	26, // 68: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	26, // 69: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	29, // 70: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	31, // 71: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	33, // 72: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	39, // 73: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	41, // 74: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	43, // 75: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	45, // 76: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	30, // 77: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	32, // 78: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	35, // 79: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	40, // 80: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	42, // 81: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	44, // 82: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	46, // 83: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	77, // [77:84] is the sub-list for method output_type
-	70, // [70:77] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	48, // 61: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	37, // 62: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	37, // 63: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	48, // 64: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	48, // 65: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	25, // 66: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	49, // 67: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	49, // 68: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	26, // 69: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	26, // 70: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	29, // 71: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	31, // 72: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	33, // 73: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	39, // 74: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	41, // 75: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	43, // 76: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	45, // 77: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	30, // 78: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	32, // 79: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	35, // 80: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	40, // 81: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	42, // 82: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	44, // 83: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	46, // 84: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	78, // [78:85] is the sub-list for method output_type
+	71, // [71:78] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }

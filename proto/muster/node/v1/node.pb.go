@@ -1996,7 +1996,9 @@ type SyncResponse struct {
 	Witnesses *WitnessList `protobuf:"bytes,17,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
 	// The next Sync is due this many milliseconds after this one was sent. Until then the controller sends SyncsResponse.wake when it has
 	// news. Only on a stream, and only with SyncRequest.may_rest.
-	RestMs        uint32 `protobuf:"varint,18,opt,name=rest_ms,json=restMs,proto3" json:"rest_ms,omitempty"`
+	RestMs uint32 `protobuf:"varint,18,opt,name=rest_ms,json=restMs,proto3" json:"rest_ms,omitempty"`
+	// The state's time, while it is ahead of controller_time because the clocks were set back.
+	StateTime     *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2176,6 +2178,13 @@ func (x *SyncResponse) GetRestMs() uint32 {
 		return x.RestMs
 	}
 	return 0
+}
+
+func (x *SyncResponse) GetStateTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StateTime
+	}
+	return nil
 }
 
 // ReadOutputRequest reads what tasks of a step wrote on this node.
@@ -4112,7 +4121,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\rwatched_peers\x18\xa4\x03 \x03(\v2\x14.muster.node.v1.PeerR\fwatchedPeers\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xd4\a\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\x8f\b\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -4137,7 +4146,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\arestore\x18n \x01(\v2\x16.muster.log.v1.RestoreR\arestore\x12)\n" +
 	"\x10ended_image_jobs\x18\xc0\x02 \x03(\rR\x0eendedImageJobs\x129\n" +
 	"\twitnesses\x18\x11 \x01(\v2\x1b.muster.node.v1.WitnessListR\twitnesses\x12\x17\n" +
-	"\arest_ms\x18\x12 \x01(\rR\x06restMs\"\xae\x02\n" +
+	"\arest_ms\x18\x12 \x01(\rR\x06restMs\x129\n" +
+	"\n" +
+	"state_time\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4461,53 +4472,54 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	69, // 60: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
 	70, // 61: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
 	71, // 62: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	1,  // 63: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 64: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 65: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 66: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	72, // 67: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	72, // 68: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 69: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 70: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	68, // 71: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 72: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	64, // 73: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	68, // 74: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	68, // 75: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	68, // 76: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 77: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	73, // 78: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 79: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 80: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 81: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 82: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 83: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 84: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 85: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 86: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 87: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 88: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 89: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 90: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 91: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 92: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 93: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 94: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 95: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 96: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 97: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 98: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 99: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 100: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 101: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 102: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 103: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 104: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	93, // [93:105] is the sub-list for method output_type
-	81, // [81:93] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	68, // 63: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	1,  // 64: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 65: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 66: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 67: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	72, // 68: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	72, // 69: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 70: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 71: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	68, // 72: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 73: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	64, // 74: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	68, // 75: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	68, // 76: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	68, // 77: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 78: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	73, // 79: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 80: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 81: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 82: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 83: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 84: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 85: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 86: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 87: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 88: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 89: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 90: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 91: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 92: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 93: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 94: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 95: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 96: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 97: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 98: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 99: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 100: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 101: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 102: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 103: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 104: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 105: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	94, // [94:106] is the sub-list for method output_type
+	82, // [82:94] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

@@ -275,6 +275,9 @@ func (h *hold) news(view *fsm.View) bool {
 // answer makes the response from a view.
 func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	response := &nodev1.SyncResponse{Revision: view.Revision(), Acknowledged: h.acknowledged, ControllerTime: timestamppb.New(clustertime.Now())}
+	if view.StateTime().After(response.ControllerTime.AsTime()) {
+		response.StateTime = view.Now()
+	}
 	if stranger(view, h.request) {
 		response.Rejoin = true
 		return response
