@@ -55,9 +55,11 @@ func TestTheDeepDoctorFindsFaultsAndLeavesNothing(t *testing.T) {
 	n2.Must("mount -t tmpfs none data")
 	const deep = "muster doctor --deep "
 	expectDeep(t, c1, deep+"--dir data", 1, `ok launch n\[1-2]`, `failure cpus n\[1-2]: a task can use`, `failure memory n\[1-2]: a task filled`,
-		"skipped gpu n1: .*declared", "failure gpu n2: NVML", "ok storage n1:", "failure storage n2:", "ok restart n1:", "skipped restart n2:")
+		"skipped gpu n1: .*declared", "failure gpu n2: NVML", "ok storage n1:", "failure storage n2:", "ok restart n1:", "skipped restart n2:",
+		"skipped: [1-9]")
 	expectDeep(t, c1, "cd /; "+deep+"--nodes n1 --image /absent", 1, "skipped storage", "failure container|no working container runtime")
 	expectDeep(t, c1, deep+"--nodes n3", 1, "no node")
+	expectDeep(t, c1, deep+"--partition nope", 1, "no partition")
 	expectDeep(t, c1, deep+"--nodes ''", 2)
 	expectDeep(t, c1, "muster doctor --nodes n1", 2, "needs --deep")
 

@@ -102,6 +102,10 @@ func (r *run) selectNodes(ctx context.Context) ([]string, error) {
 			return nil, fmt.Errorf("there is no node %q; see `muster nodes`", name)
 		}
 	}
+	isNamed := func(p *apiv1.Partition) bool { return p.Name == r.Partition }
+	if r.Partition != "" && !slices.ContainsFunc(list.Partitions, isNamed) {
+		return nil, fmt.Errorf("there is no partition %q; see `sinfo`", r.Partition)
+	}
 	// A job in a node's lowest tier has no other partition's jobs to preempt there.
 	slices.SortStableFunc(list.Partitions, func(a, b *apiv1.Partition) int { return cmp.Compare(a.PriorityTier, b.PriorityTier) })
 	r.partitions = map[string][]*apiv1.Partition{}

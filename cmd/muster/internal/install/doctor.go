@@ -124,7 +124,11 @@ func printDiagnosis(a *cli.App, found diagnosis, strict bool) error {
 		printFindings(a, "This host", found.Host)
 		printFindings(a, "Cluster", found.Cluster)
 		printFindings(a, "Nodes", found.Nodes)
-		fmt.Fprintf(a.Out, "Failures: %d, warnings: %d\n", failures, warnings)
+		summary := fmt.Sprintf("Failures: %d, warnings: %d", failures, warnings)
+		if len(found.Nodes) > 0 {
+			summary += fmt.Sprintf(", skipped: %d", all.Count(doctor.Skipped))
+		}
+		fmt.Fprintln(a.Out, summary)
 	}
 	if failures > 0 || (strict && warnings > 0) {
 		return &cli.ExitError{Code: cli.ExitFailed}
