@@ -61,6 +61,8 @@ func (g guest) powerOn(kernelOptions string) {
 	machine, console := "qemu-system-x86_64 -cpu qemu64,+rdrand -accel tcg,thread=single", "ttyS0"
 	if g.arch == arm64 { // This guest runs alone, so it may use both cores.
 		machine, console = "qemu-system-aarch64 -machine virt -cpu cortex-a72 -accel tcg,thread=multi", "ttyAMA0"
+	} else {
+		kernelOptions += " tsc_early_khz=" + hostTSCKilohertz(g.t)
 	}
 	shell(g.t, machine+` -smp 2 -m 2048 -nodefaults -display none -daemonize "$@"`,
 		"-kernel", filepath.Join(buildImage(g.t, g.arch), "vmlinuz"),
@@ -70,6 +72,13 @@ func (g guest) powerOn(kernelOptions string) {
 		"-netdev", "tap,id=net,script=no,downscript=no,ifname="+g.name,
 		"-device", fmt.Sprintf("virtio-net-pci,netdev=net,romfile=,mac=02:00:00:00:00:%02x", g.number),
 		"-serial", "file:"+g.file("console"), "-monitor", "unix:"+g.file("monitor")+",server,nowait")
+}
+
+// hostTSCKilohertz returns the rate of the time-stamp counter, which an emulated guest shares with this machine. A guest that measures
+// it while QEMU waits for a core can be wrong by a factor of 20, and then so are all its timers. On x86, BogoMIPS is twice that rate.
+func hostTSCKilohertz(t *testing.T) string {
+	t.Helper()
+	return shell(t, `awk '$1 == "bogomips" { printf "%d", $3 * 500; exit }' /proc/cpuinfo`)
 }
 
 // Commands of QEMU's monitor. A paused guest's clocks stand still.
