@@ -27,7 +27,7 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
 		}
 		if orders[key].GetFeatureLevel() >= awaitedLevel {
-			actual.RunsProlog, actual.Awaited = at.slowPrologs > 0, at.describeAwaited(actual.State, looked)
+			actual.RunsProlog, actual.Awaited = at.slowPrologs+at.storageWaits > 0, at.describeAwaited(actual.State, looked)
 		}
 		for _, s := range at.steps {
 			if s.phase.over() && s.reported && s.settled != 0 {

@@ -246,6 +246,8 @@ type attempt struct {
 	stopVetting func()
 	// slowPrologs counts the preparations that have waited for the prolog for longer than progressDelay.
 	slowPrologs int
+	// storageWaits counts the steps that wait for a file system that does not answer.
+	storageWaits int
 	// unchecked: it was reported that its checkpoints cannot be looked at here.
 	unchecked bool
 	// faultLines has the journal's last line about each kind of infrastructure fault.

@@ -168,12 +168,12 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	if err := a.beforeJob(ctx, order); err != nil {
 		return nil, err
 	}
-	s.readyBy = time.Now().Add(s.prepareTime) // The prolog has a time limit of its own.
-	ctx, cancel := context.WithDeadline(ctx, s.readyBy)
-	defer cancel()
-	if err := a.checkStepStorage(ctx, order, &src); err != nil {
+	if err := a.awaitStepStorage(ctx, order, &src); err != nil {
 		return nil, err
 	}
+	s.readyBy = time.Now().Add(s.prepareTime) // The prolog and the wait for storage have time limits of their own.
+	ctx, cancel := context.WithDeadline(ctx, s.readyBy)
+	defer cancel()
 	if src.workDirAbsent {
 		if err := a.renameFiles(s, src); err != nil {
 			return nil, err

@@ -31,20 +31,23 @@ func (a *Agent) beforeJob(ctx context.Context, order *nodev1.DesiredAttempt) err
 
 // runProlog runs the prolog and the checks before a job. If they take a while, it tells the controllers, which then wait for them.
 func (a *Agent) runProlog(ctx context.Context, order *nodev1.DesiredAttempt) error {
-	count := func(change int) {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]; at != nil {
-			at.slowPrologs += change
-			a.announce()
-		}
-	}
+	count := func(change int) { a.changeAttempt(order, func(at *attempt) { at.slowPrologs += change }) }
 	slow := time.AfterFunc(progressDelay, func() { count(1) })
 	err := a.health.site.BeforeJob(ctx, order)
 	if !slow.Stop() {
 		count(-1)
 	}
 	return err
+}
+
+// changeAttempt changes the attempt of an order if the node still has it, and tells the controllers. a.mu is not held.
+func (a *Agent) changeAttempt(order *nodev1.DesiredAttempt, change func(*attempt)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]; at != nil {
+		change(at)
+		a.announce()
+	}
 }
 
 // vet begins beforeJob on a node where no step begins with the job: a node that fails it is to be replaced before the script runs. The leader bounds the

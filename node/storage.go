@@ -12,11 +12,15 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/ops/wake"
 )
 
 // storageTimeout is how long a file system may take to answer, unless a third of the prepare timeout is less. The node then reports before
 // the leader gives up.
 const storageTimeout = 20 * time.Second
+
+// storageRetry is the pause between checks of a file system that does not answer.
+const storageRetry = time.Second
 
 // storageLevel is the feature level from which controllers accept JobStorage and StorageFault.
 const storageLevel = 8
@@ -76,6 +80,29 @@ func (a *Agent) checkAttemptStorage(ctx context.Context, order *nodev1.DesiredAt
 	}
 	a.recordStorage(order, survey.Found())
 	return nil
+}
+
+// awaitStepStorage is checkStepStorage. A step of a running attempt also waits for a file system that does not answer, as the attempt's
+// other tasks do: its failure would end the job. It waits as long as a prolog may take, which is what the controllers allow.
+func (a *Agent) awaitStepStorage(ctx context.Context, order *nodev1.DesiredAttempt, src *source) error {
+	isSilence := func(err error) bool {
+		var fault *storage.Fault
+		return errors.As(err, &fault) && fault.IsSilence
+	}
+	err := a.checkStepStorage(ctx, order, src)
+	mayWait := order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING && order.GetFeatureLevel() >= awaitedLevel
+	if !mayWait || !isSilence(err) {
+		return err
+	}
+	a.mu.Lock()
+	deadline := time.Now().Add(time.Duration(a.taskProgramTimeoutMS()) * time.Millisecond)
+	a.mu.Unlock()
+	a.changeAttempt(order, func(at *attempt) { at.storageWaits++ })
+	defer a.changeAttempt(order, func(at *attempt) { at.storageWaits-- })
+	for isSilence(err) && time.Now().Before(deadline) && wake.Sleep(ctx, storageRetry) {
+		err = a.checkStepStorage(ctx, order, src)
+	}
+	return err
 }
 
 // checkStepStorage checks the directories that a step needs, and notes in src whether its working directory is absent. It runs after

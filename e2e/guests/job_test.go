@@ -52,8 +52,19 @@ func (j longJob) file(extension string) string { return "/tmp/" + j.id + "." + e
 func (j longJob) wantUndisturbed(after string) {
 	j.t.Helper()
 	j.t.Log("checking the job after " + after)
+	j.requestStep()
+	j.wantStep()
+}
+
+func (j longJob) requestStep() {
+	j.t.Helper()
+	j.nodes[0].run(fmt.Sprintf("rm -f %s; setpriv --reuid %s touch %s", j.file("stepped"), researcherID, j.file("step")))
+}
+
+// wantStep fails the test unless the step runs on all nodes, in the job's first attempt.
+func (j longJob) wantStep() {
+	j.t.Helper()
 	first := j.nodes[0]
-	first.run(fmt.Sprintf("rm -f %s; setpriv --reuid %s touch %s", j.file("stepped"), researcherID, j.file("step")))
 	first.await("test -e " + j.file("stepped") + " || ! kill -0 " + j.pid)
 	first.want("kill -0 "+j.pid+"; grep -cx "+researcherID+" "+j.file("stepped"), fmt.Sprint(len(j.nodes)))
 	j.head.want("cat /export/researcher/"+j.id+".starts", "start")

@@ -68,6 +68,7 @@ func checkStaleNFSCache(l lab) {
 }
 
 // checkServerOutages stops the LDAP server, and meanwhile the NFS server for longer than the lease and the check of storage.
+// A running job starts a step in that time.
 func checkServerOutages(l lab) {
 	j := l.startLongJob("--checkpoint-dir=/home/vision/outage", l.n1, l.n2)
 	waiting := l.submit("--hold -w n2 --mem=100M --wrap 'id -G >/home/vision/groups'")
@@ -78,8 +79,10 @@ func checkServerOutages(l lab) {
 	})
 	// n1 is left with sssd's offline cache, and n2 with nothing.
 	l.n2.run("systemctl stop sssd; rm /var/lib/sss/{db,mc}/*; systemctl start sssd; ! id researcher")
-	l.head.run("systemctl stop nfs-server; scontrol release " + waiting.id + "; sleep 60; systemctl start nfs-server")
-	j.wantUndisturbed("a restart of the NFS server, without LDAP")
+	l.head.run("systemctl stop nfs-server; scontrol release " + waiting.id)
+	j.requestStep()
+	l.head.run("sleep 60; systemctl start nfs-server")
+	j.wantStep()
 	waiting.wantEnd("COMPLETED", 0)
 	l.head.want("cat /export/vision/groups", "5000 5001")
 

@@ -137,3 +137,23 @@ func TestAHungMountIsTheNodesFault(t *testing.T) {
 	fs.unmount(nodes...)
 	fs.waitForText(fs.disk+"/run/out", "done")
 }
+
+// e2e/guests does the same with a real NFS server.
+func TestAStepOfARunningJobWaitsForAFileServer(t *testing.T) {
+	if !cluster.OwnNetwork(t) {
+		return
+	}
+	fs := newSite(t, "--prepare-timeout", "6s").newShare(nodes...)
+	dir := t.TempDir()
+	script := fs.Script("steps", "#!/bin/sh -e\necho started\nuntil [ -e go ]; do sleep 0.2; done\n"+
+		"srun --chdir="+fs.point+"/run true\necho \"done in attempt $MUSTER_ATTEMPT\"\n")
+	fs.Must(dir, "sbatch", "--requeue", "-N2", "-o", "out", script)
+	fs.waitForText(dir+"/out", "started")
+	device := fs.cover("n2")
+	must(t, os.WriteFile(dir+"/go", nil, 0o644))
+	fs.waitForNode("n2", "does not answer", true)
+	fs.Must("/", "srun", "-w", "n1", "sleep", "7") // beyond the prepare timeout
+	fs.unmount("n2")
+	device.Close()
+	fs.waitForText(dir+"/out", "done in attempt 1")
+}

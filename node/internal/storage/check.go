@@ -43,7 +43,11 @@ type Request struct {
 }
 
 // Fault is the error for an outage.
-type Fault struct{ Report *apiv1.StorageFault }
+type Fault struct {
+	Report *apiv1.StorageFault
+	// IsSilence is set if the file system did not answer, as while its server restarts.
+	IsSilence bool
+}
 
 func (f *Fault) Error() string { return f.Report.GetMessage() }
 
@@ -58,11 +62,14 @@ func (m *Monitor) Check(ctx context.Context, r Request) (mounts.Location, error)
 		return still == nil && err == nil
 	})
 	message := Printable(fmt.Sprintf("cannot reach %s: %s", r.Directory, found.reason))
-	return location, &Fault{&apiv1.StorageFault{Code: code, Directory: r.Directory, Message: message}}
+	return location, &Fault{Report: &apiv1.StorageFault{Code: code, Directory: r.Directory, Message: message}, IsSilence: found.isSilence}
 }
 
 // outage is what is wrong with one subject: a mount point, a directory or a user.
-type outage struct{ subject, reason string }
+type outage struct {
+	subject, reason string
+	isSilence       bool
+}
 
 func (m *Monitor) check(ctx context.Context, r Request) (mounts.Location, *outage, error) {
 	type result struct {
@@ -101,7 +108,7 @@ func (m *Monitor) check(ctx context.Context, r Request) (mounts.Location, *outag
 func hung(r Request) *outage {
 	table, _ := mounts.ReadTable() // without the table the directory itself is named
 	point := table.Containing(r.Directory)
-	return &outage{point, fmt.Sprintf("the file system at %s does not answer", point)}
+	return &outage{subject: point, reason: fmt.Sprintf("the file system at %s does not answer", point), isSilence: true}
 }
 
 // judge returns the outage that a location shows; nil if there is none.
@@ -109,19 +116,19 @@ func (m *Monitor) judge(r Request, l mounts.Location) *outage {
 	m.remember(l.Table.Points())
 	if mounts.IsOutage(l.Err) {
 		point := l.Table.Containing(l.Last)
-		return &outage{point, fmt.Sprintf("the file system at %s fails: %v", point, l.Err)}
+		return &outage{subject: point, reason: fmt.Sprintf("the file system at %s fails: %v", point, l.Err)}
 	}
 	point := l.MissingMount(slices.Concat(r.Submitted, r.Seen), m.knows)
 	if point == "" && r.Need == Mounted {
 		point = l.Unmounted(r.Seen)
 	}
 	if point != "" {
-		return &outage{point, fmt.Sprintf("%s is not mounted", point)}
+		return &outage{subject: point, reason: fmt.Sprintf("%s is not mounted", point)}
 	}
 	onSeenMount := slices.ContainsFunc(l.Mounts(), func(point string) bool { return slices.Contains(r.Seen, point) })
 	deleted := onSeenMount && l.Unmounted(r.Seen) == ""
 	if r.Need == Present && l.Absent() && !deleted {
-		return &outage{r.Directory, fmt.Sprintf(
+		return &outage{subject: r.Directory, reason: fmt.Sprintf(
 			"an earlier attempt used %s, which is missing; if it was removed on purpose, create it again", r.Directory)}
 	}
 	return nil

@@ -17,7 +17,7 @@ type Hindrance struct {
 
 // NewFault returns a fault without a node condition. The job is retried on any node.
 func NewFault(message string) *Fault {
-	return &Fault{&apiv1.StorageFault{Message: Printable(message)}}
+	return &Fault{Report: &apiv1.StorageFault{Message: Printable(message)}}
 }
 
 // Hinder returns a fault with a node condition, which keeps the job off this node. message is for the job's user.

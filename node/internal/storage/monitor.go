@@ -70,7 +70,7 @@ func New(publish func([]*apiv1.Condition)) *Monitor {
 func (m *Monitor) NameServiceFault(uid uint32, cause error, isOver func() bool) *Fault {
 	found := outage{subject: fmt.Sprint("user ", uid), reason: cause.Error()}
 	code := m.raise(found, restoreRemedy, func(context.Context) bool { return isOver() })
-	return &Fault{&apiv1.StorageFault{Code: code, Message: Printable(found.reason)}}
+	return &Fault{Report: &apiv1.StorageFault{Code: code, Message: Printable(found.reason)}}
 }
 
 // raise makes an outage a condition and returns its code, which is the same on all nodes; empty if there are too many.

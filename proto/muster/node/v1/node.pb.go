@@ -646,7 +646,8 @@ type ActualAttempt struct {
 	Resume *v11.ResumeCheck `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Where the job's directories were found; only on the first node while the attempt prepares, from feature level 8.
 	Storage *v1.JobStorage `protobuf:"bytes,7,opt,name=storage,proto3" json:"storage,omitempty"`
-	// The prolog or the checks before the job are running. Meanwhile the prepare timeout does not run: they have their own time limits.
+	// The prolog or the checks before the job are running, or a step waits for a file server. Meanwhile the prepare timeout does not run:
+	// these have their own time limits.
 	RunsProlog bool `protobuf:"varint,410,opt,name=runs_prolog,json=runsProlog,proto3" json:"runs_prolog,omitempty"`
 	// What the node's preparation waits for, such as "the job's directories"; empty if nothing is being prepared.
 	Awaited       string `protobuf:"bytes,411,opt,name=awaited,proto3" json:"awaited,omitempty"`
