@@ -1,7 +1,6 @@
 package ettr
 
 import (
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -14,133 +13,130 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/sched/simulate"
 )
 
-// The job: 6.5 failures per 1,000 nodes and day are those of A. Kokolis et al., "Revisiting Reliability in Large-Scale Machine Learning Research
-// Clusters", arXiv 2410.21680.
 const (
-	nodes  = 2048
-	faults = 6.5 / 1000 / (24 * 3600) // of a node, a second
-	weeks  = 4 * 7 * 24 * 3600.0      // seconds
-	seeds  = 50
-	keep   = 300 // seconds for which a job keeps its good nodes: the default of Settings.keep_nodes_s
+	weeks = 4 * 7 * 24 * 3600.0 // seconds
+	seeds = 50
+	// keep is for how many seconds a job keeps its healthy nodes: the default of Settings.keep_nodes_s.
+	keep = 300
 )
 
-// mttf is the mean time between failures of the job, in seconds.
-var mttf = 1 / (nodes * faults)
-
-// Constants of this build, as they were measured: sched/simulate has the table, and says how. Give them to find out what others would do, for example those
-// of a large model: go test ./e2e/ettr -v -load 5m -save 15s
-var (
-	detect  = flag.Duration("detect", simulate.Measured.Detect, "from a failure to the end of the attempt")
-	inPlace = flag.Duration("in-place", simulate.Measured.InPlace, "from that end to the tasks' exec, on nodes that the job kept")
-	requeue = flag.Duration("requeue", simulate.Measured.Requeue, "the same on nodes that it gave back")
-	load    = flag.Duration("load", simulate.Measured.Load, "from exec to the first step")
-	save    = flag.Duration("save", simulate.Measured.Save, "for which saving a checkpoint holds up training")
-	// wait is no constant of a build but part of the case, as the failures are: a cluster without spares has to find a node.
-	wait = flag.Duration("wait", 5*time.Minute, "until the cluster has another node for the job, on average")
-)
-
-// way is how a job recovers.
-type way struct {
-	name    string
-	inPlace bool
-	spares  int
+// scenario is a job, or one of its replica groups. Times are in seconds.
+type scenario struct {
+	size
+	policy
 }
 
-var ways = []way{{"in place, 8 spares", true, 8}, {"in place", true, 0}, {"requeued, 8 spares", false, 8}, {"requeued", false, 0}}
+// mttf is the mean time between failures.
+func (s scenario) mttf() float64 {
+	return float64(max(s.groups, 1)) / (float64(s.nodes) * failuresPerNodeSecond)
+}
 
-// restart returns the seconds from a placement to exec.
-func (w way) restart() float64 {
-	if w.inPlace {
-		return inPlace.Seconds()
+// load is the time from the tasks' exec to the first step.
+func (s scenario) load() float64 { return s.startUp + s.sharedLoad }
+
+// resumeEvery is the time between the points from which a restart can continue; 0 if it loses nothing.
+func (s scenario) resumeEvery() float64 {
+	if s.groups > 0 {
+		return 0
 	}
-	return requeue.Seconds()
+	return s.saveEvery
 }
 
-// interval returns the seconds from one checkpoint to the next: what checkpoint advises, but not more often than jobs do that share their storage.
-func interval() float64 {
-	return max(simulate.SaveEvery.Seconds(), checkpoint.BestInterval(*save, time.Duration(mttf*float64(time.Second))).Seconds())
+// unstalled is the share of the training's time that Muster counts as useful, and in which it neither saves nor waits for another group.
+func (s scenario) unstalled() float64 {
+	lossesOfOthers := float64(max(s.groups-1, 0)) / s.mttf()
+	return (1 - sharedSave.Seconds()/s.saveEvery) * (1 - lossesOfOthers*groupStall.Seconds())
 }
 
-// expected is the closed formula. Nodes fail at random, λ a second in all. An attempt that lives for a time X from its placement, exponentially
-// distributed, is of use for Δ⌊(X-u)/Δ⌋: u goes by until it trains, and what came after its last checkpoint is trained again. That is λ⁻¹·e^(-λu)·λΔ/(e^(λΔ)-1) on
-// average; the next placement comes q after its end. To the first order it is the paper's formula, which is returned too:
-// (1-λ(u+Δ/2))/(1+λq).
-func expected(w way) (exact, paper float64) {
-	λ, Δ, u, q := 1/mttf, interval(), w.restart()+load.Seconds(), detect.Seconds()
-	if w.spares == 0 {
-		q += wait.Seconds()
+// formula is the closed form of the useful share. Nodes fail at random, λ a second in total. An attempt that lives for a time X from its
+// placement, exponentially distributed, is of use for Δ⌊(X-u)/Δ⌋: u goes by until it trains, and what came after its last checkpoint is
+// trained again. That is λ⁻¹·e^(-λu)·λΔ/(e^(λΔ)-1) on average. The next placement comes q after its end; without spares, that is when
+// every node that has failed meanwhile is replaced too.
+func (s scenario) formula() float64 {
+	λ, u, q := 1/s.mttf(), restart+s.load(), detect
+	if s.spares == 0 {
+		q += math.Expm1(λ*nodeWait.Seconds()) / λ
 	}
-	return math.Exp(-λ*u) * λ * Δ / math.Expm1(λ*Δ) / (1 + λ*q), (1 - λ*(u+Δ/2)) / (1 + λ*q)
+	kept := 1.0
+	if Δ := s.resumeEvery(); Δ > 0 {
+		kept = λ * Δ / math.Expm1(λ*Δ)
+	}
+	return math.Exp(-λ*u) * kept / (1 + λ*q) * s.unstalled()
 }
 
 func at(s float64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(int64(s * 1000))) }
 
 // history is a job that trains until the end of the weeks, as the controllers remember it.
 type history struct {
+	scenario
 	random   *rand.Rand
-	way      way
 	attempts []*apiv1.Attempt
 	ledger   []*apiv1.Checkpoint
-	ready    []float64 // when the nodes come that the job has besides, or that were asked for
+	// resume is where the next attempt continues.
+	resume *apiv1.ResumePoint
+	// ready has the times from which the job has spares, or the nodes that were asked for.
+	ready []float64
 }
 
 func (h *history) after(mean float64) float64 { return h.random.ExpFloat64() * mean }
 
 // replace asks for a node at a time and returns when the job has one.
 func (h *history) replace(t float64) float64 {
-	h.ready = append(h.ready, t+h.after(wait.Seconds()))
+	h.ready = append(h.ready, t+h.after(nodeWait.Seconds()))
 	first := slices.Min(h.ready)
 	h.ready = slices.Delete(h.ready, slices.Index(h.ready, first), slices.Index(h.ready, first)+1)
 	return max(t, first)
 }
 
+// train records the last save of an attempt that trains between two times.
+func (h *history) train(a *apiv1.Attempt, from, until float64) {
+	a.Progress = &apiv1.Progress{FirstTime: at(from)}
+	saved := until
+	if every := h.resumeEvery(); every > 0 {
+		saved = from + every*math.Floor((until-from)/every)
+	}
+	if saved == from {
+		return
+	}
+	step := uint64(saved)
+	entry := &apiv1.Checkpoint{
+		Path: fmt.Sprint("/checkpoints/step-", step), Step: step, Fence: &apiv1.Fence{Attempt: a.Number},
+		Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE, ManifestHash: fmt.Sprint(saved), ModifyTime: at(saved), CommitTime: at(saved + 10),
+	}
+	h.ledger, _ = recovery.Enter(h.ledger[max(0, len(h.ledger)-1):], entry)
+	h.resume = checkpoint.Point(entry)
+}
+
 // attempt runs one and returns when the next is placed.
 func (h *history) attempt(placed float64) float64 {
-	a := &apiv1.Attempt{Number: uint32(len(h.attempts) + 1), PlaceTime: at(placed)}
-	step := uint64(0)
-	if best := checkpoint.Candidates(h.ledger, nil); len(best) > 0 {
-		a.Resume, step = checkpoint.Point(best[0]), best[0].Step
-	}
+	a := &apiv1.Attempt{Number: uint32(len(h.attempts) + 1), PlaceTime: at(placed), Resume: h.resume}
 	h.attempts = append(h.attempts, a)
-	fails := placed + h.after(mttf)
-	until := min(fails, weeks)
-	started := placed + h.way.restart()
-	trains := started + load.Seconds()
+	fails := placed + h.after(h.mttf())
+	until, started := min(fails, weeks), placed+restart
 	if started < until {
 		a.StartTime = at(started)
 	}
-	if trains < until {
-		a.Progress = &apiv1.Progress{FirstTime: at(trains)}
-	}
-	for saved := trains + interval(); saved < until; saved += interval() {
-		step++
-		h.ledger, _ = recovery.Enter(h.ledger, &apiv1.Checkpoint{
-			Path: fmt.Sprintf("/checkpoints/step-%d", step), Step: step, Fence: &apiv1.Fence{Attempt: a.Number}, SaveMs: uint64(save.Milliseconds()),
-			Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE, ManifestHash: fmt.Sprint(saved), ModifyTime: at(saved), CommitTime: at(saved + 10),
-		})
+	if trains := started + h.load(); trains < until {
+		h.train(a, trains, until)
 	}
 	if fails >= weeks {
 		return weeks
 	}
-	ended := fails + detect.Seconds()
+	ended := fails + detect
 	a.FaultTime, a.EndTime, a.Failure = at(fails), at(ended), apiv1.FailureClass_FAILURE_CLASS_HARDWARE
-	a.Action = apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE_FRONT
-	if h.way.inPlace {
-		a.Action, a.KeepUntil = apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE, at(ended+keep)
-	}
+	a.Action, a.KeepUntil = apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE, at(ended+keep)
 	next := h.replace(ended)
-	for t := ended + h.after(mttf); t < next; t += h.after(mttf) { // others fail meanwhile
+	for t := ended + h.after(h.mttf()); t < next; t += h.after(h.mttf()) { // others fail meanwhile
 		next = max(next, h.replace(t))
 	}
 	return next
 }
 
-// lost returns 1 - ETTR of one job, by the split that users see.
-func lost(t *testing.T, w way, seed uint64) float64 {
-	h := &history{random: rand.New(rand.NewPCG(seed, 2410)), way: w, ready: make([]float64, w.spares)}
+// simulate returns the useful share of one job's time, from the split that users see.
+func (s scenario) simulate(t *testing.T, seed uint64) float64 {
+	h := &history{scenario: s, random: rand.New(rand.NewPCG(seed, 2410)), ready: make([]float64, s.spares)}
 	for now := 0.0; now < weeks; {
 		now = h.attempt(now)
 	}
@@ -148,26 +144,24 @@ func lost(t *testing.T, w way, seed uint64) float64 {
 		SubmitTime: at(0), EligibleTime: at(0), Attempt: uint32(len(h.attempts)), Restarts: uint32(len(h.attempts) - 1),
 	}}
 	g := checkpoint.Goodput(job, h.attempts, h.ledger, at(weeks).AsTime(), 0)
-	s := g.Split
-	if all := s.QueuedMs + s.PreparingMs + s.LoadingMs + s.UsefulMs + s.RecomputedMs + s.DetectingMs + s.DecidingMs + s.IdleMs; all != weeks*1000 {
-		t.Errorf("%s, seed %d: the parts of the time make %d ms, not four weeks", w.name, seed, all)
+	p := g.Split
+	if all := p.QueuedMs + p.PreparingMs + p.LoadingMs + p.UsefulMs + p.RecomputedMs + p.DetectingMs + p.DecidingMs + p.IdleMs; all != weeks*1000 {
+		t.Errorf("seed %d: the parts of the time make %d ms, not four weeks", seed, all)
 	}
-	return 1 - float64(g.EttrPpm)/1e6
+	return float64(g.EttrPpm) / 1e6 * s.unstalled()
 }
 
 func TestWhatFailuresCostIsWhatTheFormulaSays(t *testing.T) {
-	t.Logf("%d nodes fail every %.0f min; a checkpoint every %.0f s", nodes, mttf/60, interval())
-	for _, w := range ways {
-		sum := 0.0
-		for seed := range uint64(seeds) {
-			sum += lost(t, w, seed)
-		}
-		got := sum / seeds
-		exact, paper := expected(w)
-		t.Logf("%-19s 1 - ETTR = %.2f %%; formula %.2f %%, to the first order %.2f %%", w.name, 100*got, 100*(1-exact), 100*(1-paper))
-		for _, want := range []float64{1 - exact, 1 - paper} {
-			if off := got/want - 1; math.Abs(off) > 0.03 {
-				t.Errorf("%s: 1 - ETTR is %.4f, the formula says %.4f: %+.1f %%", w.name, got, want, 100*off)
+	for _, size := range sizes {
+		for _, policy := range policies {
+			s, useful := scenario{size, policy}, 0.0
+			runs := uint64(seeds * max(policy.groups, 1))
+			for seed := range runs {
+				useful += s.simulate(t, seed) / float64(runs)
+			}
+			t.Logf("%-12s  %-42s  useful %.1f %%; by the formula %.1f %%", size.name, policy.name, 100*useful, 100*s.formula())
+			if off := (1-useful)/(1-s.formula()) - 1; math.Abs(off) > 0.03 {
+				t.Errorf("%s, %s: the lost time differs from the formula's by %+.1f %%", size.name, policy.name, 100*off)
 			}
 		}
 	}
