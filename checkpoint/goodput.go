@@ -206,7 +206,7 @@ func lineage(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoi
 			continue
 		}
 		counted[i] = until
-		r := t.GetResume()
+		r := cmp.Or(t.GetLocalResume(), t.GetResume())
 		if r == nil {
 			break
 		}

@@ -94,6 +94,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 			return txn.Refused(refusal)
 		}
 	}
+	next.LocalResume = acceptLocalResume(&m.s.View, next, c.LocalResume) // never offered below level.LocalCheckpoints
 	next.State, next.Prepared, next.StartTime, next.Revision = attemptRunning, c.Prepared, m.now(), m.rev
 	next.TimeLimitS = m.untilDeadline(m.s.Job(c.JobId), next.TimeLimitS)
 	m.s.PutAttempt(next)
@@ -102,6 +103,9 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 		s.State, s.StartTime, s.LaunchFailures, s.Ahead = jobRunning, m.now(), 0, false
 		if hasTimeMin { // The job accepts the limit that its deadline leaves.
 			s.TimeLimitS = min(s.TimeLimitS, next.TimeLimitS)
+		}
+		if showsProgress(&m.s.View, next) {
+			s.StalledRestarts = 0
 		}
 		storageReached(s, c.Storage)
 		s.Preemption = m.preemptionAtStart(next)

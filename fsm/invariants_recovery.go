@@ -22,6 +22,8 @@ func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
 		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
 	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):
 		return fmt.Errorf("it resumes from %s, which attempt %d wrote", a.Resume.Path, a.Resume.Attempt)
+	case a.LocalResume != nil && (a.StartTime == nil || a.LocalResume.Attempt >= a.Number):
+		return fmt.Errorf("it resumes from a local checkpoint of attempt %d", a.LocalResume.Attempt)
 	}
 	for _, l := range a.Kept {
 		if slices.Contains(a.Unaccounted, l.Node) {

@@ -22,8 +22,10 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 			JobId: key.job, Fence: at.record.GetFence(), State: at.state(orders[key]), Address: a.cfg.Spec.GetTaskAddress(),
 		}
 		actual.Storage = at.storageToReport(orders[key])
-		var looked bool
-		if actual.Resume, looked = a.resumable(at, orders[key]); !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
+		var looked, isDecided bool
+		actual.Resume, looked = a.resumable(at, orders[key])
+		actual.LocalResume, isDecided = a.localChoice(orders[key])
+		if looked = looked && isDecided; !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
 			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
 		}
 		if orders[key].GetFeatureLevel() >= awaitedLevel {

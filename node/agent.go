@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/imagecache"
 	"github.com/muster-hpc/muster/node/internal/imageholds"
 	"github.com/muster-hpc/muster/node/internal/lease"
+	"github.com/muster-hpc/muster/node/internal/localsets"
 	"github.com/muster-hpc/muster/node/internal/membership"
 	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/internal/reboot"
@@ -88,6 +90,10 @@ type Config struct {
 	Groups *cgroup.Hierarchy
 	// Private is where private directories of jobs are; nil means that they see the node's /tmp and /dev/shm.
 	Private *private.Store
+	// LocalDir is the site's directory below which jobs get their local directories, absolute; empty means Dir.
+	LocalDir string
+	// PeerTLS is for copying local checkpoints from other agents.
+	PeerTLS *tls.Config
 	// Accelerators are watched ones; nil means that none are: then those of Spec are declared.
 	Accelerators Accelerators
 	// Checkpoints looks at the checkpoints of jobs; nil means that nobody does.
@@ -162,6 +168,7 @@ type Agent struct {
 	supervisors *run.Pool
 	ledger      *ledger.Keeper
 	progress    *progress.Watch
+	localSets   *localsets.Manager
 
 	// images and imageHolds are nil if the node runs no containers. attachingHelper is held while a fetch gets its cgroup.
 	images          *imagecache.Cache
@@ -278,6 +285,7 @@ func (a *Agent) Run(ctx context.Context) error {
 // serve is Run without the handover between agent and lease keeper.
 func (a *Agent) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
+	defer a.localSets.Close()
 	defer a.wg.Wait()
 	defer a.stopTimers()
 	defer cancel()
@@ -324,6 +332,7 @@ func (a *Agent) serve(ctx context.Context) error {
 		start(a.health.site.Run)
 		start(a.expireNamedContainers)
 		start(a.sweepJobContainers)
+		start(a.localSets.Run)
 		a.wg.Go(func() { a.health.retest.Run(ctx, a.health.checkAfterFailure, a.news.Notify) })
 	}
 	if a.ledger != nil {

@@ -70,6 +70,8 @@ func beginsAgain(order *nodev1.DesiredAttempt) string {
 		line += fmt.Sprintf("; attempt %d ended: %s", n-1, why)
 	}
 	switch from := order.GetResume(); {
+	case order.GetLocalResume() != nil:
+		line += fmt.Sprintf("; it resumes from the local checkpoint of step %d", order.GetLocalResume().GetStep())
 	case from != nil:
 		line += fmt.Sprintf("; it resumes from %s (step %d)", from.GetPath(), from.GetStep())
 	case len(order.GetJob().GetSpec().GetCheckpoint().GetDirectories()) > 0:

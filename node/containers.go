@@ -118,6 +118,9 @@ func (a *Agent) planContainer(order *nodev1.DesiredAttempt, who account, portion
 		User: order.GetJob().GetOwner().GetUser(), Home: who.home, Commands: a.cfg.Commands,
 		ReadOnlyPaths: []string{a.cfg.Dir}, WritableDirs: a.paths.checkpointDirs(order),
 	}
+	if dir := a.localDirOf(order); dir != "" {
+		plan.WritableDirs = append(plan.WritableDirs, dir)
+	}
 	for _, gpu := range a.cfg.Spec.GetGpus() {
 		if portion.GPUs.Has(int(gpu.GetIndex())) {
 			plan.Gpus = append(plan.Gpus, &supervisorv1.ContainerGpu{Index: gpu.GetIndex(), Uuid: gpu.GetUuid()})

@@ -135,7 +135,7 @@ func (a *Agent) open() error {
 		return err
 	}
 	a.openRecovery()
-	return nil
+	return a.openLocalSets()
 }
 
 // openContact creates the parts that call controllers and other nodes. It starts nothing.

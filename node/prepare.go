@@ -174,6 +174,9 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	s.readyBy = time.Now().Add(s.prepareTime) // The prolog and the wait for storage have time limits of their own.
 	ctx, cancel := context.WithDeadline(ctx, s.readyBy)
 	defer cancel()
+	if err := a.makeLocalDir(order, who); err != nil {
+		return nil, err
+	}
 	if src.workDirAbsent {
 		if err := a.renameFiles(s, src); err != nil {
 			return nil, err
@@ -401,7 +404,7 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
 		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.health.hasFailedGPU(),
-		Trace: traceOfStep(order).Launch, User: taskdefaults.Apply(in.User, a.cfg.TaskDefaults),
+		LocalDir: a.localDirOf(order), Trace: traceOfStep(order).Launch, User: taskdefaults.Apply(in.User, a.cfg.TaskDefaults),
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()

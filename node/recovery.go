@@ -46,6 +46,7 @@ func (a *Agent) openRecovery() {
 
 // attend tells those that look after checkpoints and progress, and jobs that are about to be ended, what the controllers want. a.mu is held.
 func (a *Agent) attend(ctx context.Context) {
+	a.followLocalSets(ctx)
 	for _, order := range a.control.desired {
 		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
 		if at == nil || at.ended || at.reaping || at.record.GetReaped() || order.GetWant() == nodev1.WorkState_WORK_STATE_ENDED {

@@ -87,6 +87,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 	}
 	req.Inventory = a.inventoryIfDue()
 	req.ImageJobs = a.imageJobs()
+	req.LocalDirJobs = a.localSets.IdleJobs(a.hasUnreapedAttempt)
 	a.health.addTo(req)
 	req.HostAccess = a.hostAccess.version()
 	if a.usesWitnesses() {
@@ -178,6 +179,7 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 	if a.imageHolds != nil {
 		a.imageHolds.Release(res.GetEndedImageJobs())
 	}
+	a.releaseLocalDirs(res.GetReleasedJobs())
 	if !wasOvertaken(res) {
 		a.followRestore(res.GetRestore(), res.GetPosition())
 		a.health.retest.SetWanted(res.GetTestWanted())

@@ -179,6 +179,8 @@ var table = map[string]Rule{
 	nodev1connect.ProgressServiceHeartbeatProcedure:  {Local: true},
 	nodev1connect.PeerServiceLeaseProcedure:          {Kinds: []apiv1.PrincipalKind{node}},
 
+	nodev1connect.LocalCheckpointServiceCommitLocalProcedure: {Local: true},
+
 	nodev1connect.WitnessServiceExtendProcedure:  nodes,
 	nodev1connect.WitnessServiceInspectProcedure: members,
 

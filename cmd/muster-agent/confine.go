@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -38,11 +40,30 @@ func (d *declared) confinement(dir string, spec *apiv1.NodeSpec) (*cgroup.Hierar
 	switch err := private.Supported(); {
 	case err != nil:
 		spec.Limitations = append(spec.Limitations, err.Error())
-	case strings.HasPrefix(dir+"/", "/tmp/"), strings.HasPrefix(dir+"/", "/dev/shm/"):
+	case isInPrivateDir(dir):
 		spec.Limitations = append(spec.Limitations, "no private /tmp and /dev/shm for jobs: they would hide the agent's directory "+dir+
 			"; move it elsewhere")
 	default:
 		store = &private.Store{Disk: filepath.Join(dir, "private"), Memory: private.MemoryDir(d.Name)}
 	}
 	return groups, store
+}
+
+// localDir checks --local-dir. hasPrivateDirs is set if jobs have their own /tmp and /dev/shm.
+func (d *declared) localDir(hasPrivateDirs bool) (string, error) {
+	if d.LocalDir == "" {
+		return "", nil
+	}
+	dir := filepath.Clean(d.LocalDir)
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() || !filepath.IsAbs(dir) {
+		return "", fmt.Errorf("--local-dir %s is not the absolute path of a directory; mount or create it", d.LocalDir)
+	}
+	if hasPrivateDirs && isInPrivateDir(dir) {
+		return "", fmt.Errorf("--local-dir %s would be hidden by the jobs' private /tmp and /dev/shm; mount a tmpfs elsewhere", dir)
+	}
+	return dir, nil
+}
+
+func isInPrivateDir(dir string) bool {
+	return strings.HasPrefix(dir+"/", "/tmp/") || strings.HasPrefix(dir+"/", "/dev/shm/")
 }

@@ -48,6 +48,8 @@ type declared struct {
 	RealMemory string `json:"real_memory"`
 	// TmpFS is a directory whose file system is the node's temporary disk; empty means /tmp.
 	TmpFS string `json:"tmp_fs"`
+	// LocalDir is where jobs get their local directories; empty means the agent's directory.
+	LocalDir string `json:"local_dir"`
 	// NoIMEX leaves IMEX channels to the site.
 	NoIMEX bool `json:"no_imex"`
 	// KeeperPort is the port of the lease keeper; 0 takes a free one.

@@ -204,10 +204,11 @@ func parse(args []string, help io.Writer) (_ *options, err error) {
 	fs.StringVar(&one.Cgroups, "cgroups", cgroupsAuto, "cgroup confinement `mode` for jobs: on, off, or auto (on unless resources are declared)")
 	fs.BoolVar(&one.NoIMEX, "no-imex", false, "do not assign IMEX channels to jobs; they see the channels that the site created")
 	fs.StringVar(&one.TmpFS, "tmp-fs", "", "`directory` whose file system's size jobs can require with --tmp (default /tmp)")
+	fs.StringVar(&one.LocalDir, "local-dir", "", "`directory` on a local disk or tmpfs for the jobs that ask for --local-dir (default: the agent's directory)")
 	fs.BoolVar(&one.PrivateTmp, "private-tmp", false, "give each job a private /tmp and /dev/shm; requires root")
 	fs.StringVar(&file, "nodes", "", "run the nodes declared in this `file`, a JSON list of objects with the keys dir, name, listen, advertise,\n"+
 		"task_address, controllers, cpus, memory, gpus, gpu_type, gpu_probe, gpu_interval_s, gres, boot_id, features, block, switches, profile,\n"+
-		"cgroups, private_tmp, tmp_fs, real_memory, no_imex, socket, keeper_port, reboot_program")
+		"cgroups, private_tmp, tmp_fs, local_dir, real_memory, no_imex, socket, keeper_port, reboot_program")
 	fs.StringVar(&opts.supervisor, "supervisor", "", "`path` of muster-supervisor (default: next to this program)")
 	fs.Var((*daemonconfig.CommaList)(&opts.taskVariables), "task-variables", "comma-separated `names` of the agent's environment variables that tasks get unless\n"+
 		"their submission sets them; search paths such as PATH are merged")

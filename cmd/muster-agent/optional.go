@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/muster-hpc/muster/node/serve"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -15,6 +16,8 @@ var (
 		serve.HostDirectory
 		GPULoad() []*nodev1.GpuLoad
 		AddControllers(*nodev1.AnnounceControllersRequest) error
+		CommitLocal(ctx context.Context, uid uint32, request *nodev1.CommitLocalRequest) (bool, error)
+		LocalCheckpointHandler(caller func(*http.Request) (string, bool)) http.Handler
 	} = hostWithOperators{}
 	_ interface {
 		serve.HostDirectory

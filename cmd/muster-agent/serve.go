@@ -108,6 +108,9 @@ func serveLife(ctx context.Context, d *declared, dir string, port heldPort, iden
 		Groups: groups, Private: store, Blobs: blobs, Log: log, Witness: witnessCommand(), Accelerators: watched, Checkpoints: ledger.Disk{},
 		Joined: func(*nodev1.JoinResponse) { ready(spec.AgentAddress) }, Observer: d.observer, Tracer: d.tracer, TaskDefaults: d.taskDefaults(),
 	}
+	if cfg.LocalDir, err = d.localDir(store != nil); err != nil {
+		return err
+	}
 	d.prepareReboot(&cfg)
 	d.containers.prepareContainers(&cfg)
 	release, err := d.prepareKeeper(&cfg, supervisors.Program())
@@ -137,7 +140,7 @@ func runNode(ctx context.Context, identity *pki.Live, listener net.Listener, obs
 	defer peers.Close()
 	witnesses := client.OpenWitnesses(direct.NodeTLS)
 	defer witnesses.Close()
-	cfg.Witnesses, cfg.Wakeups = witnesses, calls.Wakeups()
+	cfg.Witnesses, cfg.Wakeups, cfg.PeerTLS = witnesses, calls.Wakeups(), direct.NodeTLS
 	var agent *node.Agent // nobody is called before it runs
 	around := openDetour(direct, func() []*nodev1.Peer { return agent.Ways() })
 	defer around.Turn()

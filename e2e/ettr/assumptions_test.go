@@ -24,6 +24,14 @@ var (
 	groupStall = flag.Duration("stall", 30*time.Second, "for which the other replica groups stall when one is lost")
 )
 
+// Assumptions about local checkpoints, in seconds.
+const (
+	// localSave stalls the training, and localLoad takes the place of size.sharedLoad.
+	localSave, localLoad = 0.5, 20
+	// partCopy is for 3 GB at 1 GB/s. A part is of no use for that long after its save, and a replacement fetches one for as long.
+	partCopy = 3
+)
+
 // size is a job of nodes with 8 GPUs each, and the assumed times that grow with it, in seconds.
 type size struct {
 	name  string
@@ -48,10 +56,13 @@ type policy struct {
 	groups int
 	// saveEvery is the time between saves to shared storage in seconds.
 	saveEvery float64
+	// localEvery is the time between local checkpoints in seconds; 0 for none.
+	localEvery float64
 }
 
 var policies = []policy{
 	{name: "no spares", saveEvery: 600},
 	{name: "8 spares", spares: 8, saveEvery: 600},
+	{name: "8 spares, local checkpoints", spares: 8, saveEvery: 3600, localEvery: 60},
 	{name: "16 replica groups, a spare each", spares: 1, groups: 16, saveEvery: 3600},
 }

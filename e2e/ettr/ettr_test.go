@@ -1,6 +1,7 @@
 package ettr
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -33,21 +34,30 @@ func (s scenario) mttf() float64 {
 	return float64(max(s.groups, 1)) / (float64(s.nodes) * failuresPerNodeSecond)
 }
 
-// load is the time from the tasks' exec to the first step.
-func (s scenario) load() float64 { return s.startUp + s.sharedLoad }
+// load is the time from the tasks' exec to the first step. Both delays by a copy count here: they cost the same at each restart.
+func (s scenario) load() float64 {
+	if s.localEvery > 0 {
+		return s.startUp + localLoad + 2*partCopy
+	}
+	return s.startUp + s.sharedLoad
+}
 
 // resumeEvery is the time between the points from which a restart can continue; 0 if it loses nothing.
 func (s scenario) resumeEvery() float64 {
 	if s.groups > 0 {
 		return 0
 	}
-	return s.saveEvery
+	return cmp.Or(s.localEvery, s.saveEvery)
 }
 
 // unstalled is the share of the training's time that Muster counts as useful, and in which it neither saves nor waits for another group.
 func (s scenario) unstalled() float64 {
 	lossesOfOthers := float64(max(s.groups-1, 0)) / s.mttf()
-	return (1 - sharedSave.Seconds()/s.saveEvery) * (1 - lossesOfOthers*groupStall.Seconds())
+	saving := sharedSave.Seconds() / s.saveEvery
+	if s.localEvery > 0 {
+		saving += localSave / s.localEvery
+	}
+	return (1 - saving) * (1 - lossesOfOthers*groupStall.Seconds())
 }
 
 // formula is the closed form of the useful share. Nodes fail at random, λ a second in total. An attempt that lives for a time X from its
@@ -101,6 +111,10 @@ func (h *history) train(a *apiv1.Attempt, from, until float64) {
 		return
 	}
 	step := uint64(saved)
+	if h.localEvery > 0 {
+		h.resume = &apiv1.ResumePoint{Step: step, Attempt: a.Number, SaveTime: at(saved)}
+		return
+	}
 	entry := &apiv1.Checkpoint{
 		Path: fmt.Sprint("/checkpoints/step-", step), Step: step, Fence: &apiv1.Fence{Attempt: a.Number},
 		Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE, ManifestHash: fmt.Sprint(saved), ModifyTime: at(saved), CommitTime: at(saved + 10),
@@ -112,6 +126,9 @@ func (h *history) train(a *apiv1.Attempt, from, until float64) {
 // attempt runs one and returns when the next is placed.
 func (h *history) attempt(placed float64) float64 {
 	a := &apiv1.Attempt{Number: uint32(len(h.attempts) + 1), PlaceTime: at(placed), Resume: h.resume}
+	if h.localEvery > 0 {
+		a.Resume, a.LocalResume = nil, h.resume
+	}
 	h.attempts = append(h.attempts, a)
 	fails := placed + h.after(h.mttf())
 	until, started := min(fails, weeks), placed+restart

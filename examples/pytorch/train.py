@@ -6,7 +6,8 @@ sets them will do: srun under Muster or Slurm, torchrun, or nothing at all for o
 
 The data are the handwritten digits of ../train/data (see the README there). Rank 0 saves; a checkpoint's final name appears
 only when its contents are on disk, and a torn one is passed over at resume. Where the launcher says which checkpoint to begin from
-(MUSTER_CHECKPOINT_PATH), that one is taken.
+(MUSTER_CHECKPOINT_PATH), that one is taken. With --local-every each node also saves into MUSTER_LOCAL_DIR, and a restart prefers
+the local checkpoint that Muster names.
 """
 import argparse
 import csv
@@ -15,6 +16,7 @@ import gzip
 import os
 import pathlib
 import re
+import subprocess
 import sys
 import time
 
@@ -33,6 +35,7 @@ def arguments():
     p.add_argument("--steps", type=int, default=400, help="steps in all, those before a resume included")
     p.add_argument("--batch", type=int, default=240, help="images of a step, over all processes")
     p.add_argument("--save-every", type=int, default=50)
+    p.add_argument("--local-every", type=int, default=0, help="steps between local checkpoints; needs sbatch --local-dir")
     p.add_argument("--log-every", type=int, default=10)
     p.add_argument("--pace", type=float, default=0.0, help="shortest time of a step in seconds")
     p.add_argument("--fail-at", type=int, default=0, help="end with an error after this step, unless resumed, to see a resume")
@@ -60,6 +63,16 @@ def save(directory, step, model, optimizer):
     parent = os.open(directory, os.O_RDONLY)
     os.fsync(parent)
     os.close(parent)
+
+
+def save_local(step: int, model: DistributedDataParallel, optimizer: torch.optim.Optimizer) -> None:
+    """Commits this node's part. With DDP that is the whole state; a sharded training would save only the node's shards."""
+    part = pathlib.Path(os.environ["MUSTER_LOCAL_DIR"], f"step-{step}")
+    part.mkdir(exist_ok=True)
+    state = {"step": step, "model": model.module.state_dict(), "optimizer": optimizer.state_dict()}
+    torch.save(state, part / f"node-{os.environ['SLURM_NODEID']}.pt")
+    # A local checkpoint is a cache, so the training goes on if the commit fails.
+    subprocess.run(["muster", "checkpoint", "commit", "--local", str(part), "--step", str(step)], stdout=subprocess.DEVNULL, check=False)
 
 
 def newest(directory):
@@ -94,9 +107,12 @@ def main():
     torch.manual_seed(1)
     network = torch.nn.Sequential(torch.nn.Linear(64, 96), torch.nn.ReLU(), torch.nn.Linear(96, 10))
     optimizer = torch.optim.SGD(network.parameters(), lr=0.1, momentum=0.9)
-    # Rank 0 decides what to resume from and tells the others, so that all resume from the same.
-    found = [newest(args.dir) if rank == 0 else None]
-    dist.broadcast_object_list(found)
+    # Muster names a local checkpoint on all nodes or on none. Otherwise rank 0 decides, so that all resume from the same.
+    if part := os.environ.get("MUSTER_LOCAL_CHECKPOINT_PATH"):
+        found = [torch.load(os.path.join(part, f"node-{os.environ['SLURM_NODEID']}.pt"), map_location="cpu")]
+    else:
+        found = [newest(args.dir) if rank == 0 else None]
+        dist.broadcast_object_list(found)
     begin = 0
     if found[0] is not None:
         network.load_state_dict(found[0]["model"])
@@ -123,6 +139,8 @@ def main():
             say(f"step {step} loss {mean.item() / world:.4f}", flush=True)
         if rank == 0 and (step % args.save_every == 0 or step == args.steps):
             save(args.dir, step, model, optimizer)
+        if args.local_every and step % args.local_every == 0 and os.environ["LOCAL_RANK"] == "0":
+            save_local(step, model, optimizer)
         if step == args.fail_at and begin == 0:
             dist.barrier()
             sys.exit(f"rank {rank}: failing on purpose at step {step}")

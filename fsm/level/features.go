@@ -189,4 +189,6 @@ const (
 	Obstacles = 9
 	// ClockCorrections accepts request ids up to the state's time after the cluster's time was set back.
 	ClockCorrections = 9
+	// LocalCheckpoints gives a job a directory on each node, and resumes it from the checkpoints there.
+	LocalCheckpoints = 9
 )

@@ -354,6 +354,10 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 
 	"muster.log.v1.JobReason.obstacle": Obstacles,
 	"muster.api.v1.JobStatus.obstacle": Obstacles,
+
+	"muster.api.v1.CheckpointOptions.local_dir_mb": LocalCheckpoints,
+	"muster.api.v1.Attempt.local_resume":           LocalCheckpoints,
+	"muster.log.v1.StartAttempt.local_resume":      LocalCheckpoints,
 }))
 
 func must(l *Ladder, err error) *Ladder {

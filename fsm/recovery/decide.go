@@ -127,12 +127,13 @@ func ruleOf(c Case) *apiv1.RecoveryRule {
 }
 
 // Progressed reports whether an attempt got further than those before it: by the ledger, or for a job that has no checkpoints and declares no
-// directory for them, by the time it ran.
+// directory for them, by the time it ran. The time also counts for a job with a local directory, whose saves there may be unknown.
 func Progressed(c Case) bool {
+	hasRunLong := !c.IsInferred && c.RanS >= int64(c.Settings.ProgressAfterS)
 	if timed(c) {
-		return !c.IsInferred && c.RanS >= int64(c.Settings.ProgressAfterS)
+		return hasRunLong
 	}
-	return checkpoint.Advanced(c.Ledger, c.Attempt)
+	return checkpoint.Advanced(c.Ledger, c.Attempt) || (hasRunLong && c.Spec.GetCheckpoint().GetLocalDirMb() > 0)
 }
 
 func timed(c Case) bool {

@@ -34,6 +34,8 @@ const (
 	minScanS, maxScanS = 5, 86_400
 	// minHangS and maxHangS bound the silence after which a job hangs, in seconds. A training step takes seconds.
 	minHangS, maxHangS = 10, 7 * 86_400
+	// maxLocalDirMB is 1 PiB, far above any node, and keeps sums of bytes from overflowing.
+	maxLocalDirMB = 1 << 30
 	// MaxFaults bounds the faults that are remembered of a node, as the protocol says.
 	MaxFaults = 16
 )
@@ -130,6 +132,8 @@ func checkCheckpoint(o *apiv1.CheckpointOptions, allocation bool) *apiv1.ErrorDe
 	switch s := o.GetScanIntervalS(); {
 	case s != 0 && (s < minScanS || s > maxScanS):
 		return bad("scan_interval_s", "checkpoints are looked for every %d to %d s, not every %d", minScanS, maxScanS, s)
+	case o.GetLocalDirMb() > maxLocalDirMB:
+		return bad("local_dir_mb", "a local directory can have at most %d MiB, not %d", maxLocalDirMB, o.GetLocalDirMb())
 	case o.GetKeep() > maxKeep:
 		return bad("keep", "at most %d checkpoints can be kept, not %d; 0 keeps all", maxKeep, o.GetKeep())
 	case len(o.GetResumeArgs()) > maxResumeArgs || size > maxResumeBytes:

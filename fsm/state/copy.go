@@ -180,6 +180,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		Publications:         from.Publications,
 		OutputsLost:          from.OutputsLost,
 		InfrastructureFaults: from.InfrastructureFaults,
+		LocalResume:          from.LocalResume,
 	}
 }
 

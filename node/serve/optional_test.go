@@ -6,6 +6,7 @@ import "github.com/muster-hpc/muster/node"
 var (
 	_ gpuSampler         = (*node.Agent)(nil)
 	_ userJobLister      = (*node.Agent)(nil)
+	_ localCheckpointer  = (*node.Agent)(nil)
 	_ sessionAdopter     = (*node.Agent)(nil)
 	_ controllerFollower = (*node.Agent)(nil)
 	_ restoreWitness     = (*node.Agent)(nil)

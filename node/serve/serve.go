@@ -131,7 +131,7 @@ func Handler(host Host, guard *rpc.Guard, log *slog.Logger) http.Handler {
 	}
 	mux := http.NewServeMux()
 	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(rpc.MaxRequestBytes), rpc.BoundedDecoding())
-	return rpc.MeterRequests(rpc.CollectUnknownFields(mux))
+	return withLocalCheckpoints(host, rpc.MeterRequests(rpc.CollectUnknownFields(mux)))
 }
 
 // nodeService is the NodeService.

@@ -32,6 +32,9 @@ func RenewingLocalHandler(host Host, node string, signer Signer, log *slog.Logge
 	if jobs, ok := host.(userJobLister); ok {
 		nodev1connect.RegisterLoginServiceHandler(server, loginService{jobs: jobs, node: node})
 	}
+	if checkpointer, ok := host.(localCheckpointer); ok {
+		nodev1connect.RegisterLocalCheckpointServiceHandler(server, localCheckpointService{checkpointer})
+	}
 	mux := http.NewServeMux()
 	if adopter, ok := host.(sessionAdopter); ok {
 		mux.Handle(sessionRoute, sessionHandler(adopter))

@@ -98,6 +98,9 @@ func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	if p.GetSparePercent() > 0 {
 		text += fmt.Sprintf("; spare nodes: %d %%", p.SparePercent)
 	}
+	if mb := sp.Checkpoint.GetLocalDirMb(); mb > 0 {
+		text += fmt.Sprintf("; local directory: %d MiB", mb)
+	}
 	if h := p.GetHang(); h != nil && h.TimeoutS > 0 {
 		text += "; hang timeout: " + formatTime(h.TimeoutS) + " without progress"
 	} else if h != nil {

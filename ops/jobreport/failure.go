@@ -1,6 +1,7 @@
 package jobreport
 
 import (
+	"cmp"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -20,7 +21,7 @@ func Failed(attempt *apiv1.Attempt) bool {
 func ResumeAfter(attempts []*apiv1.Attempt, i int, upcoming *apiv1.ResumePoint) *apiv1.ResumePoint {
 	for _, later := range attempts[i+1:] {
 		if later.StartTime != nil {
-			return later.Resume
+			return cmp.Or(later.LocalResume, later.Resume)
 		}
 	}
 	return upcoming

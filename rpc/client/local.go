@@ -63,3 +63,18 @@ func Heartbeat(ctx context.Context, config Config, progress *nodev1.HeartbeatReq
 		}
 	}
 }
+
+// CommitLocal hands a directory to the agent of this node as its part of a local checkpoint. It tries once; after the code Unavailable
+// the call may be repeated.
+func CommitLocal(ctx context.Context, config Config, request *nodev1.CommitLocalRequest) (*nodev1.CommitLocalResponse, error) {
+	answer := new(nodev1.CommitLocalResponse)
+	err := callAgent(ctx, config.socket(), nodev1connect.LocalCheckpointServiceCommitLocalProcedure, request, answer)
+	if err != nil && judge(err) != final {
+		return nil, rpc.Refuse(connect.CodeUnavailable, "NO_AGENT", config.socket(), fmt.Sprintf(
+			"this node's agent is not listening at %s (%s): is muster-agent running here?", config.socket(), rpc.Sentence(err)))
+	}
+	if err != nil {
+		return nil, rpc.Local(err)
+	}
+	return answer, nil
+}

@@ -421,9 +421,10 @@ func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *l
 			JobId: key.job, StepId: key.step, Fence: w.fence, Prepared: prepared}}}
 	}
 	start := &logv1.StartAttempt{JobId: key.job, Fence: w.fence, Prepared: prepared}
-	start.Storage = g.r.nodes.Reported(nodes[0], key.job, w.fence).GetStorage()
+	first := g.r.nodes.Reported(nodes[0], key.job, w.fence)
+	start.Storage, start.LocalResume = first.GetStorage(), first.GetLocalResume()
 	if w.newest != "" {
-		start.Resume = g.r.nodes.Reported(nodes[0], key.job, w.fence).GetResume()
+		start.Resume = first.GetResume()
 	}
 	return &logv1.Command{Op: &logv1.Command_StartAttempt{StartAttempt: start}}
 }

@@ -67,7 +67,7 @@ func listRestarts(job *apiv1.Job, attempts []*apiv1.Attempt, since time.Time) []
 		if isRestarted(attempt) && attempt.EndTime.AsTime().After(since) {
 			restarts = append(restarts, &queryv1.JobRestart{
 				JobId: job.Id, JobName: job.Spec.GetName(), Attempt: attempt.Number, Failure: attempt.Failure, FaultNode: attempt.FaultNode,
-				EndTime: attempt.EndTime, RestartTime: nextStarted.GetStartTime(), Held: job.Status.GetHeld() != 0,
+				FaultTime: attempt.FaultTime, EndTime: attempt.EndTime, RestartTime: nextStarted.GetStartTime(), Held: job.Status.GetHeld() != 0,
 			})
 		}
 		if attempt.StartTime != nil {

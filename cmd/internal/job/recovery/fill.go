@@ -214,6 +214,13 @@ func (r *reader) accept(text string) error {
 	return nil
 }
 
+func (r *reader) localDir(text string) (err error) {
+	if r.checkpoint.LocalDirMb, err = value.MemoryMB(text); err != nil || r.checkpoint.LocalDirMb == 0 {
+		return errors.New("give a size, not a path, for example 500M or 20G; the job finds the directory in $MUSTER_LOCAL_DIR")
+	}
+	return nil
+}
+
 // placeholder is what looks like one; braces around anything else, such as JSON, are text.
 const placeholder = `\{[A-Za-z_][A-Za-z0-9_]*\}`
 

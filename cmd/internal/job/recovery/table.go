@@ -32,6 +32,8 @@ var Options = []Option{
 		Help: "complete checkpoints to keep; older ones are deleted"},
 	{Name: "checkpoint-accept", Meta: "older,unknown", Restarts: true, read: (*reader).accept,
 		Help: "also resume from checkpoints that are older than the job, or whose completeness is unknown"},
+	{Name: "local-dir", Meta: "SIZE", read: (*reader).localDir,
+		Help: "give each node $MUSTER_LOCAL_DIR, which outlasts a restart in place, with SIZE for local checkpoints"},
 	{Name: "resume-args", Meta: "\"ARGUMENTS\"", Restarts: true, read: (*reader).resumeArgs,
 		Help: "arguments to add when resuming from a checkpoint; {path} and {step} are replaced"},
 	{Name: "hang-timeout", Meta: "auto|TIME", read: (*reader).hangTimeout,

@@ -76,7 +76,7 @@ func mustSpec(t *testing.T, c Command, dir string, words ...string) *apiv1.JobSp
 // recoveryExamples are values for the rows that come from package recovery.
 var recoveryExamples = map[string]string{
 	"on-failure": "hang:requeue", "spares": "1", "stalled-tries": "2", "checkpoint-dir": "/more", "checkpoint-format": "nemo",
-	"checkpoint-keep": "2", "checkpoint-accept": "older", "resume-args": "{path}", "hang-timeout": "90s", "progress-file": "log",
+	"checkpoint-keep": "2", "local-dir": "1G", "checkpoint-accept": "older", "resume-args": "{path}", "hang-timeout": "90s", "progress-file": "log",
 }
 
 // exampleOf returns a use of the option, and the options without which that is refused.

@@ -129,7 +129,7 @@ func size(bytes uint64) string {
 
 func checkpointCommit(a *cli.App) *cobra.Command {
 	var step uint64
-	var final bool
+	var final, local, wait bool
 	var format string
 	c := &cobra.Command{
 		Use: "commit [PATH] --step N", Short: "Record a complete checkpoint from inside a job",
@@ -137,7 +137,10 @@ func checkpointCommit(a *cli.App) *cobra.Command {
 Use it for layouts that Muster does not recognize, and for paths outside --checkpoint-dir.
 
 --final marks the job's last save: a job with a termination notice (see "muster notice") is then stopped at once.
-Without PATH, --final applies to the newest checkpoint of this attempt.`,
+Without PATH, --final applies to the newest checkpoint of this attempt.
+
+With --local, PATH is a directory below $MUSTER_LOCAL_DIR with this node's part of a local checkpoint. Call it once on each node.
+The directory is moved away, and another node of the job keeps a copy.`,
 		Example: "  muster checkpoint commit /data/run7/step-12000 --step 12000",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -145,7 +148,16 @@ Without PATH, --final applies to the newest checkpoint of this attempt.`,
 			if in.Attempt == 0 {
 				return cli.Usagef("checkpoint commit must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
 			}
-			if len(args) == 0 && !final {
+			switch {
+			case local && (len(args) == 0 || !c.Flags().Changed("step")):
+				return cli.Usagef("checkpoint commit --local needs a directory and --step")
+			case local && (final || format != ""):
+				return cli.Usagef("--final and --format are for checkpoints on shared storage: omit them, or --local")
+			case local:
+				return commitLocal(c.Context(), a, in, args[0], step, wait)
+			case wait:
+				return cli.Usagef("--wait needs --local: a commit on shared storage has nothing to wait for")
+			case len(args) == 0 && !final:
 				return cli.Usagef("checkpoint commit needs the path of a checkpoint: %s", c.UseLine())
 			}
 			return a.WithClient(c.Context(), func(api *client.Client) (err error) {
@@ -175,6 +187,8 @@ Without PATH, --final applies to the newest checkpoint of this attempt.`,
 	}
 	c.Flags().Uint64Var(&step, "step", 0, "training `step` of the checkpoint")
 	c.Flags().StringVar(&format, "format", "", "validate the checkpoint against this `layout` first (see --checkpoint-format in muster submit --help)")
+	c.Flags().BoolVar(&local, "local", false, "commit this node's part of a local checkpoint")
+	c.Flags().BoolVar(&wait, "wait", false, "with --local: wait until all nodes have committed the step and have copies")
 	c.Flags().BoolVar(&final, "final", false, "this is the last save: a job with a termination notice is stopped without waiting for the deadline")
 	return c
 }

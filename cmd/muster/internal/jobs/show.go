@@ -157,6 +157,9 @@ func advise(ctx context.Context, c *client.Client, job *apiv1.Job) []string {
 
 // resumedFrom is the step from which an attempt went on.
 func resumedFrom(at *apiv1.Attempt) string {
+	if at.LocalResume != nil {
+		return fmt.Sprintf("local step %d", at.LocalResume.Step)
+	}
 	if at.Resume == nil {
 		return ""
 	}

@@ -187,6 +187,9 @@ func (q *inquest) examine(i int) *failure {
 	}
 	resume := jobreport.ResumeAfter(q.detail.Attempts, i, q.resume)
 	from := describeResume(resume)
+	if slices.ContainsFunc(q.detail.Attempts, func(later *apiv1.Attempt) bool { return resume != nil && later.LocalResume == resume }) {
+		from += " (a local checkpoint)"
+	}
 	hasRestarted := slices.ContainsFunc(q.detail.Attempts[i+1:], func(later *apiv1.Attempt) bool { return later.StartTime != nil })
 	if q.isRestricted && !hasRestarted {
 		from = "from its latest checkpoint, if it has one (" + notShown + ")"
@@ -207,7 +210,7 @@ func describeResume(resume *apiv1.ResumePoint) string {
 	switch {
 	case resume == nil:
 		return "from the beginning"
-	case resume.Path == "": // hidden from the caller
+	case resume.Path == "": // local, or hidden from the caller
 		return fmt.Sprintf("from step %d", resume.Step)
 	}
 	return fmt.Sprintf("from step %d (%s)", resume.Step, resume.Path)

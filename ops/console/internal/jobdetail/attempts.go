@@ -60,7 +60,9 @@ func (v *view) latestFaultyNode() *apiv1.Node {
 func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
 	attempt := v.Attempts[i]
 	number, resumed := fmt.Sprint(attempt.Number), ui.None
-	if attempt.Resume != nil {
+	if attempt.LocalResume != nil {
+		resumed = "local step " + ui.Number(attempt.LocalResume.Step)
+	} else if attempt.Resume != nil {
 		resumed = "step " + ui.Number(attempt.Resume.Step)
 	}
 	return h.Tr(h.ID("attempt-"+number), h.Td(ui.Link(v.link(zoomParameter, number, attemptParameter, number, stepParameter, "", rankParameter, ""), number)),

@@ -211,6 +211,7 @@ func (v *view) checkpointMarks(axis ui.Axis) g.Node {
 	}
 	for _, attempt := range v.Attempts {
 		add(attempt.Resume)
+		add(attempt.LocalResume)
 	}
 	return g.Map(clusterEvents(axis, events, checkpointBins), func(c cluster) g.Node {
 		return g.El("rect", h.Class("job-checkpoint"), g.Attr("x", axis.X(c.first.at)), g.Attr("y", fmt.Sprint(checkpointRow)), h.Width("2"),

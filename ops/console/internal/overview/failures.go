@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"fmt"
 
 	g "maragu.dev/gomponents"
@@ -47,7 +48,7 @@ func (o *overview) renderRestarts() g.Node {
 func renderOutcome(restart *queryv1.JobRestart) g.Node {
 	switch {
 	case restart.RestartTime != nil:
-		return ui.Badge(ui.Good, "Restarted in "+ui.Duration(restart.RestartTime.AsTime().Sub(restart.EndTime.AsTime())))
+		return ui.Badge(ui.Good, "Restarted in "+ui.Duration(restart.RestartTime.AsTime().Sub(cmp.Or(restart.FaultTime, restart.EndTime).AsTime())))
 	case restart.Held:
 		return ui.Badge(ui.Bad, "Held")
 	}

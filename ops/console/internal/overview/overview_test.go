@@ -53,7 +53,7 @@ func (*troubledCluster) GetSummary(context.Context, *queryv1.GetSummaryRequest) 
 		},
 		FailingPools: []*apiv1.PoolStatus{{Name: "spot", Failures: 2, FailureMessage: "<no capacity>"}},
 		Restarts: []*queryv1.JobRestart{
-			{JobId: 8812, JobName: "pretrain-70b", Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: "gpu0412", EndTime: ago(9), RestartTime: ago(8)},
+			{JobId: 8812, JobName: "pretrain-70b", Failure: apiv1.FailureClass_FAILURE_CLASS_HARDWARE, FaultNode: "gpu0412", FaultTime: ago(10), EndTime: ago(9), RestartTime: ago(8)},
 			{JobId: 8790, JobName: "<script>", Failure: apiv1.FailureClass_FAILURE_CLASS_HANG, EndTime: ago(200), Held: true},
 		},
 	}, nil
@@ -86,7 +86,7 @@ func TestWhatNeedsAPersonStandsFirst(t *testing.T) {
 	rest := console.Get("/").Body
 	for _, text := range []string{"is overdue", "c3</strong>: does not answer", "1 node down", "31 nodes drained", "and 30 more",
 		"after 2 failed requests: &lt;no capacity&gt;", "different versions", "14,512", "91% of 16,000", "500 powered down",
-		"4,100", ">300<", "Restarted in 1m", "&lt;script&gt;", "Held", "Out of memory", "Leader", `"num">3<`, "s3://backups/research"} {
+		"4,100", ">300<", "Restarted in 2m", "&lt;script&gt;", "Held", "Out of memory", "Leader", `"num">3<`, "s3://backups/research"} {
 		var found bool
 		if _, rest, found = strings.Cut(rest, text); !found {
 			t.Fatalf("%q is missing, or comes too early", text)

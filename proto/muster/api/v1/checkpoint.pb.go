@@ -616,6 +616,9 @@ type CheckpointOptions struct {
 	Keep uint32 `protobuf:"varint,6,opt,name=keep,proto3" json:"keep,omitempty"`
 	// Resume from a checkpoint with verdict UNKNOWN if there is no complete one.
 	AcceptUnknown bool `protobuf:"varint,7,opt,name=accept_unknown,json=acceptUnknown,proto3" json:"accept_unknown,omitempty"`
+	// Gives the job a directory on each node that outlasts a restart in place, with this many MiB for local checkpoints and their
+	// copies. 0 means none (feature level 9).
+	LocalDirMb    uint64 `protobuf:"varint,8,opt,name=local_dir_mb,json=localDirMb,proto3" json:"local_dir_mb,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -700,10 +703,17 @@ func (x *CheckpointOptions) GetAcceptUnknown() bool {
 	return false
 }
 
+func (x *CheckpointOptions) GetLocalDirMb() uint64 {
+	if x != nil {
+		return x.LocalDirMb
+	}
+	return 0
+}
+
 // ResumePoint is the checkpoint from which an attempt starts.
 type ResumePoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Path of the checkpoint.
+	// Path of the checkpoint; empty for a local checkpoint.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// Its step.
 	Step uint64 `protobuf:"varint,2,opt,name=step,proto3" json:"step,omitempty"`
@@ -1264,7 +1274,7 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x8e\x01\n" +
 	"\x0fRetentionReport\x12;\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\vcheckpoints\x12>\n" +
-	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\x95\x02\n" +
+	"\tdecisions\x18\x02 \x03(\v2 .muster.api.v1.RetentionDecisionR\tdecisions\"\xb7\x02\n" +
 	"\x11CheckpointOptions\x12 \n" +
 	"\vdirectories\x18\x01 \x03(\tR\vdirectories\x127\n" +
 	"\x06format\x18\x02 \x01(\x0e2\x1f.muster.api.v1.CheckpointFormatR\x06format\x12&\n" +
@@ -1273,7 +1283,9 @@ const file_muster_api_v1_checkpoint_proto_rawDesc = "" +
 	"\vresume_args\x18\x05 \x03(\tR\n" +
 	"resumeArgs\x12\x12\n" +
 	"\x04keep\x18\x06 \x01(\rR\x04keep\x12%\n" +
-	"\x0eaccept_unknown\x18\a \x01(\bR\racceptUnknown\"\xad\x01\n" +
+	"\x0eaccept_unknown\x18\a \x01(\bR\racceptUnknown\x12 \n" +
+	"\flocal_dir_mb\x18\b \x01(\x04R\n" +
+	"localDirMb\"\xad\x01\n" +
 	"\vResumePoint\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x04R\x04step\x12#\n" +

@@ -4860,8 +4860,10 @@ type Attempt struct {
 	OutputsLost bool `protobuf:"varint,34,opt,name=outputs_lost,json=outputsLost,proto3" json:"outputs_lost,omitempty"`
 	// Faults of the cluster that happened while it ran: the latest of each kind, oldest first (feature level 9).
 	InfrastructureFaults []*InfrastructureFault `protobuf:"bytes,420,rep,name=infrastructure_faults,json=infrastructureFaults,proto3" json:"infrastructure_faults,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Local checkpoint from which the attempt resumed, because it is newer than resume; unset if none (feature level 9).
+	LocalResume   *ResumePoint `protobuf:"bytes,35,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
@@ -5136,6 +5138,13 @@ func (x *Attempt) GetOutputsLost() bool {
 func (x *Attempt) GetInfrastructureFaults() []*InfrastructureFault {
 	if x != nil {
 		return x.InfrastructureFaults
+	}
+	return nil
+}
+
+func (x *Attempt) GetLocalResume() *ResumePoint {
+	if x != nil {
+		return x.LocalResume
 	}
 	return nil
 }
@@ -9164,7 +9173,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
-	"\x05_step\"\xc0\r\n" +
+	"\x05_step\"\xff\r\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -9212,7 +9221,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fimex_channel\x18  \x01(\rR\vimexChannel\x12;\n" +
 	"\fpublications\x18! \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12!\n" +
 	"\foutputs_lost\x18\" \x01(\bR\voutputsLost\x12X\n" +
-	"\x15infrastructure_faults\x18\xa4\x03 \x03(\v2\".muster.api.v1.InfrastructureFaultR\x14infrastructureFaults\"\xd9\x01\n" +
+	"\x15infrastructure_faults\x18\xa4\x03 \x03(\v2\".muster.api.v1.InfrastructureFaultR\x14infrastructureFaults\x12=\n" +
+	"\flocal_resume\x18# \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"\xd9\x01\n" +
 	"\x13InfrastructureFault\x12:\n" +
 	"\x04kind\x18\x01 \x01(\x0e2&.muster.api.v1.InfrastructureFaultKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
@@ -9899,111 +9909,112 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	82,  // 81: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
 	90,  // 82: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
 	48,  // 83: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	12,  // 84: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	88,  // 85: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	43,  // 86: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	52,  // 87: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	34,  // 88: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	86,  // 89: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	54,  // 90: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	90,  // 91: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	93,  // 92: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	58,  // 93: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	93,  // 94: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	90,  // 95: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 96: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	88,  // 97: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	88,  // 98: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	57,  // 99: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	62,  // 100: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	88,  // 101: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	88,  // 102: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	24,  // 103: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	60,  // 104: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	61,  // 105: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	57,  // 106: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	34,  // 107: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	35,  // 108: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	93,  // 109: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	90,  // 110: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	94,  // 111: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	40,  // 112: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	47,  // 113: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	73,  // 114: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	95,  // 115: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	66,  // 116: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	87,  // 117: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	58,  // 118: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	96,  // 119: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	94,  // 120: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	40,  // 121: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	73,  // 122: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	95,  // 123: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	58,  // 124: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	90,  // 125: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	40,  // 126: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	73,  // 127: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	90,  // 128: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	24,  // 129: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	27,  // 130: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	71,  // 131: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	33,  // 132: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	90,  // 133: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	71,  // 134: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 135: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	44,  // 136: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	97,  // 137: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	88,  // 138: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	88,  // 139: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	88,  // 140: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	45,  // 141: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 142: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	72,  // 143: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	88,  // 144: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	88,  // 145: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	23,  // 146: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	41,  // 147: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	28,  // 148: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	71,  // 149: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	73,  // 150: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	66,  // 151: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	90,  // 152: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	94,  // 153: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	73,  // 154: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	66,  // 155: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	95,  // 156: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	90,  // 157: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	94,  // 158: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	95,  // 159: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	88,  // 160: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	88,  // 161: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	88,  // 162: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	88,  // 163: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	51,  // 164: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	55,  // 165: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	59,  // 166: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	64,  // 167: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	67,  // 168: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	69,  // 169: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	74,  // 170: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	76,  // 171: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	78,  // 172: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	80,  // 173: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	53,  // 174: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	56,  // 175: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	63,  // 176: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	65,  // 177: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	68,  // 178: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	70,  // 179: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	75,  // 180: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	77,  // 181: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	79,  // 182: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	81,  // 183: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	174, // [174:184] is the sub-list for method output_type
-	164, // [164:174] is the sub-list for method input_type
-	164, // [164:164] is the sub-list for extension type_name
-	164, // [164:164] is the sub-list for extension extendee
-	0,   // [0:164] is the sub-list for field type_name
+	92,  // 84: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	12,  // 85: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	88,  // 86: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	43,  // 87: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	52,  // 88: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	34,  // 89: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	86,  // 90: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	54,  // 91: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	90,  // 92: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	93,  // 93: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	58,  // 94: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	93,  // 95: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	90,  // 96: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 97: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	88,  // 98: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	88,  // 99: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	57,  // 100: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	62,  // 101: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	88,  // 102: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	88,  // 103: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	24,  // 104: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	60,  // 105: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	61,  // 106: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	57,  // 107: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	34,  // 108: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	35,  // 109: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	93,  // 110: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	90,  // 111: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	94,  // 112: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	40,  // 113: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	47,  // 114: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	73,  // 115: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	95,  // 116: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	66,  // 117: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	87,  // 118: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	58,  // 119: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	96,  // 120: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	94,  // 121: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	40,  // 122: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	73,  // 123: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	95,  // 124: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	58,  // 125: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	90,  // 126: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	40,  // 127: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	73,  // 128: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	90,  // 129: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	24,  // 130: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	27,  // 131: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	71,  // 132: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	33,  // 133: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	90,  // 134: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	71,  // 135: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 136: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	44,  // 137: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	97,  // 138: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	88,  // 139: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	88,  // 140: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	88,  // 141: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	45,  // 142: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 143: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	72,  // 144: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	88,  // 145: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	88,  // 146: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	23,  // 147: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	41,  // 148: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	28,  // 149: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	71,  // 150: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	73,  // 151: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	66,  // 152: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	90,  // 153: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	94,  // 154: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	73,  // 155: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	66,  // 156: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	95,  // 157: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	90,  // 158: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	94,  // 159: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	95,  // 160: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	88,  // 161: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	88,  // 162: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	88,  // 163: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	88,  // 164: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	51,  // 165: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	55,  // 166: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	59,  // 167: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	64,  // 168: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	67,  // 169: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	69,  // 170: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	74,  // 171: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	76,  // 172: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	78,  // 173: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	80,  // 174: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	53,  // 175: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	56,  // 176: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	63,  // 177: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	65,  // 178: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	68,  // 179: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	70,  // 180: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	75,  // 181: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	77,  // 182: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	79,  // 183: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	81,  // 184: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	175, // [175:185] is the sub-list for method output_type
+	165, // [165:175] is the sub-list for method input_type
+	165, // [165:165] is the sub-list for extension type_name
+	165, // [165:165] is the sub-list for extension extendee
+	0,   // [0:165] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }

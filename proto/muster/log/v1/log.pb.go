@@ -1954,7 +1954,9 @@ type StartAttempt struct {
 	// What the first node found when it looked at the checkpoints again; unset if there was none to look at.
 	Resume *ResumeCheck `protobuf:"bytes,4,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Where the first node found the job's directories.
-	Storage       *v1.JobStorage `protobuf:"bytes,5,opt,name=storage,proto3" json:"storage,omitempty"`
+	Storage *v1.JobStorage `protobuf:"bytes,5,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The newest local checkpoint of which every node holds its part; unset if none. Feature level 9.
+	LocalResume   *v1.ResumePoint `protobuf:"bytes,6,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2020,6 +2022,13 @@ func (x *StartAttempt) GetResume() *ResumeCheck {
 func (x *StartAttempt) GetStorage() *v1.JobStorage {
 	if x != nil {
 		return x.Storage
+	}
+	return nil
+}
+
+func (x *StartAttempt) GetLocalResume() *v1.ResumePoint {
+	if x != nil {
+		return x.LocalResume
 	}
 	return nil
 }
@@ -6584,13 +6593,14 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\bsuspends\x18\v \x03(\rR\bsuspends\x12!\n" +
 	"\ftime_limit_s\x18\xd4\x02 \x01(\rR\n" +
 	"timeLimitSB\x0e\n" +
-	"\f_array_index\"\xf3\x01\n" +
+	"\f_array_index\"\xb2\x02\n" +
 	"\fStartAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x127\n" +
 	"\bprepared\x18\x03 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\x122\n" +
 	"\x06resume\x18\x04 \x01(\v2\x1a.muster.log.v1.ResumeCheckR\x06resume\x123\n" +
-	"\astorage\x18\x05 \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\"t\n" +
+	"\astorage\x18\x05 \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\x12=\n" +
+	"\flocal_resume\x18\x06 \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"t\n" +
 	"\vResumeCheck\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12#\n" +
 	"\rmanifest_hash\x18\x02 \x01(\tR\fmanifestHash\x12\x12\n" +
@@ -7026,63 +7036,64 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*v1.Fence)(nil),                    // 90: muster.api.v1.Fence
 	(*v1.PreparedNode)(nil),             // 91: muster.api.v1.PreparedNode
 	(*v1.JobStorage)(nil),               // 92: muster.api.v1.JobStorage
-	(v1.FailureClass)(0),                // 93: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 94: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 95: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 96: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 97: muster.api.v1.InfrastructureFault
-	(*v1.Checkpoint)(nil),               // 98: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 99: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 100: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 101: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 102: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 103: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 104: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 105: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 106: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 107: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 108: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 109: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 110: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 111: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 112: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 113: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 114: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 115: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 116: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 117: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 118: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 119: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 120: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 121: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 122: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 123: muster.api.v1.Account
-	(*v1.User)(nil),                     // 124: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 125: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 126: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 127: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 128: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 129: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 130: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 131: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 132: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 133: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 134: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 135: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 136: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 137: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 138: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 139: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 140: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 141: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 142: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 143: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 144: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 145: muster.api.v1.PoolStatus
-	(*v1.Job)(nil),                      // 146: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 147: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 148: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 149: muster.api.v1.Node
+	(*v1.ResumePoint)(nil),              // 93: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 94: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 95: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 96: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 97: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 98: muster.api.v1.InfrastructureFault
+	(*v1.Checkpoint)(nil),               // 99: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 100: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 101: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 102: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 103: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 104: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 105: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 106: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 107: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 108: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 109: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 110: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 111: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 112: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 113: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 114: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 115: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 116: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 117: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 118: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 119: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 120: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 121: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 122: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 123: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 124: muster.api.v1.Account
+	(*v1.User)(nil),                     // 125: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 126: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 127: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 128: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 129: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 130: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 131: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 132: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 133: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 134: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 135: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 136: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 137: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 138: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 139: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 140: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 141: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 142: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 143: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 144: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 145: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 146: muster.api.v1.PoolStatus
+	(*v1.Job)(nil),                      // 147: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 148: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 149: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 150: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
@@ -7163,130 +7174,131 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	91,  // 75: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
 	13,  // 76: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
 	92,  // 77: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	90,  // 78: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	93,  // 79: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	64,  // 80: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	94,  // 81: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	8,   // 82: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	85,  // 83: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	90,  // 84: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	91,  // 85: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	90,  // 86: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	95,  // 87: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	90,  // 88: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	22,  // 89: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	23,  // 90: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	24,  // 91: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	19,  // 92: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	20,  // 93: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	21,  // 94: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	96,  // 95: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	97,  // 96: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	98,  // 97: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	99,  // 98: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	64,  // 99: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	100, // 100: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	101, // 101: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	102, // 102: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	80,  // 103: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	102, // 104: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	103, // 105: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	18,  // 106: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	103, // 107: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	104, // 108: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	105, // 109: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	103, // 110: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	32,  // 111: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	80,  // 112: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	106, // 113: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	64,  // 114: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	64,  // 115: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	98,  // 116: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	107, // 117: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	90,  // 118: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	108, // 119: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	109, // 120: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	110, // 121: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	111, // 122: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	112, // 123: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	113, // 124: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	82,  // 125: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	80,  // 126: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	114, // 127: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	115, // 128: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	116, // 129: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	47,  // 130: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	46,  // 131: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	90,  // 132: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	117, // 133: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	118, // 134: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	64,  // 135: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	114, // 136: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	119, // 137: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	80,  // 138: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	120, // 139: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	121, // 140: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	122, // 141: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	80,  // 142: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	123, // 143: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	124, // 144: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	125, // 145: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	126, // 146: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	127, // 147: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	128, // 148: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	129, // 149: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	121, // 150: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	130, // 151: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	131, // 152: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	132, // 153: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	133, // 154: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	134, // 155: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	135, // 156: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	136, // 157: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	137, // 158: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	138, // 159: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	139, // 160: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	140, // 161: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	141, // 162: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	142, // 163: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	143, // 164: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	144, // 165: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	145, // 166: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	65,  // 167: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	2,   // 168: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	64,  // 169: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	64,  // 170: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	80,  // 171: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	82,  // 172: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	80,  // 173: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	64,  // 174: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	80,  // 175: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	64,  // 176: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	4,   // 177: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	6,   // 178: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	33,  // 179: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	62,  // 180: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	58,  // 181: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	146, // 182: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	147, // 183: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	148, // 184: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	149, // 185: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	116, // 186: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	57,  // 187: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	56,  // 188: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	63,  // 189: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	61,  // 190: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	60,  // 191: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	55,  // 192: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	80,  // 193: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	98,  // 194: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	80,  // 195: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	80,  // 196: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	197, // [197:197] is the sub-list for method output_type
-	197, // [197:197] is the sub-list for method input_type
-	197, // [197:197] is the sub-list for extension type_name
-	197, // [197:197] is the sub-list for extension extendee
-	0,   // [0:197] is the sub-list for field type_name
+	93,  // 78: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	90,  // 79: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	94,  // 80: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	64,  // 81: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	95,  // 82: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	8,   // 83: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	85,  // 84: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	90,  // 85: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	91,  // 86: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	90,  // 87: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	96,  // 88: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	90,  // 89: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	22,  // 90: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	23,  // 91: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	24,  // 92: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	19,  // 93: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	20,  // 94: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	21,  // 95: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	97,  // 96: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	98,  // 97: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	99,  // 98: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	100, // 99: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	64,  // 100: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	101, // 101: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	102, // 102: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	103, // 103: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	80,  // 104: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	103, // 105: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	104, // 106: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	18,  // 107: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	104, // 108: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	105, // 109: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	106, // 110: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	104, // 111: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	32,  // 112: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	80,  // 113: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	107, // 114: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	64,  // 115: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	64,  // 116: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	99,  // 117: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	108, // 118: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	90,  // 119: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	109, // 120: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	110, // 121: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	111, // 122: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	112, // 123: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	113, // 124: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	114, // 125: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	82,  // 126: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 127: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	115, // 128: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	116, // 129: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	117, // 130: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	47,  // 131: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	46,  // 132: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	90,  // 133: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	118, // 134: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	119, // 135: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	64,  // 136: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	115, // 137: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	120, // 138: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	80,  // 139: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	121, // 140: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	122, // 141: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	123, // 142: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	80,  // 143: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	124, // 144: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	125, // 145: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	126, // 146: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	127, // 147: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	128, // 148: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	129, // 149: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	130, // 150: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	122, // 151: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	131, // 152: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	132, // 153: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	133, // 154: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	134, // 155: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	135, // 156: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	136, // 157: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	137, // 158: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	138, // 159: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	139, // 160: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	140, // 161: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	141, // 162: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	142, // 163: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	143, // 164: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	144, // 165: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	145, // 166: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	146, // 167: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	65,  // 168: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	2,   // 169: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	64,  // 170: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	64,  // 171: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	80,  // 172: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	82,  // 173: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	80,  // 174: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	64,  // 175: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	80,  // 176: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	64,  // 177: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	4,   // 178: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	6,   // 179: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	33,  // 180: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	62,  // 181: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	58,  // 182: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	147, // 183: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	148, // 184: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	149, // 185: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	150, // 186: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	117, // 187: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	57,  // 188: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	56,  // 189: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	63,  // 190: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	61,  // 191: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	60,  // 192: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	55,  // 193: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	80,  // 194: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	99,  // 195: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	80,  // 196: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	80,  // 197: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	198, // [198:198] is the sub-list for method output_type
+	198, // [198:198] is the sub-list for method input_type
+	198, // [198:198] is the sub-list for extension type_name
+	198, // [198:198] is the sub-list for extension extendee
+	0,   // [0:198] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }

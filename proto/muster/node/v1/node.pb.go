@@ -650,7 +650,9 @@ type ActualAttempt struct {
 	// these have their own time limits.
 	RunsProlog bool `protobuf:"varint,410,opt,name=runs_prolog,json=runsProlog,proto3" json:"runs_prolog,omitempty"`
 	// What the node's preparation waits for, such as "the job's directories"; empty if nothing is being prepared.
-	Awaited       string `protobuf:"bytes,411,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	Awaited string `protobuf:"bytes,411,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	// The newest local checkpoint of which every node holds its part; only on the first node while the attempt prepares.
+	LocalResume   *v1.ResumePoint `protobuf:"bytes,8,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -746,6 +748,13 @@ func (x *ActualAttempt) GetAwaited() string {
 		return x.Awaited
 	}
 	return ""
+}
+
+func (x *ActualAttempt) GetLocalResume() *v1.ResumePoint {
+	if x != nil {
+		return x.LocalResume
+	}
+	return nil
 }
 
 // PeerQuestion asks the nodes of a gang whether they reach one of them, of which the controllers have not heard for a lease.
@@ -1096,7 +1105,9 @@ type SyncRequest struct {
 	// The witnesses that the agent has. An agent that knows of witnesses sets it from feature level 9.
 	Witnesses *WitnessReport `protobuf:"bytes,17,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
 	// The agent can be woken, so the controller may answer as soon as it has the grant; see SyncResponse.rest_ms (feature level 9).
-	MayRest       bool `protobuf:"varint,18,opt,name=may_rest,json=mayRest,proto3" json:"may_rest,omitempty"`
+	MayRest bool `protobuf:"varint,18,opt,name=may_rest,json=mayRest,proto3" json:"may_rest,omitempty"`
+	// Jobs that have a local directory here but no attempt (feature level 9).
+	LocalDirJobs  []uint32 `protobuf:"varint,19,rep,packed,name=local_dir_jobs,json=localDirJobs,proto3" json:"local_dir_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1283,6 +1294,13 @@ func (x *SyncRequest) GetMayRest() bool {
 		return x.MayRest
 	}
 	return false
+}
+
+func (x *SyncRequest) GetLocalDirJobs() []uint32 {
+	if x != nil {
+		return x.LocalDirJobs
+	}
+	return nil
 }
 
 // Grant extends the lease.
@@ -1608,9 +1626,13 @@ type DesiredAttempt struct {
 	Committed *v1.Checkpoint `protobuf:"bytes,35,opt,name=committed,proto3" json:"committed,omitempty"`
 	// A few other nodes of the attempt, to which this node watches the network. The first address of each is its agent's, and a second
 	// one is on its task network. Only while it runs, from feature level 9.
-	WatchedPeers  []*Peer `protobuf:"bytes,420,rep,name=watched_peers,json=watchedPeers,proto3" json:"watched_peers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WatchedPeers []*Peer `protobuf:"bytes,420,rep,name=watched_peers,json=watchedPeers,proto3" json:"watched_peers,omitempty"`
+	// The local checkpoint that it resumes from, once it is started; unset if none.
+	LocalResume *v1.ResumePoint `protobuf:"bytes,36,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	// Address of its first node's agent; only for a job with a local directory.
+	FirstAgentAddress string `protobuf:"bytes,37,opt,name=first_agent_address,json=firstAgentAddress,proto3" json:"first_agent_address,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DesiredAttempt) Reset() {
@@ -1895,6 +1917,20 @@ func (x *DesiredAttempt) GetWatchedPeers() []*Peer {
 	return nil
 }
 
+func (x *DesiredAttempt) GetLocalResume() *v1.ResumePoint {
+	if x != nil {
+		return x.LocalResume
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetFirstAgentAddress() string {
+	if x != nil {
+		return x.FirstAgentAddress
+	}
+	return ""
+}
+
 // DesiredRetention is what an attempt's first node is told about retention.
 type DesiredRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1999,7 +2035,9 @@ type SyncResponse struct {
 	// news. Only on a stream, and only with SyncRequest.may_rest.
 	RestMs uint32 `protobuf:"varint,18,opt,name=rest_ms,json=restMs,proto3" json:"rest_ms,omitempty"`
 	// The state's time, while it is ahead of controller_time because the clocks were set back.
-	StateTime     *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
+	StateTime *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
+	// Those of SyncRequest.local_dir_jobs that have released the node.
+	ReleasedJobs  []uint32 `protobuf:"varint,20,rep,packed,name=released_jobs,json=releasedJobs,proto3" json:"released_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2184,6 +2222,13 @@ func (x *SyncResponse) GetRestMs() uint32 {
 func (x *SyncResponse) GetStateTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.StateTime
+	}
+	return nil
+}
+
+func (x *SyncResponse) GetReleasedJobs() []uint32 {
+	if x != nil {
+		return x.ReleasedJobs
 	}
 	return nil
 }
@@ -3993,7 +4038,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0eimage_progress\x18\xc0\x02 \x01(\tR\rimageProgress\"M\n" +
 	"\vStepFailure\x12\x1a\n" +
 	"\bsentence\x18\x01 \x01(\tR\bsentence\x12\"\n" +
-	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xf5\x02\n" +
+	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xb4\x03\n" +
 	"\rActualAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12/\n" +
@@ -4004,7 +4049,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\astorage\x18\a \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\x12 \n" +
 	"\vruns_prolog\x18\x9a\x03 \x01(\bR\n" +
 	"runsProlog\x12\x19\n" +
-	"\aawaited\x18\x9b\x03 \x01(\tR\aawaited\"\xb5\x01\n" +
+	"\aawaited\x18\x9b\x03 \x01(\tR\aawaited\x12=\n" +
+	"\flocal_resume\x18\b \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"\xb5\x01\n" +
 	"\fPeerQuestion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x16\n" +
@@ -4025,7 +4071,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x8f\a\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xb5\a\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -4054,7 +4100,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"image_jobs\x18\xc0\x02 \x03(\rR\timageJobs\x12;\n" +
 	"\twitnesses\x18\x11 \x01(\v2\x1d.muster.node.v1.WitnessReportR\twitnesses\x12\x19\n" +
-	"\bmay_rest\x18\x12 \x01(\bR\amayRest\"f\n" +
+	"\bmay_rest\x18\x12 \x01(\bR\amayRest\x12$\n" +
+	"\x0elocal_dir_jobs\x18\x13 \x03(\rR\flocalDirJobs\"f\n" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
@@ -4074,7 +4121,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xeb\f\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xda\r\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4119,10 +4166,12 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fimex_channel\x18! \x01(\rR\vimexChannel\x12;\n" +
 	"\fpublications\x18\" \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
 	"\tcommitted\x18# \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\x12:\n" +
-	"\rwatched_peers\x18\xa4\x03 \x03(\v2\x14.muster.node.v1.PeerR\fwatchedPeers\"y\n" +
+	"\rwatched_peers\x18\xa4\x03 \x03(\v2\x14.muster.node.v1.PeerR\fwatchedPeers\x12=\n" +
+	"\flocal_resume\x18$ \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x12.\n" +
+	"\x13first_agent_address\x18% \x01(\tR\x11firstAgentAddress\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\x8f\b\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xb4\b\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -4149,7 +4198,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\twitnesses\x18\x11 \x01(\v2\x1b.muster.node.v1.WitnessListR\twitnesses\x12\x17\n" +
 	"\arest_ms\x18\x12 \x01(\rR\x06restMs\x129\n" +
 	"\n" +
-	"state_time\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\"\xae\x02\n" +
+	"state_time\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\x12#\n" +
+	"\rreleased_jobs\x18\x14 \x03(\rR\freleasedJobs\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4387,17 +4437,17 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v1.Fence)(nil),               // 50: muster.api.v1.Fence
 	(*v11.ResumeCheck)(nil),        // 51: muster.log.v1.ResumeCheck
 	(*v1.JobStorage)(nil),          // 52: muster.api.v1.JobStorage
-	(*v11.TaskReport)(nil),         // 53: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 54: muster.api.v1.Condition
-	(*v11.Inventory)(nil),          // 55: muster.log.v1.Inventory
-	(*v1.NodeLoad)(nil),            // 56: muster.api.v1.NodeLoad
-	(*WitnessReport)(nil),          // 57: muster.node.v1.WitnessReport
-	(*v1.Step)(nil),                // 58: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 59: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 60: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 61: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 62: muster.api.v1.Checkpoint
-	(*v1.ResumePoint)(nil),         // 63: muster.api.v1.ResumePoint
+	(*v1.ResumePoint)(nil),         // 53: muster.api.v1.ResumePoint
+	(*v11.TaskReport)(nil),         // 54: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 55: muster.api.v1.Condition
+	(*v11.Inventory)(nil),          // 56: muster.log.v1.Inventory
+	(*v1.NodeLoad)(nil),            // 57: muster.api.v1.NodeLoad
+	(*WitnessReport)(nil),          // 58: muster.node.v1.WitnessReport
+	(*v1.Step)(nil),                // 59: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 60: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 61: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 62: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 63: muster.api.v1.Checkpoint
 	(*v1.Notice)(nil),              // 64: muster.api.v1.Notice
 	(v1.FailureClass)(0),           // 65: muster.api.v1.FailureClass
 	(*v1.Progress)(nil),            // 66: muster.api.v1.Progress
@@ -4425,102 +4475,104 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	6,  // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
 	51, // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
 	52, // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	50, // 15: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	50, // 16: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
-	12, // 17: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	45, // 18: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	48, // 19: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	48, // 20: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
-	8,  // 21: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	53, // 22: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	54, // 23: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
-	10, // 24: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	46, // 25: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	55, // 26: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
-	56, // 27: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	57, // 28: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
-	58, // 29: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,  // 30: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	59, // 31: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	50, // 32: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 33: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	15, // 34: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	60, // 35: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	61, // 36: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	62, // 37: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	63, // 38: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	64, // 39: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	65, // 40: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	62, // 41: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	66, // 42: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	16, // 43: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	67, // 44: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	65, // 45: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	18, // 46: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	48, // 47: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	62, // 48: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	12, // 49: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
-	62, // 50: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 51: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 52: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 53: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 54: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 55: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	68, // 56: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 57: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 58: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 59: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	69, // 60: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	70, // 61: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	71, // 62: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	68, // 63: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	1,  // 64: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 65: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 66: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 67: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	72, // 68: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	72, // 69: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 70: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 71: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	68, // 72: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 73: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	64, // 74: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	68, // 75: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	68, // 76: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	68, // 77: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 78: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	73, // 79: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 80: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 81: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 82: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 83: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 84: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 85: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 86: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 87: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 88: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 89: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 90: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 91: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 92: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 93: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 94: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 95: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 96: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 97: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 98: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 99: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 100: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 101: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 102: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 103: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 104: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 105: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	94, // [94:106] is the sub-list for method output_type
-	82, // [82:94] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	53, // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	50, // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	50, // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	12, // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
+	45, // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	48, // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	48, // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	8,  // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
+	54, // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	55, // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	10, // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
+	46, // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	56, // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	57, // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
+	58, // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	59, // 30: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,  // 31: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	60, // 32: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	50, // 33: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,  // 34: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	15, // 35: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	61, // 36: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	62, // 37: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	63, // 38: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	53, // 39: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	64, // 40: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	65, // 41: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	63, // 42: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	66, // 43: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	16, // 44: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	67, // 45: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	65, // 46: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	18, // 47: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	48, // 48: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	63, // 49: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	12, // 50: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
+	53, // 51: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	63, // 52: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	48, // 53: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 54: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	14, // 55: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	49, // 56: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	47, // 57: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	68, // 58: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 59: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 60: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	46, // 61: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	69, // 62: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	70, // 63: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	71, // 64: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	68, // 65: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	1,  // 66: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	21, // 67: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 68: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 69: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	72, // 70: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	72, // 71: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 72: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	45, // 73: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	68, // 74: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	32, // 75: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	64, // 76: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	68, // 77: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	68, // 78: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	68, // 79: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 80: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	73, // 81: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 82: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	19, // 83: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 84: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 85: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	42, // 86: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	34, // 87: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	36, // 88: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	20, // 89: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	23, // 90: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	25, // 91: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	27, // 92: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	29, // 93: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	31, // 94: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	38, // 95: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 96: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	19, // 97: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	43, // 98: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	35, // 99: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	37, // 100: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	22, // 101: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	24, // 102: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	26, // 103: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	28, // 104: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	30, // 105: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	33, // 106: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	39, // 107: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	96, // [96:108] is the sub-list for method output_type
+	84, // [84:96] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

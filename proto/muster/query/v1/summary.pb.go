@@ -349,7 +349,9 @@ type JobRestart struct {
 	// When a later attempt started; unset if none has.
 	RestartTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=restart_time,json=restartTime,proto3" json:"restart_time,omitempty"`
 	// The job is held now.
-	Held          bool `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
+	Held bool `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
+	// When the failure happened, if that was before end_time.
+	FaultTime     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=fault_time,json=faultTime,proto3" json:"fault_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -438,6 +440,13 @@ func (x *JobRestart) GetHeld() bool {
 		return x.Held
 	}
 	return false
+}
+
+func (x *JobRestart) GetFaultTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FaultTime
+	}
+	return nil
 }
 
 // GetSummaryResponse is the summary. The counts cover the whole cluster, also where jobs are private.
@@ -568,7 +577,7 @@ const file_muster_query_v1_summary_proto_rawDesc = "" +
 	"\vProblemNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
-	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xb8\x02\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xf3\x02\n" +
 	"\n" +
 	"JobRestart\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x19\n" +
@@ -579,7 +588,9 @@ const file_muster_query_v1_summary_proto_rawDesc = "" +
 	"fault_node\x18\x05 \x01(\tR\tfaultNode\x125\n" +
 	"\bend_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12=\n" +
 	"\frestart_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\x12\x12\n" +
-	"\x04held\x18\b \x01(\bR\x04held\"\xbd\x03\n" +
+	"\x04held\x18\b \x01(\bR\x04held\x129\n" +
+	"\n" +
+	"fault_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tfaultTime\"\xbd\x03\n" +
 	"\x12GetSummaryResponse\x12/\n" +
 	"\x05nodes\x18\x01 \x01(\v2\x19.muster.query.v1.CapacityR\x05nodes\x12-\n" +
 	"\x04gpus\x18\x02 \x01(\v2\x19.muster.query.v1.CapacityR\x04gpus\x12-\n" +
@@ -633,20 +644,21 @@ var file_muster_query_v1_summary_proto_depIdxs = []int32{
 	8,  // 3: muster.query.v1.JobRestart.failure:type_name -> muster.api.v1.FailureClass
 	7,  // 4: muster.query.v1.JobRestart.end_time:type_name -> google.protobuf.Timestamp
 	7,  // 5: muster.query.v1.JobRestart.restart_time:type_name -> google.protobuf.Timestamp
-	2,  // 6: muster.query.v1.GetSummaryResponse.nodes:type_name -> muster.query.v1.Capacity
-	2,  // 7: muster.query.v1.GetSummaryResponse.gpus:type_name -> muster.query.v1.Capacity
-	2,  // 8: muster.query.v1.GetSummaryResponse.cpus:type_name -> muster.query.v1.Capacity
-	3,  // 9: muster.query.v1.GetSummaryResponse.problems:type_name -> muster.query.v1.NodeProblem
-	5,  // 10: muster.query.v1.GetSummaryResponse.restarts:type_name -> muster.query.v1.JobRestart
-	9,  // 11: muster.query.v1.GetSummaryResponse.info:type_name -> muster.api.v1.ReadInfo
-	10, // 12: muster.query.v1.GetSummaryResponse.failing_pools:type_name -> muster.api.v1.PoolStatus
-	1,  // 13: muster.query.v1.SummaryService.GetSummary:input_type -> muster.query.v1.GetSummaryRequest
-	6,  // 14: muster.query.v1.SummaryService.GetSummary:output_type -> muster.query.v1.GetSummaryResponse
-	14, // [14:15] is the sub-list for method output_type
-	13, // [13:14] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	7,  // 6: muster.query.v1.JobRestart.fault_time:type_name -> google.protobuf.Timestamp
+	2,  // 7: muster.query.v1.GetSummaryResponse.nodes:type_name -> muster.query.v1.Capacity
+	2,  // 8: muster.query.v1.GetSummaryResponse.gpus:type_name -> muster.query.v1.Capacity
+	2,  // 9: muster.query.v1.GetSummaryResponse.cpus:type_name -> muster.query.v1.Capacity
+	3,  // 10: muster.query.v1.GetSummaryResponse.problems:type_name -> muster.query.v1.NodeProblem
+	5,  // 11: muster.query.v1.GetSummaryResponse.restarts:type_name -> muster.query.v1.JobRestart
+	9,  // 12: muster.query.v1.GetSummaryResponse.info:type_name -> muster.api.v1.ReadInfo
+	10, // 13: muster.query.v1.GetSummaryResponse.failing_pools:type_name -> muster.api.v1.PoolStatus
+	1,  // 14: muster.query.v1.SummaryService.GetSummary:input_type -> muster.query.v1.GetSummaryRequest
+	6,  // 15: muster.query.v1.SummaryService.GetSummary:output_type -> muster.query.v1.GetSummaryResponse
+	15, // [15:16] is the sub-list for method output_type
+	14, // [14:15] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_muster_query_v1_summary_proto_init() }

@@ -107,6 +107,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		EndSentence:  attempt.EndSentence,
 		EndClass:     attempt.Failure,
 		Resume:       attempt.Resume,
+		LocalResume:  attempt.LocalResume,
 		FeatureLevel: view.Level(),
 		Suspension:   attempt.Suspension,
 		Notice:       pressing(fsm.NoticeOf(attempt), view, job.Id),
@@ -123,6 +124,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	}
 	if d.Want == nodev1.WorkState_WORK_STATE_RUNNING && view.Level() >= level.InfrastructureFaults {
 		d.WatchedPeers = watchedPeers(view, attempt.Placement, spot.index)
+	}
+	if job.Spec.GetCheckpoint().GetLocalDirMb() > 0 {
+		d.FirstAgentAddress = view.Node(nodeAt(attempt.Placement, 0)).GetSpec().GetAgentAddress()
 	}
 	if spot.index == 0 {
 		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)

@@ -1,0 +1,74 @@
+package checkpoints
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"connectrpc.com/connect/v2"
+
+	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/ops/wake"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+)
+
+const (
+	// agentPatience outlasts a restart of the agent. The training waits meanwhile.
+	agentPatience = 10 * time.Second
+	// replicationPatience bounds --wait, because a set that one node never commits is never replicated.
+	replicationPatience = 10 * time.Minute
+	askAgainAfter       = 100 * time.Millisecond
+)
+
+// commitLocal is `muster checkpoint commit --local`.
+func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string, step uint64, wait bool) error {
+	relative, err := belowLocalDir(dir)
+	if err != nil {
+		return err
+	}
+	request := &nodev1.CommitLocalRequest{JobId: in.Job, Attempt: in.Attempt, Directory: relative, Step: step}
+	began := time.Now()
+	for answered := began; ; {
+		answer, err := client.CommitLocal(ctx, client.Config{Socket: a.Socket}, request)
+		switch {
+		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || time.Since(answered) > agentPatience):
+			return err
+		case err != nil:
+		case answer.Replicated || !wait:
+			return a.Report(answer, "Committed this node's part of step %d of job %d\n", step, in.Job)
+		case time.Since(began) > replicationPatience:
+			return fmt.Errorf("step %d is not replicated after %v; check that every node commits it, and see the agents' logs", step, replicationPatience)
+		default:
+			answered = time.Now()
+		}
+		if !wake.Sleep(ctx, askAgainAfter) {
+			return ctx.Err()
+		}
+	}
+}
+
+// belowLocalDir returns the path of a directory relative to the job's local directory.
+func belowLocalDir(dir string) (string, error) {
+	root := os.Getenv("MUSTER_LOCAL_DIR")
+	if root == "" {
+		return "", cli.Usagef("--local needs a job that was submitted with --local-dir=SIZE: MUSTER_LOCAL_DIR is not set")
+	}
+	absolute, err := filepath.Abs(dir)
+	if err == nil {
+		absolute, err = filepath.EvalSymlinks(absolute)
+	}
+	root, rootErr := filepath.EvalSymlinks(root)
+	if err := errors.Join(err, rootErr); err != nil {
+		return "", err
+	}
+	relative, err := filepath.Rel(root, absolute)
+	if err != nil || relative == "." || !filepath.IsLocal(relative) {
+		return "", cli.Usagef("%s is not below $MUSTER_LOCAL_DIR (%s); save each part in a new directory there", dir, root)
+	}
+	return relative, nil
+}

@@ -1,0 +1,76 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/muster-hpc/muster/fsm/internal/records"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+func startLocalSaver(t *testing.T) (*rig, uint32, *apiv1.Fence) {
+	spec := runSpec()
+	spec.Checkpoint = &apiv1.CheckpointOptions{LocalDirMb: 100, Directories: []string{"/d"}}
+	return startGang(t, spec)
+}
+
+// restartWithLocalSet fails a job, and starts it on some nodes that offer a local checkpoint. It reports whether that was accepted.
+func (r *rig) restartWithLocalSet(job, writer uint32, step uint64, nodes ...uint32) bool {
+	r.t.Helper()
+	r.ms += 60_000
+	a := r.m.s.Attempt(job, r.m.s.Job(job).Status.Attempt)
+	r.must(member, &logv1.EndAttempt{JobId: job, Fence: a.Fence, Failure: classHardware, Sentence: "a switch is dead"})
+	for _, n := range records.NodesOf(a.Placement) {
+		r.report(n, job, a.Fence, &logv1.AttemptReaped{})
+	}
+	p := r.placement(0xff, 0xf, nodes...)
+	if refusal := r.placeOn(job, p); refusal != "" {
+		r.t.Fatalf("attempt %d was refused: %s", a.Number+1, refusal)
+	}
+	r.must(member, &logv1.StartAttempt{
+		JobId: job, Fence: r.m.s.Attempt(job, a.Number+1).Fence, Prepared: prepared(p),
+		LocalResume: &apiv1.ResumePoint{Attempt: writer, Step: step, SaveTime: r.stamp()},
+	})
+	return r.check().Attempt(job, a.Number+1).LocalResume != nil
+}
+
+func TestALocalCheckpointCountsOnlyIfItIsNewerAndOfTheLastAttemptsLineage(t *testing.T) {
+	r, job, fence := startLocalSaver(t)
+	if refusal := r.commit(job, fence, 100); refusal != "" {
+		t.Fatal(refusal)
+	}
+	for _, c := range []struct {
+		name   string
+		writer uint32
+		step   uint64
+		nodes  []uint32
+		want   bool
+	}{
+		{"newer than shared storage", 1, 120, []uint32{1, 2}, true},
+		{"the one that attempt 2 resumed from", 1, 120, []uint32{1, 2}, true},
+		{"a later one that attempt 2 abandoned", 1, 130, []uint32{1, 2}, false},
+		{"newer again", 4, 110, []uint32{1, 2}, true},
+		{"as old as shared storage", 5, 100, []uint32{1, 2}, false},
+		{"of another size", 6, 140, []uint32{1}, false},
+	} {
+		if got := r.restartWithLocalSet(job, c.writer, c.step, c.nodes...); got != c.want {
+			t.Errorf("%s: accepted is %v", c.name, got)
+		}
+	}
+}
+
+func TestLocalSavesCountAsProgress(t *testing.T) {
+	r, job, _ := startLocalSaver(t)
+	for attempt := range uint32(6) {
+		r.restartWithLocalSet(job, attempt+1, 10*uint64(attempt+1), 1, 2)
+	}
+	r.restartWithLocalSet(job, 6, 60, 1, 2)
+	if stalled := r.status(job).StalledRestarts; stalled != 1 {
+		t.Errorf("%d restarts count as stalled, want the one that saved nothing", stalled)
+	}
+	for range 6 { // A library may save there without a commit.
+		if !r.again(job, 600) {
+			t.Fatalf("held although it ran for long: %s", text(r.status(job)))
+		}
+	}
+}
