@@ -35,6 +35,7 @@ func TestContainerJobs(t *testing.T) {
 		{"a slow fetch is shown and can be cancelled", slowFetch},
 		{"a full cache keeps the images of unfinished jobs", fullCache},
 		{"heartbeats and requeue work inside", heartbeatAndRequeue},
+		{"a local checkpoint is committed inside", localCheckpoint},
 		{"a restart and a later step wait for the registry", registryOutage},
 		{"a restart leaves a node whose cache is full", restartWithFullCache},
 		{"saving over the job's image gives a warning", saveOverImage},
@@ -49,6 +50,13 @@ func TestContainerJobs(t *testing.T) {
 			s.wantHealthyNodes(t)
 		})
 	}
+}
+
+func localCheckpoint(t *testing.T, s *site, user *account) {
+	image, _ := s.pushMarked(t, "local/job:v1", "job")
+	user.prints("replicated\nreplicated", `sbatch -Q -W -N2 --local-dir=1M -o local.out --wrap "srun -Q --container-image=$1 sh -c '
+		cd \$MUSTER_LOCAL_DIR && mkdir part && cat /mark >part/shard &&
+		muster checkpoint commit --local part --step 1 --wait >/dev/null && echo replicated'"; cat local.out`, image)
 }
 
 func stepsInherit(t *testing.T, s *site, user *account) {

@@ -92,8 +92,14 @@ func (s *session) addOwnMounts(list *mountList) {
 		isRemoved := slices.ContainsFunc(s.options.GetMounts(), func(m *apiv1.ContainerMount) bool {
 			return m.GetKind() == apiv1.ContainerMountKind_CONTAINER_MOUNT_KIND_UMOUNT && filepath.Clean(m.GetTarget()) == path
 		})
-		if !isRemoved {
-			list.bindIfExists(path, path, readOnly)
+		if isRemoved {
+			continue
+		}
+		list.bindIfExists(path, path, readOnly)
+		for _, dir := range s.plan.GetWritableDirs() {
+			if strings.HasPrefix(dir, path+"/") { // The mount above hides it.
+				list.bindIfExists(dir, dir)
+			}
 		}
 	}
 	list.tmpfs(commandsDir, "mode=755")
