@@ -63,7 +63,7 @@ func listData(root *os.Root, dir string) (listing, error) {
 		case len(l.entries) == maxEntries:
 			return fmt.Errorf("it has more than %d files; pack them into an archive", maxEntries)
 		case !d.IsDir() && !info.Mode().IsRegular():
-			return fmt.Errorf("%s is neither a regular file nor a directory, and cannot be copied; replace a link by a hard link", name)
+			return fmt.Errorf("%s is neither a regular file nor a directory, and cannot be copied; remove it, or replace it by a file", name)
 		}
 		e := entry{name[len(dir)+1:], info}
 		l.entries = append(l.entries, e)

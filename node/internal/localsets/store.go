@@ -110,16 +110,14 @@ func (s *store) makeRoom(root *os.Root, next part) error {
 		}
 		oldest := slices.IndexFunc(s.parts, func(p part) bool { return setOf(p) != s.protected && setOf(p).compare(setOf(next)) < 0 })
 		if oldest < 0 {
-			return fmt.Errorf("a part of %d MiB does not fit beside the last replicated checkpoint and the copies, in --local-dir=%dM; "+
-				"allow six times a part's size", toMiB(next.Bytes), toMiB(s.limit))
+			return fmt.Errorf("a part of %d KiB does not fit in --local-dir=%dM beside %d KiB of parts and copies that are still needed; "+
+				"allow six times a part's size", next.Bytes>>10, s.limit>>20, (needed-next.Bytes)>>10)
 		}
 		if err := s.remove(root, s.parts[oldest]); err != nil {
 			return err
 		}
 	}
 }
-
-func toMiB(bytes uint64) uint64 { return (bytes + 1<<20 - 1) >> 20 }
 
 // commit moves a directory of the user's into the store. It sets the part's size. A part that is there already is no error if the
 // directory is gone, because the call is then a repeated one.

@@ -216,7 +216,7 @@ func (r *reader) accept(text string) error {
 
 func (r *reader) localDir(text string) (err error) {
 	if r.checkpoint.LocalDirMb, err = value.MemoryMB(text); err != nil || r.checkpoint.LocalDirMb == 0 {
-		return errors.New("give a size, not a path, for example 500M or 20G; the job finds the directory in $MUSTER_LOCAL_DIR")
+		return errors.New("give a size as a whole number above 0 with M, G or T, for example 500M or 20G; the job finds the directory in $MUSTER_LOCAL_DIR")
 	}
 	return nil
 }

@@ -157,6 +157,8 @@ The directory is moved away, and another node of the job keeps a copy.`,
 				return commitLocal(c.Context(), a, in, args[0], step, wait)
 			case wait:
 				return cli.Usagef("--wait needs --local: a commit on shared storage has nothing to wait for")
+			case len(args) > 0 && isInLocalDir(args[0]):
+				return cli.Usagef("%s is in $MUSTER_LOCAL_DIR, which other nodes cannot read: add --local, or save to shared storage", args[0])
 			case len(args) == 0 && !final:
 				return cli.Usagef("checkpoint commit needs the path of a checkpoint: %s", c.UseLine())
 			}
@@ -188,7 +190,7 @@ The directory is moved away, and another node of the job keeps a copy.`,
 	c.Flags().Uint64Var(&step, "step", 0, "training `step` of the checkpoint")
 	c.Flags().StringVar(&format, "format", "", "validate the checkpoint against this `layout` first (see --checkpoint-format in muster submit --help)")
 	c.Flags().BoolVar(&local, "local", false, "commit this node's part of a local checkpoint")
-	c.Flags().BoolVar(&wait, "wait", false, "with --local: wait until all nodes have committed the step and have copies")
+	c.Flags().BoolVar(&wait, "wait", false, "with --local: wait until all nodes have committed the step and have copies, for at most 2 minutes or --timeout")
 	c.Flags().BoolVar(&final, "final", false, "this is the last save: a job with a termination notice is stopped without waiting for the deadline")
 	return c
 }

@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/ops/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -21,7 +23,7 @@ const (
 	// agentPatience outlasts a restart of the agent. The training waits meanwhile.
 	agentPatience = 10 * time.Second
 	// replicationPatience bounds --wait, because a set that one node never commits is never replicated.
-	replicationPatience = 10 * time.Minute
+	replicationPatience = 2 * time.Minute
 	askAgainAfter       = 100 * time.Millisecond
 )
 
@@ -32,24 +34,31 @@ func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string
 		return err
 	}
 	request := &nodev1.CommitLocalRequest{JobId: in.Job, Attempt: in.Attempt, Directory: relative, Step: step}
-	began := time.Now()
-	for answered := began; ; {
+	began, patience := time.Now(), cmp.Or(a.Timeout, replicationPatience)
+	for answered, isCommitted := began, false; ; {
 		answer, err := client.CommitLocal(ctx, client.Config{Socket: a.Socket}, request)
 		switch {
+		case isCommitted && rpc.Reason(err) == "PATH_REFUSED": // The directory was moved, and the part is gone too.
+			return fmt.Errorf("this node's part of step %d was deleted to make room before it was replicated; raise --local-dir to six times a part's size", step)
 		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || time.Since(answered) > agentPatience):
 			return err
 		case err != nil:
 		case answer.Replicated || !wait:
 			return a.Report(answer, "Committed this node's part of step %d of job %d\n", step, in.Job)
-		case time.Since(began) > replicationPatience:
-			return fmt.Errorf("step %d is not replicated after %v; check that every node commits it, and see the agents' logs", step, replicationPatience)
+		case time.Since(began) > patience:
+			return fmt.Errorf("step %d is not replicated after %v; check that every node commits it, or allow more time with --timeout", step, patience)
 		default:
-			answered = time.Now()
+			answered, isCommitted = time.Now(), true
 		}
 		if !wake.Sleep(ctx, askAgainAfter) {
 			return ctx.Err()
 		}
 	}
+}
+
+func isInLocalDir(path string) bool {
+	_, err := belowLocalDir(path)
+	return err == nil
 }
 
 // belowLocalDir returns the path of a directory relative to the job's local directory.
@@ -64,11 +73,11 @@ func belowLocalDir(dir string) (string, error) {
 	}
 	root, rootErr := filepath.EvalSymlinks(root)
 	if err := errors.Join(err, rootErr); err != nil {
-		return "", err
+		return "", fmt.Errorf("%w; write the part into a directory below $MUSTER_LOCAL_DIR, and commit it once", err)
 	}
 	relative, err := filepath.Rel(root, absolute)
 	if err != nil || relative == "." || !filepath.IsLocal(relative) {
-		return "", cli.Usagef("%s is not below $MUSTER_LOCAL_DIR (%s); save each part in a new directory there", dir, root)
+		return "", cli.Usagef("%s is not below $MUSTER_LOCAL_DIR (%s); save each part in a new directory there", absolute, root)
 	}
 	return relative, nil
 }
