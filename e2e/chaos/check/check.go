@@ -18,6 +18,7 @@ const (
 	OneAttempt      Property = "one-attempt"
 	NewestResume    Property = "newest-resume"
 	CheckpointsKept Property = "checkpoints-kept"
+	LocalSets       Property = "local-sets"
 	RestartsCaused  Property = "restarts-caused"
 	EqualDigests    Property = "equal-digests"
 	Constraints     Property = "constraints"
@@ -44,7 +45,7 @@ type Result struct {
 // All runs every checker.
 func All(r history.Record) []Result {
 	return []Result{
-		checkLinearizable(r), checkExactlyOnce(r), checkOneAttempt(r), checkNewestResume(r), checkCheckpointsKept(r),
+		checkLinearizable(r), checkExactlyOnce(r), checkOneAttempt(r), checkNewestResume(r), checkCheckpointsKept(r), checkLocalSets(r),
 		checkRestartsCaused(r), checkEqualDigests(r), checkConstraints(r), checkProgress(r), checkJobsBlamed(r), checkNodesCharged(r),
 	}
 }

@@ -12,7 +12,8 @@ type EventKind string
 
 // The kinds of events.
 const (
-	// Started is a rank's first line. Its step is the one that the rank resumed from, or 0.
+	// Started is a rank's first line. Its step is the one that the rank resumed from, or 0. If it has a part of a local checkpoint, its
+	// listing is the rank, attempt and step that saved the part.
 	Started EventKind = "started"
 	// Unreadable follows Started if the checkpoint to resume from is missing or does not hold its step.
 	Unreadable EventKind = "unreadable"

@@ -64,6 +64,11 @@ var bugs = []bug{
 			"if BUG { policy.Keep = 1 }; keepUnlessReplaced(parts, steps[i+1:], policy.Keep)"}},
 	},
 	{
+		name: "local-part-of-first-slot", property: check.LocalSets, isInAgent: true, duration: "70s", faults: "kill-host",
+		replacements: []replacement{{"node/internal/localsets/manager.go", "\ta := Attempt{Order: order}\n",
+			"OLD\tif BUG { a.Order = &nodev1.DesiredAttempt{Job: order.Job, LocalResume: order.LocalResume} }\n"}},
+	},
+	{
 		name: "agent-restart-ends-jobs", property: check.RestartsCaused, duration: "45s", faults: "agent-outage",
 		replacements: []replacement{{"fsm/node.go", "\t\tm.returnNode(n, j)\n", "\t\tif BUG { m.replaceInstance(n, j) } else { m.returnNode(n, j) }\n"}},
 	},

@@ -86,8 +86,8 @@ func (w *Workload) submit(ctx context.Context, owner *connection, job *apiv1.Job
 	return id, nil
 }
 
-// submitTrainers starts three trainers. The first is often killed while it saves, and the second often has no recent checkpoint. The
-// third saves only when retention has caught up, so no newer checkpoint hides a deletion too many.
+// submitTrainers starts three trainers. The first is often killed while it saves, and also saves locally. The second often has no recent
+// checkpoint. The third saves only when retention has caught up, so no newer checkpoint hides a deletion too many.
 func (w *Workload) submitTrainers(ctx context.Context) (err error) {
 	if _, err := w.submitTrainer(ctx, w.userAPI, "fast", 2, "every", "4"); err != nil {
 		return err
@@ -106,6 +106,9 @@ func (w *Workload) submitTrainer(ctx context.Context, owner *connection, name st
 		return 0, err
 	}
 	job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{dir}, ScanIntervalS: 5, Keep: keptCheckpoints}
+	if owner == w.userAPI && w.featureLevel(ctx) >= level.LocalCheckpoints {
+		job.Spec.Checkpoint.LocalDirMb = 1
+	}
 	return w.submit(ctx, owner, job, history.Constraints{Keep: keptCheckpoints})
 }
 
@@ -118,7 +121,7 @@ func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
 // runPipeline submits a chain of stages, and waits for the last. The first fails once, for which no node may be charged.
 func (w *Workload) runPipeline(ctx context.Context, name string) {
 	var previous uint32
-	hasKeys := w.allowsIdempotencyKeys(ctx)
+	hasKeys := w.featureLevel(ctx) >= level.IdempotencyKeys
 	for stage := range stageCount {
 		job := w.newJob(history.Stage, fmt.Sprintf("%s.%d", name, stage+1), 1, "work", shortSteps)
 		if stage == 0 {
@@ -141,14 +144,14 @@ func (w *Workload) runPipeline(ctx context.Context, name string) {
 	w.awaitJob(ctx, previous)
 }
 
-// allowsIdempotencyKeys asks for the feature level, which an upgrade raises during the run.
-func (w *Workload) allowsIdempotencyKeys(ctx context.Context) bool {
+// featureLevel asks each time, because an upgrade raises the level during the run.
+func (w *Workload) featureLevel(ctx context.Context) uint32 {
 	var cluster *apiv1.GetClusterResponse
 	_ = w.api.insist(ctx, func(ctx context.Context, api *client.Client) (err error) { // The submission fails too, and reports that.
 		cluster, err = api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
 		return err
 	})
-	return cluster.GetLevel() >= level.IdempotencyKeys
+	return cluster.GetLevel()
 }
 
 // runUrgentJobs asks for all nodes but one, which preempts at least one trainer. The first job comes early, so that a short run has a

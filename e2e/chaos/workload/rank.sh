@@ -9,7 +9,7 @@ set -eu
 shopt -s nullglob
 readonly step_seconds=0.5 checkpoints=checkpoints/$SLURM_JOB_NAME
 step=${MUSTER_CHECKPOINT_STEP:-0}
-listed=none
+listed=none local_step=0
 
 log() { # KIND [STEP...]
 	echo "${EPOCHREALTIME/./} $SLURM_JOB_ID $MUSTER_ATTEMPT $SLURM_PROCID $SLURMD_NODENAME $1 $step ${*:2}" \
@@ -56,6 +56,25 @@ list_checkpoints() {
 	fi
 }
 
+# Ranks do not wait for each other, so the clock gives the steps of local checkpoints. A failed save is no reason to stop.
+save_locally() {
+	if [[ -n ${MUSTER_LOCAL_DIR:-} ]] && ((EPOCHSECONDS / 2 > local_step)); then
+		local_step=$((EPOCHSECONDS / 2))
+		local part=$MUSTER_LOCAL_DIR/$MUSTER_ATTEMPT.$local_step
+		mkdir "$part" && echo "$SLURM_PROCID $MUSTER_ATTEMPT $local_step" >"$part/shard" &&
+			timeout 2 muster checkpoint commit --local "$part" --step $local_step >/dev/null || true
+	fi
+}
+
+# Logs the start with the rank, attempt and step that saved the local part, if there is one.
+start() {
+	if [[ -n ${MUSTER_LOCAL_CHECKPOINT_PATH:-} ]]; then
+		log started "$(cat "$MUSTER_LOCAL_CHECKPOINT_PATH/shard" || echo -1)"
+	else
+		log started
+	fi
+}
+
 work() {
 	while ((step < $1)); do advance; done
 }
@@ -76,6 +95,7 @@ train() {
 	until ((is_last)); do
 		if [[ -e stop ]]; then is_last=1; fi
 		advance
+		save_locally
 		if ((SLURM_PROCID == 0)); then
 			list_checkpoints
 			"save_$1" "$2" $is_last
@@ -83,6 +103,6 @@ train() {
 	done
 }
 
-log started
+start
 "$@"
 log finished
