@@ -104,7 +104,7 @@ muster checkpoint commit 1 --step 1
 muster checkpoint commit --local 1 --step 1 --wait --timeout 1s
 muster checkpoint commit --local 2 --step 2 --wait --timeout 30s &
 while [ -e 2 ]; do sleep 0.1; done
-# The copy of the other node's newer part takes the room.
+# The copy of the other node's newer part takes the space.
 srun -N1 -r1 sh -c 'cd "$MUSTER_LOCAL_DIR" && mkdir 3 && head -c 700K /dev/zero > 3/shard && muster checkpoint commit --local 3 --step 3'
 wait
 `)
@@ -114,7 +114,7 @@ wait
 		t.Fatal(err)
 	}
 	output := string(text)
-	for _, want := range []string{"add --local", "step 1 is not replicated after 1s", "step 2 was deleted to make room", "Committed this node's part of step 3"} {
+	for _, want := range []string{"add --local", "step 1 is not replicated after 1s", "step 2 was deleted for lack of space", "Committed this node's part of step 3"} {
 		if !strings.Contains(output, want) {
 			t.Errorf("the output lacks %q:\n%s", want, output)
 		}

@@ -18,7 +18,7 @@ const (
 	OneAttempt      Property = "one-attempt"
 	NewestResume    Property = "newest-resume"
 	CheckpointsKept Property = "checkpoints-kept"
-	LocalSets       Property = "local-sets"
+	localSets       Property = "local-sets"
 	RestartsCaused  Property = "restarts-caused"
 	EqualDigests    Property = "equal-digests"
 	Constraints     Property = "constraints"

@@ -180,9 +180,9 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{NewestResume, "save that was not logged", withEvent(event(120, 1, 2, "n2", history.Started, 25)), ""},
 		{NewestResume, "torn checkpoint", withEvent(event(121, 1, 2, "n2", history.Unreadable, 20)), "missing or torn"},
 
-		{LocalSets, "a rank's own part", withEvent(event(120, 1, 2, "n2", history.Started, 20, 0, 1, 25)), ""},
-		{LocalSets, "another rank's part", withEvent(event(120, 1, 2, "n2", history.Started, 20, 1, 1, 25)), "[1 1 25]"},
-		{LocalSets, "a part for only one rank", withEvent(event(121, 1, 2, "n2", history.Started, 20, 0, 1, 25)), "[] and [1 25]"},
+		{localSets, "a rank's own part", withEvent(event(120, 1, 2, "n2", history.Started, 20, 0, 1, 25)), ""},
+		{localSets, "another rank's part", withEvent(event(120, 1, 2, "n2", history.Started, 20, 1, 1, 25)), "[1 1 25]"},
+		{localSets, "a part for only one rank", withEvent(event(121, 1, 2, "n2", history.Started, 20, 0, 1, 25)), "[] and [1 25]"},
 
 		{CheckpointsKept, "too few left", withEvent(event(136, 1, 2, "n2", history.Listed, 31, 30)), "step 20 was gone"},
 		{CheckpointsKept, "newest deleted", withEvent(event(136, 1, 2, "n2", history.Listed, 31, 10, 20)), "step 30 was gone"},

@@ -9,7 +9,7 @@ import (
 
 // checkLocalSets checks that the ranks of a restart have their own parts of one local checkpoint of an earlier attempt, or all have none.
 func checkLocalSets(r history.Record) Result {
-	result := Result{Property: LocalSets}
+	result := Result{Property: localSets}
 	type attemptKey struct {
 		job     uint32
 		attempt int

@@ -64,7 +64,7 @@ var bugs = []bug{
 			"if BUG { policy.Keep = 1 }; keepUnlessReplaced(parts, steps[i+1:], policy.Keep)"}},
 	},
 	{
-		name: "local-part-of-first-slot", property: check.LocalSets, isInAgent: true, duration: "70s", faults: "kill-host",
+		name: "local-part-of-first-slot", property: "local-sets", isInAgent: true, duration: "70s", faults: "kill-host",
 		replacements: []replacement{{"node/internal/localsets/manager.go", "\ta := Attempt{Order: order}\n",
 			"OLD\tif BUG { a.Order = &nodev1.DesiredAttempt{Job: order.Job, LocalResume: order.LocalResume} }\n"}},
 	},

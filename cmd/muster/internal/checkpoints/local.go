@@ -39,7 +39,7 @@ func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string
 		answer, err := client.CommitLocal(ctx, client.Config{Socket: a.Socket}, request)
 		switch {
 		case isCommitted && rpc.Reason(err) == "PATH_REFUSED": // The directory was moved, and the part is gone too.
-			return fmt.Errorf("this node's part of step %d was deleted to make room before it was replicated; raise --local-dir to six times a part's size", step)
+			return fmt.Errorf("this node's part of step %d was deleted for lack of space before it was replicated; raise --local-dir to six times a part's size", step)
 		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || time.Since(answered) > agentPatience):
 			return err
 		case err != nil:
