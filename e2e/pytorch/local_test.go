@@ -14,7 +14,7 @@ import (
 )
 
 // The training saves locally every 10 steps, and to shared storage every 150. The lost node is the first, which also coordinates the copies.
-// It is not n1, whose agent vouches for the test's commands.
+// It is not n1, whose agent authenticates the test's commands.
 func TestATrainingThatLosesANodeResumesFromItsLocalCheckpoint(t *testing.T) {
 	script := filepath.Join(examples(t), "ddp.sbatch")
 	c := cluster.Up(t, "--nodes", "4")

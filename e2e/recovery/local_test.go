@@ -55,7 +55,7 @@ func lastReplicated(c *cluster.Cluster, attempt int) (last int) {
 	return last
 }
 
-// Each slot loses its node once. The job avoids n1, whose agent vouches for the test's commands.
+// Each slot loses its node once. The job avoids n1, whose agent authenticates the test's commands.
 func TestEveryRestartResumesFromOneWholeLocalCheckpoint(t *testing.T) {
 	const slots = 3
 	c := cluster.Up(t, "--nodes", "7")
