@@ -120,3 +120,23 @@ wait
 		}
 	}
 }
+
+func TestALocalCommitDoesNotWaitForAnAgentThatHangs(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
+	c.Must(c.Dir, "sbatch", "-w", "n2", "--local-dir=1M", "-o", "hang.out", c.Script("hang", `#!/bin/sh
+mkdir "$MUSTER_LOCAL_DIR/1" && echo ready
+until [ -e paused ]; do sleep 0.1; done
+muster checkpoint commit --local "$MUSTER_LOCAL_DIR/1" --step 1
+`))
+	await := func(want string) {
+		c.Eventually(cluster.Slack(20*time.Second), "the job says: "+want, func() bool {
+			text, _ := os.ReadFile(filepath.Join(c.Dir, "hang.out")) // it is missing at first
+			return strings.Contains(string(text), want)
+		})
+	}
+	await("ready")
+	c.Dev("pause", "n2")
+	defer c.Dev("resume", "n2")
+	c.Script("paused", "")
+	await("agent did not answer within 10s")
+}

@@ -36,8 +36,12 @@ func commitLocal(ctx context.Context, a *cli.App, in recovery.Inside, dir string
 	request := &nodev1.CommitLocalRequest{JobId: in.Job, Attempt: in.Attempt, Directory: relative, Step: step}
 	began, patience := time.Now(), cmp.Or(a.Timeout, replicationPatience)
 	for answered, isCommitted := began, false; ; {
-		answer, err := client.CommitLocal(ctx, client.Config{Socket: a.Socket}, request)
+		callCtx, cancel := context.WithTimeout(ctx, agentPatience)
+		answer, err := client.CommitLocal(callCtx, client.Config{Socket: a.Socket}, request)
+		cancel()
 		switch {
+		case err != nil && errors.Is(callCtx.Err(), context.DeadlineExceeded):
+			return fmt.Errorf("this node's agent did not answer within %v, so step %d may not be committed; go on, and commit a later step", agentPatience, step)
 		case isCommitted && rpc.Reason(err) == "PATH_REFUSED": // The directory was moved, and the part is gone too.
 			return fmt.Errorf("this node's part of step %d was deleted for lack of space before it was replicated; raise --local-dir to six times a part's size", step)
 		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || time.Since(answered) > agentPatience):
