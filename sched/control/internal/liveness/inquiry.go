@@ -33,7 +33,9 @@ type inquiry struct {
 	forgetfulSince map[uint32]epochTime
 	// wasIncomplete is set while too few witnesses answered the last final round that has ended.
 	wasIncomplete bool
-	// wasExtended is set once a quorum has reported an extension.
+	// extendedUntil is the latest that any round has found, so that a round which lacks answers yet does not forget it.
+	extendedUntil time.Time
+	// wasExtended is set once an extension was found to be in force.
 	wasExtended bool
 }
 
@@ -75,7 +77,7 @@ func (q Question) IsAnsweredBy(response *nodev1.InspectResponse) bool {
 
 // testimony is what the answers of one round show.
 type testimony struct {
-	// extendedUntil: a quorum has agreed to an extension that may last until then.
+	// extendedUntil: a quorum has agreed, or may have agreed, to an extension that lasts until then.
 	extendedUntil time.Time
 	// endsBy: no extension of those that exist lasts beyond it. It is valid if isComplete says that enough witnesses have answered.
 	endsBy     time.Time
@@ -122,7 +124,8 @@ func (p *pass) inquire(n *absentNode, isPastDeadline bool) verdict {
 	}
 	i := r.inquiry
 	found := p.weigh(n.Node, i)
-	if found.extendedUntil.After(p.at) {
+	i.extendedUntil = later(i.extendedUntil, found.extendedUntil)
+	if i.extendedUntil.After(p.at) {
 		i.wasExtended = true
 		p.Extended = append(p.Extended, n.Spec.Name)
 	}
@@ -138,7 +141,7 @@ func (p *pass) inquire(n *absentNode, isPastDeadline bool) verdict {
 		p.ask(n, i, true)
 	}
 	awaitsAnswers := i.round.open > 0 && !noneInForce && !i.wasIncomplete
-	if awaitsAnswers || found.extendedUntil.After(p.at) {
+	if awaitsAnswers || i.extendedUntil.After(p.at) {
 		return verdict{mayBeExtended: true}
 	}
 	return verdict{lacksAnswers: i.wasIncomplete}
@@ -183,8 +186,13 @@ func (p *pass) weigh(n *apiv1.Node, i *inquiry) testimony {
 			continue
 		}
 		ends, quorum := p.knownEnds(set, i), int(set.Quorum)
-		if len(ends) >= quorum {
-			all.extendedUntil = later(all.extendedUntil, ends[len(ends)-quorum])
+		// A node asks only a quorum if it can. The witnesses that did not answer may be the rest of it.
+		reporting := quorum
+		if i.round.open == 0 {
+			reporting = max(1, quorum-(len(set.Nodes)-len(ends)))
+		}
+		if len(ends) >= reporting {
+			all.extendedUntil = later(all.extendedUntil, ends[len(ends)-reporting])
 		}
 		if needed := len(set.Nodes) - quorum + 1; len(ends) >= needed {
 			all.endsBy = later(all.endsBy, ends[needed-1])

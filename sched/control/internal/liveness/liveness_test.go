@@ -68,6 +68,23 @@ func TestALateNodeWithAnExtensionIsNeitherSuspectedNorLost(t *testing.T) {
 	}
 }
 
+func TestALateNodeKeepsItsJobWhenWitnessesThatExtendedItAreLateToo(t *testing.T) {
+	for late := 1; late < usualQuorum; late++ {
+		r, job := settledRig(t)
+		quorum := r.witnessesOf(1)[:usualQuorum]
+		r.extend(1, quorum)
+		r.cutOff(1)
+		r.cutOff(quorum[:late]...)
+		r.pass(100 * time.Second)
+		if n := r.view().Node(1); !isUp(n) || n.Suspect || !RunsOn(r.view().Attempt(job, 1), 1) {
+			t.Errorf("with %d late witnesses, after 100 s the node is %v", late, n)
+		}
+		if took := r.timeToCleanup(job, 1); took < 20*time.Second || took > 25*time.Second {
+			t.Errorf("with %d late witnesses, cleanup was confirmed after another %v", late, took)
+		}
+	}
+}
+
 func TestANodeThatMayBePartitionedWithAQuorumIsNotFenced(t *testing.T) {
 	r, job := settledRig(t)
 	partitioned := r.witnessesOf(1)[:3]
