@@ -285,8 +285,21 @@ func exceeded(v *View) error {
 	return nil
 }
 
+// meter remembers what nodes had used when they left a running attempt.
+type meter struct {
+	placements map[uint64]*apiv1.Placement
+	cpus, gpus uint64
+}
+
+func devicesOf(p *apiv1.Placement) (cpus, gpus uint64) {
+	for _, g := range p.GetGroups() {
+		cpus, gpus = cpus+uint64(len(g.Nodes))*shape.Count(g.CpuMask), gpus+uint64(len(g.Nodes))*shape.Count(g.GpuMask)
+	}
+	return cpus, gpus
+}
+
 // charged compares the recorded use with that of every attempt, from its start to its end or to when it was charged last.
-func charged(v *View) error {
+func (m *meter) charged(v *View) error {
 	var cpus, gpus uint64
 	for j := range v.Jobs(0) {
 		for a := range v.Attempts(j.Id) {
@@ -297,12 +310,17 @@ func charged(v *View) error {
 			if a.EndTime != nil {
 				ms = uint64(max(0, records.Nanos(a.EndTime)-records.Nanos(a.StartTime)) / 1e6)
 			}
-			for _, g := range a.Placement.Groups {
-				n := uint64(len(g.Nodes)) * ((ms + 999) / 1000)
-				cpus, gpus = cpus+n*shape.Count(g.CpuMask), gpus+n*shape.Count(g.GpuMask)
+			hasCPUs, hasGPUs := devicesOf(a.Placement)
+			cpus, gpus = cpus+hasCPUs*((ms+999)/1000), gpus+hasGPUs*((ms+999)/1000)
+			key := state.PackAttempt(a.JobId, a.Number)
+			if hadCPUs, hadGPUs := devicesOf(m.placements[key]); hadCPUs > hasCPUs {
+				ran := uint64(records.Nanos(v.Now())-records.Nanos(a.StartTime)) / 1e9
+				m.cpus, m.gpus = m.cpus+(hadCPUs-hasCPUs)*ran, m.gpus+(hadGPUs-hasGPUs)*ran
 			}
+			m.placements[key] = a.Placement
 		}
 	}
+	cpus, gpus = cpus+m.cpus, gpus+m.gpus
 	var had, hadGPUs uint64
 	for e := range v.Entries(state.EntryUsage) {
 		if u := e.GetUsage(); u.Qos == "" {
@@ -319,6 +337,7 @@ func charged(v *View) error {
 func limitedWalk(t testing.TB, seed int64, seen map[string]int, options ...Option) error {
 	w := newWalk(t, seed, options...)
 	bounded(w)
+	use := meter{placements: map[uint64]*apiv1.Placement{}}
 	for i := range steps {
 		cmd, minted := w.next()
 		if cmd.RequestId != "" {
@@ -334,7 +353,7 @@ func limitedWalk(t testing.TB, seed int64, seen map[string]int, options ...Optio
 			seen[refusal.Reason]++
 		}
 		v := w.m.Publish()
-		for _, check := range []func(*View) error{CheckInvariants, exceeded, charged} {
+		for _, check := range []func(*View) error{CheckInvariants, exceeded, use.charged} {
 			if err := check(v); err != nil {
 				return fmt.Errorf("seed %d: after %.300s: %w", seed, text(cmd), err)
 			}

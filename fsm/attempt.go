@@ -163,7 +163,15 @@ func (m *Machine) endAttempt(c *logv1.EndAttempt) *logv1.Result {
 	if c.Failure == classLaunch && !isUnprepared(a, c.FaultNode) && hadOutageSince(&m.s.View, a.PlaceTime) {
 		e.isOutage, e.fault = true, 0 // No node has reported a failure; the launch only took too long.
 	}
-	m.finishAttempt(a, e)
+	_, index := holding(a, c.FaultNode)
+	switch isNodeFailure := c.FaultNode != 0 && c.Failure == classHardware; {
+	case isNodeFailure && index >= 0:
+		m.failNode(a, e)
+	case isNodeFailure && a.Membership != nil:
+		return txn.Refused(txn.Refuse("PLACEMENT_STALE", txn.JobSubject(c.JobId), "node %d has left attempt %d of job %d", c.FaultNode, a.Number, c.JobId))
+	default:
+		m.finishAttempt(a, e)
+	}
 	return &logv1.Result{Attempt: a.Number}
 }
 
@@ -278,9 +286,9 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	}
 	m.s.PutAttempt(next)
 	totals.CountFailure(m.tx(), e.class)
-	if next.KeepUntil == nil {
-		m.dropKept(next, allKept)
-	}
+	m.dropKept(next, func(l *apiv1.Leftover) bool {
+		return next.KeepUntil == nil || slices.Contains(NoticeOf(a).GetLeaving(), l.Node)
+	})
 	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
 		if !step.Ending {
 			m.orderStepEnd(step, stepStateFor(e.class), e.sentence)
@@ -290,6 +298,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 		s.Completing, s.Sentence, s.Suspension = true, e.sentence, next.Suspension
 		s.ExitCode, s.ExitSignal = e.exit.code, e.exit.signal
 		if next.FinalState == jobPending {
+			s.TimeLimitS = limitAfter(next, s.TimeLimitS)
 			m.scheduleRestart(s, e, f)
 			return
 		}

@@ -66,7 +66,7 @@ func (c JobChange) Before() *apiv1.JobSpec {
 }
 
 // After returns the specification after the change. It is nil for a change that can give the job nothing: hold, suspend, resume,
-// a step's time limit, and the release of a job that is not held. For top it lacks the new nice value, which TopNice returns.
+// a step's time limit, shrinking, and the release of a job that is not held. For top it lacks the new nice value, which TopNice returns.
 func (c JobChange) After() *apiv1.JobSpec {
 	spec := c.Before()
 	switch change := c.Request.Change.(type) {
@@ -110,6 +110,11 @@ func (c JobChange) After() *apiv1.JobSpec {
 		spec.Deadline = change.Deadline
 	case *apiv1.UpdateJobRequest_Resources:
 		spec.Resources = change.Resources
+	case *apiv1.UpdateJobRequest_Resize:
+		if !isElastic(c.Job) {
+			return nil
+		}
+		spec.Resources = resizedRequest(spec.Resources, change.Resize)
 	case *apiv1.UpdateJobRequest_ArrayThrottle:
 		spec.ArrayThrottle = change.ArrayThrottle
 	}

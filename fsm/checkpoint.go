@@ -60,10 +60,16 @@ func (m *Machine) writer(job uint32, f *apiv1.Fence) (*apiv1.Attempt, *apiv1.Err
 	case a.State == attemptEnded:
 		return nil, stale("attempt %d of job %d is over and accounted for on every node: what is written in its name now is not resumed from", a.Number, job)
 	}
-	if n := m.s.NodeByName(m.cmd.Principal.VouchedBy); n != nil && slices.Contains(records.NodesOf(a.Placement), n.Number) && !slices.Contains(a.Unaccounted, n.Number) {
+	if n := m.s.NodeByName(m.cmd.Principal.VouchedBy); n != nil && hasRunOn(a, n) && !slices.Contains(a.Unaccounted, n.Number) {
 		return nil, stale("attempt %d of job %d is over on node %s: what is written there in its name now is not resumed from", a.Number, job, n.Spec.Name)
 	}
 	return a, nil
+}
+
+// hasRunOn reports whether a node is in an attempt's placement, or has failed out of it.
+func hasRunOn(a *apiv1.Attempt, n *apiv1.Node) bool {
+	hasLeft := slices.ContainsFunc(a.Membership.GetChanges(), func(c *apiv1.NodeChange) bool { return c.Node == n.Spec.Name })
+	return hasLeft || slices.Contains(records.NodesOf(a.Placement), n.Number)
 }
 
 // enterCheckpoint enters a checked checkpoint that an attempt reports, under the fence of its writer. committed: the training code

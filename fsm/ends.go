@@ -14,7 +14,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
-	"github.com/muster-hpc/muster/fsm/state"
 )
 
 // takeExits takes in how the tasks of a step ended on one node: of exactly the ranks that the node has. What it says of other ranks is refused;
@@ -129,36 +128,10 @@ func addUsage(sum, u *apiv1.StepUsage, node uint32, ranks []uint32) *apiv1.StepU
 // loseFrom takes in that nothing is left of a live attempt on a node. That ends the attempt, unless its job goes on without lost nodes: then only
 // the tasks there have ended, with the state NODE_FAIL for the steps that had them. The caller accounts for the node.
 func (m *Machine) loseFrom(a *apiv1.Attempt, n *apiv1.Node, sentence string) *apiv1.Attempt {
-	if !m.goesOnWithout(a, n.Number) {
-		m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
-		return m.s.Attempt(a.JobId, a.Number)
+	if m.s.Level() >= level.Resizing || !m.goesOnWithout(a, n.Number) {
+		return m.failNode(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 	}
-	for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
-		if !slices.Contains(step.Unreported, n.Number) {
-			continue
-		}
-		next := state.CopyStep(step)
-		next.Revision = m.rev
-		var lost []*apiv1.TaskExit
-		for _, rank := range shape.Ranks(step, n.Number) {
-			lost = append(lost, &apiv1.TaskExit{FirstRank: rank, Count: 1, Signal: sigkill, EndedBySupervisor: true})
-		}
-		if step.StartTime != nil {
-			next.Exits = mergeExits(step.Exits, lost)
-		}
-		if next.FinalState == apiv1.StepState_STEP_STATE_UNSPECIFIED {
-			next.FinalState = apiv1.StepState_STEP_STATE_NODE_FAIL
-		}
-		next.EndSentence = cmp.Or(next.EndSentence, sentence)
-		m.s.PutStep(next)
-		if !next.Ending && (!step.Spec.NoKill || step.State == apiv1.StepState_STEP_STATE_PREPARING) {
-			m.orderStepEnd(next, apiv1.StepState_STEP_STATE_NODE_FAIL, sentence)
-		}
-	}
-	if m.s.Level() >= level.InfrastructureFaults {
-		m.recordInfrastructureFault(m.s.Attempt(a.JobId, a.Number), &apiv1.InfrastructureFault{Kind: faultTasksLost, Message: sentence})
-		m.touchPlacement(a.Placement) // The other nodes stop watching the network to this one.
-	}
+	m.loseTasks(a, n.Number, sentence)
 	return m.s.Attempt(a.JobId, a.Number)
 }
 

@@ -44,6 +44,9 @@ func (m *Machine) decideFollowUp(job *apiv1.Job, a *apiv1.Attempt, e ending) fol
 	default:
 		if (!e.survived || e.class != classHardware) && !e.cancelled {
 			f.Decision = m.decideRecovery(job, a, e)
+			if e.class == classPreemption && movesInPlace(&m.s.View, a, f.Action) {
+				f.Action, f.Held = actionInPlace, ""
+			}
 			if f.Action == actionInPlace && staysAway(&m.s.View, a, e.class) {
 				f.Action = actionFront
 			}

@@ -249,7 +249,7 @@ func (m *Machine) endByCondition(n *apiv1.Node, c *apiv1.Condition, before []*ap
 	sentence := fmt.Sprintf("node %s: %s", n.Spec.Name, conditionSentence(c))
 	for _, a := range m.liveAttemptsOn(n.Number) {
 		if h, _ := holding(a, n.Number); whole || shape.Overlap(h.gpus, gpus) || shape.Overlap(h.cpus, cpus) {
-			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
+			m.failNode(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 		}
 	}
 }

@@ -146,6 +146,9 @@ func checkStepDevices(v *View, a *apiv1.Attempt) error {
 	for step := range v.LiveSteps(a.JobId, a.Number) {
 		for _, g := range step.Placement.Groups {
 			for _, number := range g.Nodes {
+				if a.Membership != nil && !slices.Contains(step.Unreported, number) {
+					continue // It may have left the attempt.
+				}
 				h, _ := holding(a, number)
 				if h == nil || shape.Without(g.CpuMask, h.cpus) != nil || shape.Without(g.GpuMask, h.gpus) != nil || shape.GresWithout(g.Gres, h.gres) != nil {
 					return fmt.Errorf("step %d has devices of node %d that it has not", step.Id, number)

@@ -59,7 +59,7 @@ func (w *twin) goesOnWithout(j *twinJob, a *twinAttempt, node uint32) bool {
 	return j.spec.NoKill && a.state == attemptRunning && others && !script
 }
 
-// lost takes in that nothing of a live attempt is left on a node.
+// lost takes in that a node of a live attempt has failed.
 func (w *twin) lost(j *twinJob, a *twinAttempt, node uint32) {
 	if !w.goesOnWithout(j, a, node) {
 		w.end(j, classHardware, node, false, false)
@@ -70,8 +70,15 @@ func (w *twin) lost(j *twinJob, a *twinAttempt, node uint32) {
 	}
 	for _, x := range a.extras {
 		if x.node == node && !x.ended {
-			x.ending = true // none of them goes on without its node
+			x.ending, x.ended = true, true // none of them goes on without its node
 		}
+	}
+	w.charge(node)
+	a.lostMs = w.ms
+	if w.leave(j, a, node); a.state == attemptRunning {
+		share := a.shares[node]
+		share.leftover, share.started = true, true
+		a.shares[node], a.nodes = share, slices.DeleteFunc(slices.Clone(a.nodes), func(n uint32) bool { return n == node })
 	}
 }
 
@@ -165,7 +172,7 @@ func (w *twin) health(r *logv1.ReportHealth) {
 		}
 		for _, j := range w.jobs {
 			if a := j.last(); a != nil && a.live() && a.has(n.number) && (c.whole || a.shares[n.number].gpus&gpus != 0) {
-				w.end(j, classHardware, n.number, false, false)
+				w.lost(j, a, n.number)
 			}
 		}
 	}
@@ -232,6 +239,7 @@ func (w *twin) createStep(c *logv1.CreateStep, p *apiv1.Principal) (reason, answ
 	if first == 0 {
 		x.id++
 	}
+	a.lastStepMs = w.ms
 	a.extras = append(a.extras, x)
 	return "", ""
 }
@@ -388,7 +396,7 @@ func (c launchCounts) note(w *walk, cmd *logv1.Command, r *logv1.Result) {
 		}
 	}
 	for a := range w.m.s.LiveAttempts() {
-		if a.State == attemptRunning && len(a.Unaccounted)-len(a.Leftovers) < len(records.NodesOf(a.Placement)) {
+		if a.State == attemptRunning && a.Membership != nil {
 			c["attempt goes on without a node"]++
 		}
 		for step := range w.m.s.LiveSteps(a.JobId, a.Number) {

@@ -171,7 +171,7 @@ func (m *Machine) liveAttemptsOn(number uint32) []*apiv1.Attempt {
 func (m *Machine) endOnNode(n *apiv1.Node, sentence string, gone uint32) {
 	for _, a := range m.liveAttemptsOn(n.Number) {
 		if h, _ := holding(a, n.Number); h.epoch > gone {
-			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
+			m.failNode(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 			continue
 		}
 		if a = m.loseFrom(a, n, sentence); a.State == attemptRunning {
@@ -180,13 +180,13 @@ func (m *Machine) endOnNode(n *apiv1.Node, sentence string, gone uint32) {
 	}
 }
 
-// endOnSilence ends the attempts that a lost node self-fences, and those that have not started. Other attempts keep running, because
-// silence does not prove that they have stopped.
+// endOnSilence ends the attempts that a lost node self-fences, and those that have not started. A job with --no-kill releases the node.
+// Other attempts keep running, because silence does not prove that they have stopped.
 func (m *Machine) endOnSilence(n *apiv1.Node, sentence string) {
 	for _, a := range m.liveAttemptsOn(n.Number) {
 		switch {
-		case m.s.Job(a.JobId).Spec.AutomaticRecovery:
-			m.finishAttempt(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
+		case m.s.Job(a.JobId).Spec.AutomaticRecovery, m.s.Level() >= level.Resizing && m.goesOnWithout(a, n.Number):
+			m.failNode(a, ending{class: classHardware, sentence: sentence, fault: n.Number})
 		case a.State == attemptPreparing:
 			// A launch that failed is tried again also for a job that may not be repeated. The node is not charged: it is down already.
 			m.finishAttempt(a, ending{class: classLaunch, sentence: sentence})
@@ -254,7 +254,8 @@ func (m *Machine) fenceNode(f *logv1.FenceNode) *logv1.Result {
 // NeverStartsOn reports whether an attempt left a node, or ended, before it started. The node never gets a launch order for it, so its
 // cleanup needs no confirmation.
 func NeverStartsOn(v *View, a *apiv1.Attempt, node uint32) bool {
-	return v.Level() >= level.UnstartedNeedsNoCleanup && (a.StartTime == nil && !records.IsLive(a) || slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node }))
+	leftUnstarted := slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node && !l.Started })
+	return v.Level() >= level.UnstartedNeedsNoCleanup && (a.StartTime == nil && !records.IsLive(a) || leftUnstarted)
 }
 
 // fenceAttempt confirms the cleanup of one attempt on a node where it has self-fenced or never started, whatever the node's state.

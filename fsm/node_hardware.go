@@ -34,7 +34,7 @@ func (m *Machine) refitted(n *apiv1.Node, before *apiv1.NodeSpec) *apiv1.Node {
 		})
 		if index >= 0 && gone >= 0 {
 			g := before.Gpus[gone]
-			m.finishAttempt(a, ending{class: classHardware, fault: n.Number, sentence: fmt.Sprintf("node %s: its GPU %d (%s, %s) is gone", n.Spec.Name, g.Index, g.Type, g.Uuid)})
+			m.failNode(a, ending{class: classHardware, fault: n.Number, sentence: fmt.Sprintf("node %s: its GPU %d (%s, %s) is gone", n.Spec.Name, g.Index, g.Type, g.Uuid)})
 		}
 	}
 	return m.s.Node(n.Number)

@@ -37,7 +37,10 @@ func (m *Machine) noticeAttempt(c *logv1.NoticeAttempt) *logv1.Result {
 			return txn.Refused(refusal)
 		}
 	}
-	m.notice(a, &apiv1.Notice{Cause: c.Cause, Sentence: c.Sentence, Time: m.now(), LeadS: c.LeadS, ForJob: c.PreemptedBy})
+	if refusal := checkLeavingForPreemptor(m.s.Job(a.JobId), a, c.Leaving); refusal != nil {
+		return txn.Refused(refusal)
+	}
+	m.notice(a, &apiv1.Notice{Cause: c.Cause, Sentence: c.Sentence, Time: m.now(), LeadS: c.LeadS, ForJob: c.PreemptedBy, Leaving: c.Leaving})
 	return &logv1.Result{Attempt: a.Number}
 }
 

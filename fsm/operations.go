@@ -52,6 +52,7 @@ var operations = map[protoreflect.Name]operation{
 	"notice_attempt": {apply: method((*Machine).noticeAttempt), callers: controllers},
 	"end_attempt":    {apply: method((*Machine).endAttempt), callers: controllers},
 	"release_nodes":  {apply: method((*Machine).releaseNodes), callers: controllers},
+	"change_spares":  {apply: method((*Machine).changeSpares), callers: controllers},
 	"start_step":     {apply: method((*Machine).startStep), callers: controllers},
 	"end_step":       {apply: method((*Machine).endStep), callers: controllers},
 	"explain_jobs":   {apply: method((*Machine).explainJobs), callers: controllers},

@@ -8,7 +8,6 @@ import (
 	"github.com/muster-hpc/muster/proto/dependency"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	"github.com/muster-hpc/muster/proto/notation"
 
 	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/blobs"
@@ -387,17 +386,9 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 	}
 	a.ImexChannel, _ = gang.ChooseIMEXChannel(&m.s.View, job.Id, p) // gang.CheckIMEXChannel has found one, if one is needed.
 	a.Kept = m.takeSpares(p, state.PackAttempt(job.Id, p.Attempt))
-	var names []string
-	totals := apiv1.JobStatus{NumTasks: uint32(shape.Tasks(p.Placement))}
 	for _, g := range p.Placement.Groups {
-		count := uint32(len(g.Nodes))
-		totals.NumNodes += count
-		totals.NumCpus += count * uint32(shape.Count(g.CpuMask))
-		totals.NumGpus += count * uint32(shape.Count(g.GpuMask))
-		totals.MemoryMb += uint64(count) * g.MemoryMb
 		for _, n := range g.Nodes {
 			a.Unaccounted = append(a.Unaccounted, n)
-			names = append(names, m.s.Node(n).Spec.Name)
 			m.takeDevices(n, state.PackAttempt(job.Id, p.Attempt), g)
 			m.s.Touch(n)
 		}
@@ -414,8 +405,8 @@ func (m *Machine) takeNodes(p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) 
 		s.State, s.Attempt, s.Partition, s.Completing = jobConfiguring, p.Attempt, p.Partition, false
 		s.Reason, s.Sentence, s.NotBefore, s.EndTime = apiv1.WaitReason_WAIT_REASON_UNSPECIFIED, "", nil, nil
 		s.ExitCode, s.ExitSignal, s.DerivedExitCode, s.DerivedExitSignal = 0, 0, 0, 0
-		s.NodeList, s.NumNodes, s.NumCpus, s.NumGpus = notation.Fold(names), totals.NumNodes, totals.NumCpus, totals.NumGpus
-		s.MemoryMb, s.NumTasks, s.Suspension = totals.MemoryMb, totals.NumTasks, nil
+		s.Suspension = nil
+		m.showPlacement(s, p.Placement)
 		for _, d := range job.Spec.Dependencies {
 			if d.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING { // It was not clear before which element this is.
 				outputs.GiveInputs(m.tx(), s, outputs.FindProducers(&m.s.View, job, dependency.Of(d)))

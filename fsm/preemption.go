@@ -121,7 +121,7 @@ func (m *Machine) takeBack(a *apiv1.Attempt) {
 
 func copyNotice(n *apiv1.Notice) *apiv1.Notice {
 	return &apiv1.Notice{Cause: n.Cause, Sentence: n.Sentence, Time: n.Time, LeadS: n.LeadS, Saved: n.Saved, ForJob: n.ForJob, WithdrawTime: n.WithdrawTime,
-		GraceS: n.GraceS, Interrupted: n.Interrupted}
+		GraceS: n.GraceS, Interrupted: n.Interrupted, Leaving: n.Leaving}
 }
 
 // madeWay notes for whom an attempt ended that was preempted, and charges that job with what was lost. It returns whether the attempt's job is not to be
@@ -132,7 +132,7 @@ func (m *Machine) madeWay(a *apiv1.Attempt, class apiv1.FailureClass) (by uint32
 		return 0, false
 	}
 	y := preempt.Of(&m.s.View, m.reservations.Book(&m.s.View)).Yield(a)
-	cancelled = y != nil && y.Cancelled
+	cancelled = y != nil && y.Cancelled && !isResizing(a)
 	if job := m.s.Job(n.ForJob); job != nil {
 		price := preempt.Price(&m.s.View, a, cancelled, m.now().Seconds)
 		m.changeJob(job, func(s *apiv1.JobStatus) { s.PreemptedGpuS = bounds.SaturatingAdd(s.PreemptedGpuS, price) })
@@ -157,6 +157,9 @@ func (m *Machine) gotFurther(a *apiv1.Attempt) {
 func staysAway(v *View, a *apiv1.Attempt, class apiv1.FailureClass) bool {
 	if len(a.Suspension.GetForJobs()) > 0 {
 		return true
+	}
+	if isResizing(a) {
+		return false
 	}
 	if v.Level() >= level.GracePeriods && NoticeOf(a).GetCause() == causePreemption {
 		return true // a victim that fails in its grace period

@@ -72,6 +72,10 @@ func (m *Machine) attemptReaped(node uint32, line *logv1.TaskReport) {
 		m.leftoverReaped(node, line)
 		return
 	}
+	if isStartedLeftover(a, node) {
+		m.confirmCleanup(a, node)
+		return
+	}
 	if _, index := holding(a, node); index < 0 {
 		return
 	}

@@ -64,6 +64,7 @@ type twinAttempt struct {
 	fault                     uint32
 	resume                    string
 	placeMs, startMs, endedMs int64
+	lostMs, lastStepMs        int64
 	wasDelayedByOutage        bool
 	published                 map[string]int
 }
@@ -72,7 +73,7 @@ type twinShare struct {
 	cpus, gpus, memory uint64
 	ib                 uint64
 	epoch, placement   uint32
-	leftover           bool
+	leftover, started  bool
 }
 
 type twinStep struct {
@@ -528,13 +529,23 @@ func (w *twin) endAttempt(c *logv1.EndAttempt) string {
 		w.end(j, c.Failure, 0, false, false)
 		return ""
 	}
-	w.end(j, c.Failure, c.FaultNode, false, false)
+	switch isNodeFailure := c.Failure == classHardware && c.FaultNode != 0; {
+	case isNodeFailure && a.has(c.FaultNode):
+		w.lost(j, a, c.FaultNode)
+	case isNodeFailure && a.lostMs != 0:
+		return "PLACEMENT_STALE"
+	default:
+		w.end(j, c.Failure, c.FaultNode, false, false)
+	}
 	return ""
 }
 
 // end ends the last attempt of a job.
 func (w *twin) end(j *twinJob, class apiv1.FailureClass, fault uint32, users, hold bool) {
 	a := j.last()
+	if class == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && a.lostMs > a.lastStepMs && w.ms/1000-a.lostMs/1000 <= faultWindowS {
+		class, a.survived = classHardware, true
+	}
 	if class == classHardware && !slices.Contains(a.unprepared, fault) {
 		defer w.charge(fault)
 	}
@@ -672,7 +683,9 @@ func (w *twin) report(r *logv1.ReportTasks) {
 		case *logv1.TaskReport_AttemptReaped:
 			if a == nil {
 				w.leftover(r.Node, line)
-			} else if s, has := a.shares[r.Node]; has && !s.leftover {
+			} else if s, has := a.shares[r.Node]; s.started {
+				w.account(j, a, r.Node)
+			} else if has && !s.leftover {
 				if a.live() {
 					w.lost(j, a, r.Node)
 				}
@@ -807,7 +820,7 @@ func (w *twin) endOn(node, gone uint32) {
 		if s, has := a.shares[node]; !has || s.leftover {
 			continue
 		} else if s.epoch > gone {
-			w.end(j, classHardware, node, false, false)
+			w.lost(j, a, node)
 		} else if w.lost(j, a, node); a.state == attemptRunning {
 			w.account(j, a, node)
 		}
@@ -829,8 +842,8 @@ func (w *twin) lose(c *logv1.LoseNode) string {
 	for _, j := range w.jobs {
 		switch a := j.last(); {
 		case a == nil || !a.live() || !a.has(n.number):
-		case j.spec.AutomaticRecovery:
-			w.end(j, classHardware, n.number, false, false)
+		case j.spec.AutomaticRecovery, w.goesOnWithout(j, a, n.number):
+			w.lost(j, a, n.number)
 		case a.state == attemptPreparing:
 			w.end(j, classLaunch, 0, false, false)
 		}
@@ -870,7 +883,7 @@ func (w *twin) fenceAttempt(c *logv1.FenceNode) string {
 	switch {
 	case !has:
 		return ""
-	case c.PoweredOff || !j.spec.AutomaticRecovery && !s.leftover && (a.started || a.live()):
+	case c.PoweredOff || !j.spec.AutomaticRecovery && (!s.leftover || s.started) && (a.started || a.live()):
 		return "ATTEMPT_GOES_ON"
 	case a.live() && !s.leftover:
 		return "ATTEMPT_LIVE"

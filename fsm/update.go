@@ -87,6 +87,8 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 		return m.setDeadline(job, change.Deadline)
 	case *apiv1.UpdateJobRequest_Resources:
 		return m.setResources(job, change.Resources)
+	case *apiv1.UpdateJobRequest_Resize:
+		return m.resize(job, change.Resize)
 	case *apiv1.UpdateJobRequest_ArrayThrottle:
 		return m.setThrottle(job, change.ArrayThrottle)
 	case *apiv1.UpdateJobRequest_Edit:

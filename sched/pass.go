@@ -19,6 +19,7 @@ type pass struct {
 	preemptor *preemptor
 	suspender *suspender
 	restarter *restarter
+	extender  *extender
 	explainer *explainer
 	boots     *bootWaits
 	// provisioner is nil if there are no cold nodes.
@@ -58,6 +59,7 @@ func newPass(v *View, now Time, limits Limits) *pass {
 			timeline: timeline, finder: finder, victims: victims, backfill: backfill},
 		suspender: &suspender{inventory: &v.inventory, ledger: ledger, timeline: timeline, fitter: fitter, quotas: quotas,
 			victims: victims, starter: starter, decisions: decisions},
+		extender: &extender{requests: v.extensions, inventory: &v.inventory, fitter: fitter, starter: starter, decisions: decisions},
 		restarter: &restarter{now: now, waiting: sortedByPosition(v.keeping), inventory: &v.inventory, loose: &v.loose, fitter: fitter,
 			starter: starter, provisioner: provider, backfill: backfill, preemptor: preemptor, explainer: explainer, decisions: decisions,
 			quotas: restartQuotas{holds: quotas}},
@@ -69,10 +71,14 @@ func (p *pass) run() *Decisions {
 	p.rebooker.rebook(p.limits.Policy)
 	p.restarter.secureQuotas()
 	p.restarter.restartPreemptors()
+	p.extender.replaceNodes()
 	if !p.limits.OnlyKeepers {
 		p.decisions.Complete = p.walkQueue()
 	}
 	p.restarter.restartUpTo(endOfQueue)
+	if p.decisions.Complete {
+		p.extender.addSpares()
+	}
 	p.boots.finish(p.order.stoppedAt())
 
 	sweepEnded := !p.view.order.stoppedEarly() && p.decisions.proposals() < p.limits.Placements

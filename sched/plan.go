@@ -35,6 +35,8 @@ type Decisions struct {
 	Promised []NodeID
 	// Requests are for the nodes that jobs wait for and that are powered down, in queue order.
 	Requests []NodeRequest
+	// Extended has the nodes for running jobs; see View.SetExtensions.
+	Extended []Extended
 
 	view      *View
 	placed    map[JobID]bool
@@ -66,8 +68,8 @@ func (v *View) Plan(now Time, limits Limits) *Decisions {
 	d := v.beginPass(now, limits).run()
 	v.clearTouched()
 	d.NextWake = v.NextWake()
-	v.dirty = false
-	v.order.verdictsValid = len(d.Placements) == 0
+	v.dirty, v.extensions = false, nil
+	v.order.verdictsValid = len(d.Placements)+len(d.Extended) == 0
 	return d
 }
 

@@ -2,6 +2,7 @@ package sched
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -39,23 +40,11 @@ func (v *View) Replace(r *Replacement) (Placement, bool) {
 	if rep == nil {
 		return Placement{}, false
 	}
-	for id := range r.Avoid {
-		rep.avoid[id] = true
+	shares := rep.adoptPlacedJob(r)
+	if slices.ContainsFunc(shares, func(g Group) bool { return rep.nodeOf(&g) == nil }) {
+		return Placement{}, false
 	}
-	shares := rep.adopt(r.Groups)
-	var gaps []int
-	for i := range shares {
-		id := shares[i].Nodes[0]
-		if v.nodes[id] == nil {
-			return Placement{}, false
-		}
-		if slices.Contains(r.Leave, id) {
-			gaps = append(gaps, i)
-		}
-	}
-	rep.adoptSpares(r.Spares, func(g *Group) bool { return !rep.avoid[g.Nodes[0]] && rep.isUsable(g) })
-	rep.constrainBySurvivors(shares, gaps)
-	for _, i := range gaps {
+	for _, i := range gapsOf(shares, r.Leave) {
 		g, ok := rep.replace(&shares[i])
 		if !ok {
 			return Placement{}, false
@@ -63,6 +52,26 @@ func (v *View) Replace(r *Replacement) (Placement, bool) {
 		shares[i] = g
 	}
 	return rep.placement(shares), true
+}
+
+// adoptPlacedJob takes in what a job has, and returns its shares in rank order.
+func (r *replacer) adoptPlacedJob(job *Replacement) (shares []Group) {
+	maps.Copy(r.avoid, job.Avoid)
+	shares = r.adopt(job.Groups)
+	r.adoptSpares(job.Spares, func(g *Group) bool { return !r.avoid[g.Nodes[0]] && r.isUsable(g) })
+	r.constrainBySurvivors(shares, gapsOf(shares, job.Leave))
+	return shares
+}
+
+// gapsOf returns the indexes of the shares whose nodes leave.
+func gapsOf(shares []Group, leaving []NodeID) (gaps []int) {
+	leaves := setOf(leaving)
+	for i := range shares {
+		if leaves[shares[i].Nodes[0]] {
+			gaps = append(gaps, i)
+		}
+	}
+	return gaps
 }
 
 // replacer finds replacements for the nodes that one job loses. It works on shares: groups of one node each.
@@ -101,6 +110,15 @@ func newReplacer(inv *inventory, j *Job, partition string, search nodeSearch, al
 		inventory: inv, ledger: search.fitter.ledger, calendar: search.fitter.calendar, search: search, allocate: allocate,
 		job: j, shape: shape, taken: map[NodeID]bool{}, avoid: map[NodeID]bool{}, recovered: map[NodeID]bool{},
 	}
+}
+
+// newAllocatingReplacer returns a replacer for a pass. It allocates the nodes that it chooses, so that no other job gets them.
+func newAllocatingReplacer(inv *inventory, j *Job, partition string, search nodeSearch, st *starter) *replacer {
+	search.contested.slots = slices.Clone(search.contested.slots) // Allocating may change the timeline.
+	return newReplacer(inv, j, partition, search, func(n *node, g *Group) {
+		st.allocate(&search.q, n, g)
+		st.decisions.Promised = append(st.decisions.Promised, n.ID)
+	})
 }
 
 // shapeOfPlacedJob is shapeFor for a job that already has nodes: it does not matter whether the whole job could be
@@ -398,18 +416,11 @@ func (r *replacer) isRuledOut(n *node, excluded []string) bool {
 }
 
 // takeRecoveredNode is the last resort: a node that the job lost and that has since rebooted or passed its checks.
-func (r *replacer) takeRecoveredNode(lost *Group, keep *Keep) (Group, bool) {
+func (r *replacer) takeRecoveredNode(lost *Group, released []NodeID) (Group, bool) {
 	if r.isRequired(lost) {
 		return Group{}, false
 	}
-	var released []NodeID
-	for _, g := range keep.Groups {
-		for _, id := range g.Nodes {
-			if !slices.Contains(keep.Kept, id) && !slices.Contains(keep.Ending, id) && !r.recovered[id] {
-				released = append(released, id)
-			}
-		}
-	}
+	released = slices.DeleteFunc(slices.Clone(released), func(id NodeID) bool { return r.recovered[id] })
 	for _, id := range released {
 		r.taken[id], r.avoid[id] = false, false
 	}
@@ -430,6 +441,11 @@ func (r *replacer) refillSpares(shares []Group) {
 		r.spares = r.spares[:wanted]
 		return
 	}
+	r.addSpares(shares, wanted)
+}
+
+// addSpares takes free nodes, as far as there are any, until there are so many spares. Each can replace any of the shares.
+func (r *replacer) addSpares(shares []Group, wanted int) {
 	largest := slices.MaxFunc(shares, func(a, b Group) int { return cmp.Compare(r.unitsOf(&a), r.unitsOf(&b)) })
 	for len(r.spares) < wanted {
 		g, ok := r.takeFreeNode(&largest, true)
@@ -439,6 +455,19 @@ func (r *replacer) refillSpares(shares []Group) {
 		g.Tasks = 0
 		r.spares = append(r.spares, g)
 	}
+}
+
+// resize returns the shares of an elastic job within its range. It grows onto the spares beyond those that it asks for.
+func (r *replacer) resize(shares []Group) []Group {
+	most := int(r.shape.nodesMax)
+	shares = shares[:min(len(shares), most)]
+	for len(shares) < most && len(r.spares) > r.shape.sparesFor(len(shares)+1) {
+		last := len(r.spares) - 1
+		added := r.spares[last]
+		added.Tasks = shares[0].Tasks
+		shares, r.spares = append(shares, added), r.spares[:last]
+	}
+	return shares
 }
 
 // shapeOfReplacements returns the shape of the nodes that could replace the lost shares.

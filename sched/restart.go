@@ -30,6 +30,23 @@ type Keep struct {
 	// Counted is what Quota.Used still includes of that attempt, without licence units. It is zero once the attempt
 	// is cleaned up on all nodes.
 	Counted Use
+	// Elastic lets the job restart on any number of nodes in its range.
+	Elastic bool
+	// Shrinks is set if the job has given up nodes on purpose. It then takes no free node in their place.
+	Shrinks bool
+}
+
+// released returns the nodes that the job has lost, and that have confirmed cleanup.
+func (k *Keep) released() (nodes []NodeID) {
+	kept, ending := setOf(k.Kept), setOf(k.Ending)
+	for _, g := range k.Groups {
+		for _, id := range g.Nodes {
+			if !kept[id] && !ending[id] {
+				nodes = append(nodes, id)
+			}
+		}
+	}
+	return nodes
 }
 
 func sameKeep(a, b *Keep) bool {
@@ -37,6 +54,7 @@ func sameKeep(a, b *Keep) bool {
 		return a == b
 	}
 	return a.Partition == b.Partition && a.Proven == b.Proven && a.Fault == b.Fault && a.Until == b.Until && a.Counted == b.Counted &&
+		a.Elastic == b.Elastic && a.Shrinks == b.Shrinks &&
 		slices.Equal(a.Kept, b.Kept) && slices.Equal(a.Ending, b.Ending) &&
 		slices.EqualFunc(a.Groups, b.Groups, sameGroup) && slices.EqualFunc(a.Spares, b.Spares, sameGroup)
 }
@@ -130,20 +148,13 @@ func (r *restarter) restart(q *query) Reason {
 		}
 		return r.quotas.await(q, short, kept)
 	}
-	var lost []Group
-	for _, i := range gaps {
-		g, ok := rep.replace(&shares[i])
-		if !ok {
-			g, ok = rep.takeRecoveredNode(&shares[i], keep)
-		}
-		switch {
-		case ok:
-			shares[i] = g
-		case kept == 0 || rep.isRequired(&shares[i]):
-			return r.release(j) // Keeping nodes does not help: the job queues like others, ahead of them.
-		default:
-			lost = append(lost, shares[i])
-		}
+	shares, lost := fillGaps(rep, shares, gaps, keep)
+	if slices.ContainsFunc(lost, func(g Group) bool { return kept == 0 || rep.isRequired(&g) }) {
+		return r.release(j) // Keeping nodes does not help: the job queues like others, ahead of them.
+	}
+	if keep.Elastic {
+		shares = rep.resize(shares)
+		lost = lost[:min(len(lost), max(0, int(rep.shape.nodesMin)-len(shares)))]
 	}
 	if len(lost) > 0 {
 		return r.awaitReplacements(q, rep, lost, kept)
@@ -170,14 +181,40 @@ func (r *restarter) restart(q *query) Reason {
 // newReplacer returns a replacer that respects backfill reservations and allocates the nodes that it chooses; nil if
 // the job can no longer run in its partition.
 func (r *restarter) newReplacer(q *query) *replacer {
-	search := r.fitter.newSearch(q)
-	search.contested.slots = slices.Clone(search.contested.slots) // Allocating may change the timeline.
-	allocate := func(n *node, g *Group) {
-		r.starter.allocate(q, n, g)
-		r.decisions.Promised = append(r.decisions.Promised, n.ID)
-	}
 	placed := r.inventory.asPlaced(new(q.job.export()), q.job.Keep.Groups)
-	return newReplacer(r.inventory, placed, q.job.Keep.Partition, search, allocate)
+	return newAllocatingReplacer(r.inventory, placed, q.job.Keep.Partition, r.fitter.newSearch(q), r.starter)
+}
+
+// fillGaps returns the surviving shares with the replacements that are at hand, in rank order, and the shares that found none.
+func fillGaps(rep *replacer, shares []Group, gaps []int, keep *Keep) (filled, lost []Group) {
+	survivors, released := len(shares)-len(gaps), keep.released()
+	wanted := len(gaps)
+	switch {
+	case keep.Shrinks:
+		wanted = int(rep.shape.nodesMin) - survivors
+	case keep.Elastic:
+		wanted = int(rep.shape.nodesMax) - survivors
+	}
+	for i, share := range shares {
+		if len(gaps) == 0 || gaps[0] != i {
+			filled = append(filled, share)
+			continue
+		}
+		if gaps = gaps[1:]; wanted <= 0 {
+			continue
+		}
+		wanted--
+		g, ok := rep.replace(&share)
+		if !ok {
+			g, ok = rep.takeRecoveredNode(&share, released)
+		}
+		if ok {
+			filled = append(filled, g)
+		} else {
+			lost = append(lost, share)
+		}
+	}
+	return filled, lost
 }
 
 // release has a job's nodes released.

@@ -42,6 +42,8 @@ type View struct {
 	// stale is set if the index must be rebuilt, because nodes or partitions were added, removed or reconfigured.
 	stale bool
 	dirty bool
+	// extensions are for the next pass only.
+	extensions []Extension
 }
 
 // inventory is the nodes and partitions. It answers what a request could get of them if nothing ran; see feasible.go.

@@ -191,4 +191,7 @@ const (
 	ClockCorrections = 9
 	// LocalCheckpoints gives a job a directory on each node, and resumes it from the checkpoints there.
 	LocalCheckpoints = 9
+	// Resizing lets nodes leave a running attempt, gives it further spares, and restarts an elastic job at another size. A job with
+	// --no-kill releases a lost node without waiting for proof that it is dead.
+	Resizing = 9
 )

@@ -79,6 +79,7 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"change_hosts":      8,
 
 	"assign_witnesses": Witnesses,
+	"change_spares":    Resizing,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,
@@ -358,6 +359,14 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.CheckpointOptions.local_dir_mb": LocalCheckpoints,
 	"muster.api.v1.Attempt.local_resume":           LocalCheckpoints,
 	"muster.log.v1.StartAttempt.local_resume":      LocalCheckpoints,
+
+	"muster.api.v1.RecoveryPolicy.elastic":  Resizing,
+	"muster.api.v1.UpdateJobRequest.resize": Resizing,
+	"muster.api.v1.NOTICE_CAUSE_RESIZE":     Resizing,
+	"muster.api.v1.Notice.leaving":          Resizing,
+	"muster.api.v1.Attempt.membership":      Resizing,
+	"muster.api.v1.Leftover.started":        Resizing,
+	"muster.log.v1.NoticeAttempt.leaving":   Resizing,
 }))
 
 func must(l *Ladder, err error) *Ladder {

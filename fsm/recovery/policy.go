@@ -77,7 +77,30 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 			}
 		}
 	}
+	if wrong := checkElastic(spec); wrong != "" {
+		return bad("recovery.elastic", "an elastic job %s", wrong)
+	}
 	return checkCheckpoint(spec.GetCheckpoint(), allocation)
+}
+
+// checkElastic says why a job cannot change its size; "" if it can, or does not ask to.
+func checkElastic(spec *apiv1.JobSpec) string {
+	r := spec.GetResources()
+	switch {
+	case spec.GetRecovery().GetElastic() == nil:
+		return ""
+	case !spec.Requeue || spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION:
+		return "changes its size by restarting: submit a batch job with --requeue"
+	case len(r.GetComponents()) > 0:
+		return "cannot be heterogeneous: submit one component"
+	case r.GetNodesMin() == 0 || r.GetNodesMax() == 0:
+		return "needs a range of sizes, for example --nodes=2-8"
+	case r.GetNtasks() > 0 || r.GetGpusTotal() > 0:
+		return "has no fixed number of tasks or GPUs: use --ntasks-per-node and --gpus-per-node instead of --ntasks and --gpus"
+	case r.GetSegment() > 0 || r.GetContiguous() || len(r.GetNodeList()) > 0 || strings.Contains(r.GetConstraint(), "*"):
+		return "must be able to do without any of its nodes: omit --segment, --contiguous, --nodelist and counts in --constraint"
+	}
+	return ""
 }
 
 // checkRules says what is wrong with a list of rules; "" if nothing.

@@ -181,6 +181,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		OutputsLost:          from.OutputsLost,
 		InfrastructureFaults: from.InfrastructureFaults,
 		LocalResume:          from.LocalResume,
+		Membership:           from.Membership,
 	}
 }
 

@@ -19,7 +19,7 @@ const Variable = "MUSTER_NOTICE_FILE"
 
 // content is what a task reads.
 type content struct {
-	// Cause is "preemption", "drain" or "maintenance".
+	// Cause is "preemption", "drain", "maintenance" or "resize".
 	Cause string `json:"cause"`
 	// Sentence is for people.
 	Sentence string `json:"sentence"`

@@ -67,6 +67,7 @@ func (m *Manual) Plan(v *fsm.View, at time.Time) []*logv1.Command {
 	p.mirror.ReweighAll(v, at)
 	now := sched.Time(at.UnixMilli())
 	if p.needsPass(now, at) {
+		p.resizer.beginPass(v, &p.mirror, time.UnixMilli(int64(now)))
 		p.last, p.settle = p.mirror.Plan(now, p.r.c.limits), at.Add(settleWait)
 		p.publishPlan(p.last, now)
 	}
@@ -120,6 +121,8 @@ func (m *Manual) Next() (time.Time, bool) {
 		return p.settle.Add(resumeWait - settleWait), true
 	case p.last != nil && !p.last.Settled:
 		return p.settle, true
+	case p.mirror.HasResizable() && sched.Time(p.resizer.nextLook.UnixMilli()) < view.NextWake():
+		return p.resizer.nextLook, true
 	case view.NextWake() == sched.Never:
 		return time.Time{}, false
 	}

@@ -50,8 +50,9 @@ type planning struct {
 	explained  time.Time
 	explaining chan struct{}
 	again      time.Time
-	// told: the last pass had claims told to make way.
-	told bool
+	// told: the last pass has changed running jobs, with a notice or their nodes.
+	told    bool
+	resizer resizer
 	// settle is when promises are looked at again though nothing changed.
 	settle time.Time
 	// took is how long the last pass computed.
@@ -120,6 +121,7 @@ func (p *planning) round(ctx context.Context) time.Duration {
 	}
 	at := now(v)
 	if p.needsPass(sched.Time(at.UnixMilli()), time.Now()) {
+		p.resizer.beginPass(v, &p.mirror, at)
 		p.last = p.pass(ctx, sched.Time(at.UnixMilli()))
 		if len(p.last.Placements)+len(p.last.Releases)+len(p.last.Requests) > 0 || p.told {
 			p.last = nil // Look at what they left first.
@@ -133,6 +135,9 @@ func (p *planning) round(ctx context.Context) time.Duration {
 	wait := p.explain(ctx, p.last, at)
 	if weigh > 0 {
 		wait = min(wait, weigh)
+	}
+	if p.mirror.HasResizable() {
+		wait = min(wait, p.resizer.nextLook.Sub(at))
 	}
 	if !p.last.Settled {
 		wait = min(wait, settleWait)
@@ -150,7 +155,7 @@ func (p *planning) needsPass(at sched.Time, clock time.Time) bool {
 	}
 	view := p.mirror.View()
 	isRecheckDue := !p.last.Settled && !clock.Before(p.settle)
-	return view.Dirty() || view.NextWake() <= at || isRecheckDue
+	return view.Dirty() || view.NextWake() <= at || isRecheckDue || p.resizer.isDue(&p.mirror, time.UnixMilli(int64(at)))
 }
 
 // followState brings the planner's view up to v, and keeps new work off the nodes that are silent or unreported.
@@ -181,7 +186,7 @@ func (p *planning) pass(ctx context.Context, at sched.Time) *sched.Decisions {
 	p.took = time.Since(began)
 	p.publishPlan(d, at)
 	placed := 0
-	if len(d.Placements)+len(d.Releases)+len(d.Preemptions)+len(d.Requests) > 0 {
+	if len(d.Placements)+len(d.Releases)+len(d.Preemptions)+len(d.Requests)+len(p.resizer.jobs) > 0 {
 		placed = p.carryOut(ctx, d, at)
 	}
 	if observer := p.r.cfg.Observer; observer != nil {
@@ -232,7 +237,7 @@ func (p *planning) carryOut(ctx context.Context, d *sched.Decisions, at sched.Ti
 	return placed
 }
 
-// makeCommands returns the commands that carry decisions out, and the job of each. It notes in told whether victims get a notice.
+// makeCommands returns the commands that carry decisions out, and the job of each. It sets told.
 func (p *planning) makeCommands(v *fsm.View, d *sched.Decisions) (commands []*logv1.Command, jobs []sched.JobID) {
 	for i := range d.Placements {
 		w := &d.Placements[i]
@@ -247,8 +252,9 @@ func (p *planning) makeCommands(v *fsm.View, d *sched.Decisions) (commands []*lo
 		commands, jobs = append(commands, requestCommand(&d.Requests[i])), append(jobs, d.Requests[i].Job)
 	}
 	notices, preemptors := p.telling(v, d)
-	p.told = len(notices) > 0
-	return append(commands, notices...), append(jobs, preemptors...)
+	changes, resized := p.resizer.commands(d)
+	p.told = len(notices)+len(changes) > 0
+	return slices.Concat(commands, notices, changes), slices.Concat(jobs, preemptors, resized)
 }
 
 // placing is the command that carries a placement out.

@@ -25,9 +25,14 @@ func (p *planning) telling(v *fsm.View, d *sched.Decisions) (commands []*logv1.C
 			if y == nil || y.Suspends {
 				continue
 			}
-			commands = append(commands, &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: &logv1.NoticeAttempt{
+			notice := &logv1.NoticeAttempt{
 				JobId: id, Fence: a.Fence, Cause: apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION, LeadS: y.GraceS, PreemptedBy: by,
-				Sentence: describePreemption(v, id, by)}}})
+				Sentence: describePreemption(v, id, by), Leaving: nodesToGiveUp(v, a, decision.Nodes),
+			}
+			if len(notice.Leaving) > 0 {
+				notice.Sentence += fmt.Sprintf("; it gives up %d of its nodes and restarts on the others", len(notice.Leaving))
+			}
+			commands = append(commands, &logv1.Command{Op: &logv1.Command_NoticeAttempt{NoticeAttempt: notice}})
 			jobs = append(jobs, decision.Job)
 		}
 	}

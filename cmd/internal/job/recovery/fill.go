@@ -42,7 +42,7 @@ type reader struct {
 
 // Fill reads the options into a specification that has its working directory. given returns the values of an option, one for each time that
 // it was given. A job of mode OnRequest whose rules let it begin again is made one that may. Who asks for a restart after a failure of
-// hardware, or for spares, does not want to wait until a silent node is proven dead: that opts into automatic recovery.
+// hardware, for spares or for an elastic size does not want to wait until a silent node is proven dead: that opts into automatic recovery.
 func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) error {
 	r := &reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}
 	for _, o := range Options {
@@ -62,7 +62,7 @@ func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) erro
 		spec.Checkpoint = r.checkpoint
 	}
 	spec.Requeue = spec.GetRequeue() || mode == OnRequest && r.restarts()
-	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.Spares+r.policy.SparePercent > 0 ||
+	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.Spares+r.policy.SparePercent > 0 || r.policy.Elastic != nil ||
 		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool {
 			return rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
 		})
@@ -88,6 +88,9 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	}
 	if (r.policy.Spares > 0 || r.policy.SparePercent > 0) && !r.keepsNodes() {
 		return errors.New("--spares applies only to a job that keeps its nodes after a failure: add --on-failure=hardware:in-place")
+	}
+	if resources := r.spec.GetResources(); r.policy.Elastic != nil && resources.GetNodesMax() <= resources.GetNodesMin() {
+		return errors.New("--elastic needs a range of sizes, for example --nodes=2-8")
 	}
 	if len(r.checkpoint.Directories) == 0 {
 		for _, name := range []string{"checkpoint-format", "checkpoint-keep", "checkpoint-accept"} {
@@ -164,6 +167,19 @@ func (r *reader) spares(text string) error {
 		r.policy.Spares = n
 	}
 	return nil
+}
+
+func (r *reader) elastic(string) error {
+	r.policy.Elastic = &apiv1.Elasticity{}
+	return nil
+}
+
+func (r *reader) growInterval(text string) (err error) {
+	if r.policy.Elastic == nil {
+		return errors.New("only a job with --elastic grows")
+	}
+	r.policy.Elastic.GrowIntervalS, err = Seconds(text)
+	return err
 }
 
 func (r *reader) stalledTries(text string) (err error) {

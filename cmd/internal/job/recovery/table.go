@@ -13,6 +13,9 @@ type Option struct {
 	// Restarts marks an option that only matters if the job can be restarted.
 	Restarts bool
 
+	// IsFlag marks an option without a value.
+	IsFlag bool
+
 	read func(r *reader, text string) error
 }
 
@@ -22,6 +25,10 @@ var Options = []Option{
 		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail"},
 	{Name: "spares", Meta: "N|P%", Restarts: true, read: (*reader).spares,
 		Help: "spare nodes to allocate, which replace failed nodes at once"},
+	{Name: "elastic", IsFlag: true, Restarts: true, read: (*reader).elastic,
+		Help: "restart at any size within --nodes=MIN-MAX, instead of waiting for a node or being preempted, and grow again"},
+	{Name: "grow-interval", Meta: "TIME", Restarts: true, read: (*reader).growInterval,
+		Help: "with --elastic, how long the job runs before it restarts to grow (default: 30m)"},
 	{Name: "stalled-tries", Meta: "N", Restarts: true, read: (*reader).stalledTries,
 		Help: "hold the job after N consecutive restarts without progress"},
 	{Name: "checkpoint-dir", Meta: "DIR", Repeats: true, read: (*reader).directory,

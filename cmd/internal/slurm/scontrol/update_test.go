@@ -79,8 +79,7 @@ func TestEachCommandSendsItsRequests(t *testing.T) {
 
 func TestARefusedCommandNamesTheRemedyAndSendsNothing(t *testing.T) {
 	for words, want := range map[string]string{
-		"update job=2 NumNodes=1":             "requeuehold 2",
-		"update job=2 NodeList=n1":            "requeuehold 2",
+		"update job=2 NumNodes=1 NumTasks=1":  "NumNodes or NodeList alone",
 		"update job=1 NumCPUs=2":              "lower NumTasks",
 		"update job=1 Comment=c MailType=odd": "Invalid mailtype value",
 		"update job=1 Reboot=yes":             "scontrol reboot",

@@ -153,7 +153,10 @@ func (c *call) sendDerived(ctx context.Context, cluster session.Cluster, chosen 
 		if err != nil {
 			return err
 		}
-		return c.send(ctx, cluster, target, change)
+		if err := c.send(ctx, cluster, target, change); err != nil || change.GetResize() == nil {
+			return err
+		}
+		return c.writeResizeScripts(ctx, cluster, job)
 	}
 	for _, id := range chosen.IDs {
 		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
@@ -184,6 +187,9 @@ func (c *call) sendDerived(ctx context.Context, cluster session.Cluster, chosen 
 
 // changeResources applies keys to what a job requests; for a heterogeneous job to the named components, or else to the first.
 func changeResources(job *apiv1.Job, offsets []uint32, keys []assignment) (*apiv1.UpdateJobRequest, error) {
+	if job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_RUNNING && slices.ContainsFunc(keys, setsSize) {
+		return resizeRequest(job, keys)
+	}
 	whole := cmp.Or(proto.CloneOf(job.GetSpec().GetResources()), &apiv1.ResourceRequest{})
 	if len(offsets) == 0 {
 		offsets = []uint32{0}
@@ -192,11 +198,6 @@ func changeResources(job *apiv1.Job, offsets []uint32, keys []assignment) (*apiv
 	isTotal := func(a assignment) int { return bit(a.key == "numcpus") }
 	keys = slices.SortedStableFunc(slices.Values(keys), func(a, b assignment) int { return isTotal(a) - isTotal(b) })
 	for _, a := range keys {
-		resizes := a.key == "numnodes" || a.key == "reqnodes" || a.key == "nodelist"
-		if resizes && job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_RUNNING {
-			return nil, fmt.Errorf("job %[1]d is running, and changing its size is not supported: use scontrol requeuehold %[1]d, "+
-				"update it, and release it", job.GetId())
-		}
 		for _, offset := range offsets {
 			target := whole
 			if int(offset) < len(whole.Components) && a.key != "licenses" {

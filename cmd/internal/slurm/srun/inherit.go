@@ -107,6 +107,7 @@ func (r *run) inherit(line, env *option.Set) error {
 		return nil
 	}
 	placed := line.Has("nodes") || named || line.Has("relative") || line.Has("exclude")
+	r.inherits = inherited{nodes: !placed, tasks: !line.Has("ntasks")}
 	if placed || line.Has("ntasks") {
 		env.Drop("gpus") // those of all nodes and tasks; it has what its own nodes have
 	}
@@ -134,6 +135,28 @@ func (r *run) inherit(line, env *option.Set) error {
 		}
 	}
 	return nil
+}
+
+// inherited says which counts of a step come from the job rather than from the command line.
+type inherited struct{ nodes, tasks bool }
+
+// fitToRemainingNodes lowers the inherited counts of a step if the job has lost or released nodes since its variables were set. It
+// reports whether it did.
+func (r *run) fitToRemainingNodes(ctx context.Context, cluster session.Cluster, ask *apiv1.ResourceRequest) bool {
+	if !r.inherits.nodes || len(r.parts) > 0 {
+		return false
+	}
+	answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
+	had, has := ask.GetNodesMin(), answer.GetJob().GetStatus().GetNumNodes()
+	if err != nil || has == 0 || has >= had {
+		return false
+	}
+	scale := func(count uint32) uint32 { return uint32(uint64(count) * uint64(has) / uint64(had)) }
+	ask.NodesMin, ask.NodesMax = has, has
+	if r.inherits.tasks {
+		ask.Ntasks, ask.GpusTotal = scale(ask.Ntasks), scale(ask.GpusTotal)
+	}
+	return true
 }
 
 // nodesLeft is how many of the job's nodes --relative and --exclude leave, at least 1.

@@ -37,7 +37,8 @@ type run struct {
 	prolog    string           // programs around the step, on this host
 	epilog    string           //
 	terminal  *launch.Terminal // of rank 0; nil if there is none
-	bindsGPUs bool             // a step of the job has GPUs, whether it asks for some or not
+	inherits  inherited
+	bindsGPUs bool // a step of the job has GPUs, whether it asks for some or not
 
 	job      uint32 // the enclosing job; 0 outside
 	attempt  uint32 // the attempt in which srun runs; 0 if it does not run in that job

@@ -95,6 +95,9 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		return r.requestStep(ctx, cluster, step)
 	}
 	answer, err := ask()
+	if rpc.Reason(err) == "STEP_IMPOSSIBLE" && r.fitToRemainingNodes(ctx, cluster, spec.GetResources()) {
+		answer, err = ask()
+	}
 	if err == nil {
 		return answer, 0
 	}

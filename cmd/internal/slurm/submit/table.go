@@ -394,6 +394,7 @@ func recoveryRows() []row {
 	rows := make([]row, 0, 2*len(recovery.Options))
 	for _, o := range recovery.Options {
 		r := row{name: o.Name, meta: o.Meta, repeats: o.Repeats, commands: allCommands, help: o.Help, extension: true}
+		r.muster.boolean = o.IsFlag
 		if o.Restarts {
 			r.commands &^= Salloc
 			rows = append(rows, row{name: o.Name, meta: o.Meta, commands: Salloc,

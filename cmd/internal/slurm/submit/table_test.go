@@ -75,7 +75,7 @@ func mustSpec(t *testing.T, c Command, dir string, words ...string) *apiv1.JobSp
 
 // recoveryExamples are values for the rows that come from package recovery.
 var recoveryExamples = map[string]string{
-	"on-failure": "hang:requeue", "spares": "1", "stalled-tries": "2", "checkpoint-dir": "/more", "checkpoint-format": "nemo",
+	"on-failure": "hang:requeue", "spares": "1", "grow-interval": "1h", "stalled-tries": "2", "checkpoint-dir": "/more", "checkpoint-format": "nemo",
 	"checkpoint-keep": "2", "local-dir": "1G", "checkpoint-accept": "older", "resume-args": "{path}", "hang-timeout": "90s", "progress-file": "log",
 }
 
@@ -86,7 +86,13 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 		if c != Salloc {
 			prerequisites = append(prerequisites, "--on-failure=hardware:in-place")
 		}
+		if r.name == "grow-interval" {
+			prerequisites = append(prerequisites, "--nodes=2-4", "--elastic")
+		}
 		return "--" + r.name + "=" + text, prerequisites
+	}
+	if r.name == "elastic" {
+		prerequisites = []string{"--nodes=2-4", "--on-failure=hardware:in-place"}
 	}
 	if r.name == "gpus-per-task" {
 		prerequisites = []string{"--ntasks=2"}

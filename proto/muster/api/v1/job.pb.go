@@ -517,6 +517,8 @@ const (
 	NoticeCause_NOTICE_CAUSE_DRAIN NoticeCause = 2
 	// A maintenance reservation begins.
 	NoticeCause_NOTICE_CAUSE_MAINTENANCE NoticeCause = 3
+	// An elastic job restarts at another size (feature level 9).
+	NoticeCause_NOTICE_CAUSE_RESIZE NoticeCause = 4
 )
 
 // Enum value maps for NoticeCause.
@@ -526,12 +528,14 @@ var (
 		1: "NOTICE_CAUSE_PREEMPTION",
 		2: "NOTICE_CAUSE_DRAIN",
 		3: "NOTICE_CAUSE_MAINTENANCE",
+		4: "NOTICE_CAUSE_RESIZE",
 	}
 	NoticeCause_value = map[string]int32{
 		"NOTICE_CAUSE_UNSPECIFIED": 0,
 		"NOTICE_CAUSE_PREEMPTION":  1,
 		"NOTICE_CAUSE_DRAIN":       2,
 		"NOTICE_CAUSE_MAINTENANCE": 3,
+		"NOTICE_CAUSE_RESIZE":      4,
 	}
 )
 
@@ -1235,7 +1239,7 @@ func (x Obstacle_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Kind.Descriptor instead.
 func (Obstacle_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // Resource says what a limit counts.
@@ -1314,7 +1318,62 @@ func (x Obstacle_Resource) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Obstacle_Resource.Descriptor instead.
 func (Obstacle_Resource) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22, 1}
+}
+
+// Cause is why a node left.
+type NodeChange_Cause int32
+
+const (
+	// Not used.
+	NodeChange_CAUSE_UNSPECIFIED NodeChange_Cause = 0
+	// The job was shrunk.
+	NodeChange_CAUSE_RELEASED NodeChange_Cause = 1
+	// The node or one of its devices failed.
+	NodeChange_CAUSE_FAILED NodeChange_Cause = 2
+)
+
+// Enum value maps for NodeChange_Cause.
+var (
+	NodeChange_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_RELEASED",
+		2: "CAUSE_FAILED",
+	}
+	NodeChange_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_RELEASED":    1,
+		"CAUSE_FAILED":      2,
+	}
+)
+
+func (x NodeChange_Cause) Enum() *NodeChange_Cause {
+	p := new(NodeChange_Cause)
+	*p = x
+	return p
+}
+
+func (x NodeChange_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NodeChange_Cause) Descriptor() protoreflect.EnumDescriptor {
+	lazyproto.Load()
+	return file_muster_api_v1_job_proto_enumTypes[17].Descriptor()
+}
+
+func (NodeChange_Cause) Type() protoreflect.EnumType {
+	lazyproto.Load()
+	return &file_muster_api_v1_job_proto_enumTypes[17]
+}
+
+func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NodeChange_Cause.Descriptor instead.
+func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -1451,7 +1510,9 @@ type RecoveryPolicy struct {
 	// Spares as a percentage of the job's nodes, rounded up. Mutually exclusive with spares.
 	SparePercent uint32 `protobuf:"varint,4,opt,name=spare_percent,json=sparePercent,proto3" json:"spare_percent,omitempty"`
 	// Hang detection; unset means none.
-	Hang          *HangDetection `protobuf:"bytes,5,opt,name=hang,proto3" json:"hang,omitempty"`
+	Hang *HangDetection `protobuf:"bytes,5,opt,name=hang,proto3" json:"hang,omitempty"`
+	// Lets the job's size change between ResourceRequest.nodes_min and nodes_max; unset means that it keeps its size (feature level 9).
+	Elastic       *Elasticity `protobuf:"bytes,6,opt,name=elastic,proto3" json:"elastic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1522,6 +1583,60 @@ func (x *RecoveryPolicy) GetHang() *HangDetection {
 	return nil
 }
 
+func (x *RecoveryPolicy) GetElastic() *Elasticity {
+	if x != nil {
+		return x.Elastic
+	}
+	return nil
+}
+
+// Elasticity is how a job changes its size. Each change is a restart in place, from a checkpoint.
+type Elasticity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Seconds that an attempt runs before it is restarted in order to grow; 0 means 1,800.
+	GrowIntervalS uint32 `protobuf:"varint,1,opt,name=grow_interval_s,json=growIntervalS,proto3" json:"grow_interval_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Elasticity) Reset() {
+	*x = Elasticity{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Elasticity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Elasticity) ProtoMessage() {}
+
+func (x *Elasticity) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Elasticity.ProtoReflect.Descriptor instead.
+func (*Elasticity) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Elasticity) GetGrowIntervalS() uint32 {
+	if x != nil {
+		return x.GrowIntervalS
+	}
+	return 0
+}
+
 // Notice warns an attempt that it is about to be ended, so that it can save a checkpoint.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1543,14 +1658,16 @@ type Notice struct {
 	// The last seconds of lead_s, which are the grace period: steps get SIGTERM when it begins. 0 before feature level 8.
 	GraceS uint32 `protobuf:"varint,8,opt,name=grace_s,json=graceS,proto3" json:"grace_s,omitempty"`
 	// A step has ended after it got that SIGTERM, so the job is incomplete whatever its exit code. From feature level 8.
-	Interrupted   bool `protobuf:"varint,9,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
+	Interrupted bool `protobuf:"varint,9,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
+	// Numbers of the nodes that an elastic job gives up. It restarts in place on the others (feature level 9).
+	Leaving       []uint32 `protobuf:"varint,10,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	mi := &file_muster_api_v1_job_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1680,7 @@ func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[3]
+	mi := &file_muster_api_v1_job_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1693,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Notice) GetCause() NoticeCause {
@@ -1642,6 +1759,13 @@ func (x *Notice) GetInterrupted() bool {
 	return false
 }
 
+func (x *Notice) GetLeaving() []uint32 {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
+}
+
 // ClassCount counts the restarts caused by one failure class.
 type ClassCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1655,7 +1779,7 @@ type ClassCount struct {
 
 func (x *ClassCount) Reset() {
 	*x = ClassCount{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[4]
+	mi := &file_muster_api_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1668,7 +1792,7 @@ func (*ClassCount) ProtoMessage() {}
 
 func (x *ClassCount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[4]
+	mi := &file_muster_api_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1681,7 +1805,7 @@ func (x *ClassCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassCount.ProtoReflect.Descriptor instead.
 func (*ClassCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ClassCount) GetFailure() FailureClass {
@@ -1713,7 +1837,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[5]
+	mi := &file_muster_api_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1850,7 @@ func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[5]
+	mi := &file_muster_api_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1863,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Progress) GetFirstTime() *timestamppb.Timestamp {
@@ -1784,7 +1908,7 @@ type FailedTask struct {
 
 func (x *FailedTask) Reset() {
 	*x = FailedTask{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[6]
+	mi := &file_muster_api_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1921,7 @@ func (*FailedTask) ProtoMessage() {}
 
 func (x *FailedTask) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[6]
+	mi := &file_muster_api_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1934,7 @@ func (x *FailedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedTask.ProtoReflect.Descriptor instead.
 func (*FailedTask) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FailedTask) GetRank() uint32 {
@@ -1943,7 +2067,7 @@ type ResourceRequest struct {
 
 func (x *ResourceRequest) Reset() {
 	*x = ResourceRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[7]
+	mi := &file_muster_api_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2080,7 @@ func (*ResourceRequest) ProtoMessage() {}
 
 func (x *ResourceRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[7]
+	mi := &file_muster_api_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2093,7 @@ func (x *ResourceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceRequest.ProtoReflect.Descriptor instead.
 func (*ResourceRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResourceRequest) GetNodesMin() uint32 {
@@ -2251,7 +2375,7 @@ type LicenseRequest struct {
 
 func (x *LicenseRequest) Reset() {
 	*x = LicenseRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[8]
+	mi := &file_muster_api_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2388,7 @@ func (*LicenseRequest) ProtoMessage() {}
 
 func (x *LicenseRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[8]
+	mi := &file_muster_api_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2401,7 @@ func (x *LicenseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LicenseRequest.ProtoReflect.Descriptor instead.
 func (*LicenseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LicenseRequest) GetName() string {
@@ -2309,7 +2433,7 @@ type GresRequest struct {
 
 func (x *GresRequest) Reset() {
 	*x = GresRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[9]
+	mi := &file_muster_api_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2446,7 @@ func (*GresRequest) ProtoMessage() {}
 
 func (x *GresRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[9]
+	mi := &file_muster_api_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2459,7 @@ func (x *GresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresRequest.ProtoReflect.Descriptor instead.
 func (*GresRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GresRequest) GetName() string {
@@ -2412,7 +2536,7 @@ type TaskOptions struct {
 
 func (x *TaskOptions) Reset() {
 	*x = TaskOptions{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[10]
+	mi := &file_muster_api_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2549,7 @@ func (*TaskOptions) ProtoMessage() {}
 
 func (x *TaskOptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[10]
+	mi := &file_muster_api_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2562,7 @@ func (x *TaskOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOptions.ProtoReflect.Descriptor instead.
 func (*TaskOptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TaskOptions) GetLabel() bool {
@@ -2612,7 +2736,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[11]
+	mi := &file_muster_api_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2749,7 @@ func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[11]
+	mi := &file_muster_api_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2762,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Container) GetImage() string {
@@ -2756,7 +2880,7 @@ type ContainerMount struct {
 
 func (x *ContainerMount) Reset() {
 	*x = ContainerMount{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	mi := &file_muster_api_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2893,7 @@ func (*ContainerMount) ProtoMessage() {}
 
 func (x *ContainerMount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[12]
+	mi := &file_muster_api_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2906,7 @@ func (x *ContainerMount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainerMount.ProtoReflect.Descriptor instead.
 func (*ContainerMount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ContainerMount) GetKind() ContainerMountKind {
@@ -2826,7 +2950,7 @@ type PinnedImage struct {
 
 func (x *PinnedImage) Reset() {
 	*x = PinnedImage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[13]
+	mi := &file_muster_api_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2963,7 @@ func (*PinnedImage) ProtoMessage() {}
 
 func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[13]
+	mi := &file_muster_api_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2976,7 @@ func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedImage.ProtoReflect.Descriptor instead.
 func (*PinnedImage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PinnedImage) GetImage() string {
@@ -2882,7 +3006,7 @@ type RankProgram struct {
 
 func (x *RankProgram) Reset() {
 	*x = RankProgram{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[14]
+	mi := &file_muster_api_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3019,7 @@ func (*RankProgram) ProtoMessage() {}
 
 func (x *RankProgram) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[14]
+	mi := &file_muster_api_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3032,7 @@ func (x *RankProgram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgram.ProtoReflect.Descriptor instead.
 func (*RankProgram) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RankProgram) GetRanks() string {
@@ -2938,7 +3062,7 @@ type ResourceLimit struct {
 
 func (x *ResourceLimit) Reset() {
 	*x = ResourceLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[15]
+	mi := &file_muster_api_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2951,7 +3075,7 @@ func (*ResourceLimit) ProtoMessage() {}
 
 func (x *ResourceLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[15]
+	mi := &file_muster_api_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2964,7 +3088,7 @@ func (x *ResourceLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceLimit.ProtoReflect.Descriptor instead.
 func (*ResourceLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ResourceLimit) GetName() string {
@@ -2996,7 +3120,7 @@ type WarnSignal struct {
 
 func (x *WarnSignal) Reset() {
 	*x = WarnSignal{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[16]
+	mi := &file_muster_api_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3133,7 @@ func (*WarnSignal) ProtoMessage() {}
 
 func (x *WarnSignal) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[16]
+	mi := &file_muster_api_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3146,7 @@ func (x *WarnSignal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WarnSignal.ProtoReflect.Descriptor instead.
 func (*WarnSignal) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WarnSignal) GetSignal() uint32 {
@@ -3158,7 +3282,7 @@ type JobSpec struct {
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[17]
+	mi := &file_muster_api_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3295,7 @@ func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[17]
+	mi := &file_muster_api_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3308,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JobSpec) GetName() string {
@@ -3540,7 +3664,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[18]
+	mi := &file_muster_api_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +3677,7 @@ func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[18]
+	mi := &file_muster_api_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +3690,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Dependency) GetKind() DependencyKind {
@@ -3612,7 +3736,7 @@ type JobOwner struct {
 
 func (x *JobOwner) Reset() {
 	*x = JobOwner{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[19]
+	mi := &file_muster_api_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3749,7 @@ func (*JobOwner) ProtoMessage() {}
 
 func (x *JobOwner) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[19]
+	mi := &file_muster_api_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3762,7 @@ func (x *JobOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOwner.ProtoReflect.Descriptor instead.
 func (*JobOwner) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JobOwner) GetUid() uint32 {
@@ -3770,7 +3894,7 @@ type JobStatus struct {
 
 func (x *JobStatus) Reset() {
 	*x = JobStatus{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[20]
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3783,7 +3907,7 @@ func (*JobStatus) ProtoMessage() {}
 
 func (x *JobStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[20]
+	mi := &file_muster_api_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3796,7 +3920,7 @@ func (x *JobStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStatus.ProtoReflect.Descriptor instead.
 func (*JobStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JobStatus) GetState() JobState {
@@ -4148,7 +4272,7 @@ type Obstacle struct {
 
 func (x *Obstacle) Reset() {
 	*x = Obstacle{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4285,7 @@ func (*Obstacle) ProtoMessage() {}
 
 func (x *Obstacle) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[21]
+	mi := &file_muster_api_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4298,7 @@ func (x *Obstacle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
 func (*Obstacle) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Obstacle) GetKind() Obstacle_Kind {
@@ -4206,7 +4330,7 @@ type JobInput struct {
 
 func (x *JobInput) Reset() {
 	*x = JobInput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4219,7 +4343,7 @@ func (*JobInput) ProtoMessage() {}
 
 func (x *JobInput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[22]
+	mi := &file_muster_api_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4232,7 +4356,7 @@ func (x *JobInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInput.ProtoReflect.Descriptor instead.
 func (*JobInput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobInput) GetJobId() uint32 {
@@ -4277,7 +4401,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4290,7 +4414,7 @@ func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[23]
+	mi := &file_muster_api_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4303,7 +4427,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Job) GetId() uint32 {
@@ -4363,7 +4487,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4500,7 @@ func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[24]
+	mi := &file_muster_api_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4513,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TraceContext) GetTraceparent() string {
@@ -4429,7 +4553,7 @@ type NodeGroup struct {
 
 func (x *NodeGroup) Reset() {
 	*x = NodeGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4442,7 +4566,7 @@ func (*NodeGroup) ProtoMessage() {}
 
 func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[25]
+	mi := &file_muster_api_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4455,7 +4579,7 @@ func (x *NodeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeGroup.ProtoReflect.Descriptor instead.
 func (*NodeGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NodeGroup) GetNodes() []uint32 {
@@ -4520,7 +4644,7 @@ type GresShare struct {
 
 func (x *GresShare) Reset() {
 	*x = GresShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4657,7 @@ func (*GresShare) ProtoMessage() {}
 
 func (x *GresShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[26]
+	mi := &file_muster_api_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4670,7 @@ func (x *GresShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GresShare.ProtoReflect.Descriptor instead.
 func (*GresShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GresShare) GetName() string {
@@ -4576,7 +4700,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4589,7 +4713,7 @@ func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[27]
+	mi := &file_muster_api_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4602,7 +4726,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Placement) GetGroups() []*NodeGroup {
@@ -4638,7 +4762,7 @@ type PreparedNode struct {
 
 func (x *PreparedNode) Reset() {
 	*x = PreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4651,7 +4775,7 @@ func (*PreparedNode) ProtoMessage() {}
 
 func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[28]
+	mi := &file_muster_api_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4664,7 +4788,7 @@ func (x *PreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedNode.ProtoReflect.Descriptor instead.
 func (*PreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PreparedNode) GetNode() uint32 {
@@ -4721,7 +4845,7 @@ type SignalOrder struct {
 
 func (x *SignalOrder) Reset() {
 	*x = SignalOrder{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4734,7 +4858,7 @@ func (*SignalOrder) ProtoMessage() {}
 
 func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[29]
+	mi := &file_muster_api_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4747,7 +4871,7 @@ func (x *SignalOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignalOrder.ProtoReflect.Descriptor instead.
 func (*SignalOrder) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SignalOrder) GetOrdinal() uint32 {
@@ -4861,14 +4985,16 @@ type Attempt struct {
 	// Faults of the cluster that happened while it ran: the latest of each kind, oldest first (feature level 9).
 	InfrastructureFaults []*InfrastructureFault `protobuf:"bytes,420,rep,name=infrastructure_faults,json=infrastructureFaults,proto3" json:"infrastructure_faults,omitempty"`
 	// Local checkpoint from which the attempt resumed, because it is newer than resume; unset if none (feature level 9).
-	LocalResume   *ResumePoint `protobuf:"bytes,35,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	LocalResume *ResumePoint `protobuf:"bytes,35,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	// How its nodes have changed while it ran; unset if they have not (feature level 9).
+	Membership    *NodeMembership `protobuf:"bytes,36,opt,name=membership,proto3" json:"membership,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4881,7 +5007,7 @@ func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[30]
+	mi := &file_muster_api_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4894,7 +5020,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Attempt) GetJobId() uint32 {
@@ -5149,6 +5275,152 @@ func (x *Attempt) GetLocalResume() *ResumePoint {
 	return nil
 }
 
+func (x *Attempt) GetMembership() *NodeMembership {
+	if x != nil {
+		return x.Membership
+	}
+	return nil
+}
+
+// NodeMembership records the changes of a running attempt's nodes.
+type NodeMembership struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of changes so far.
+	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The last 100 changes, oldest first.
+	Changes       []*NodeChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeMembership) Reset() {
+	*x = NodeMembership{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeMembership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeMembership) ProtoMessage() {}
+
+func (x *NodeMembership) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeMembership.ProtoReflect.Descriptor instead.
+func (*NodeMembership) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *NodeMembership) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *NodeMembership) GetChanges() []*NodeChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// NodeChange is a node leaving a running attempt.
+type NodeChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the node left.
+	Cause NodeChange_Cause `protobuf:"varint,1,opt,name=cause,proto3,enum=muster.api.v1.NodeChange_Cause" json:"cause,omitempty"`
+	// Name of the node, or a host list if several were released together.
+	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	// When it left.
+	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	// Last sign of life of a failed node; unset if that is time.
+	FaultTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=fault_time,json=faultTime,proto3" json:"fault_time,omitempty"`
+	// Details for people.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeChange) Reset() {
+	*x = NodeChange{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeChange) ProtoMessage() {}
+
+func (x *NodeChange) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
+func (*NodeChange) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *NodeChange) GetCause() NodeChange_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return NodeChange_CAUSE_UNSPECIFIED
+}
+
+func (x *NodeChange) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeChange) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *NodeChange) GetFaultTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FaultTime
+	}
+	return nil
+}
+
+func (x *NodeChange) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // InfrastructureFault is evidence that the cluster has failed a running attempt. If the job's program fails soon afterwards, the
 // failure is not USER_CODE (feature level 9).
 type InfrastructureFault struct {
@@ -5169,7 +5441,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5182,7 +5454,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[31]
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5195,7 +5467,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -5250,7 +5522,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5263,7 +5535,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[32]
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5276,7 +5548,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -5324,14 +5596,16 @@ type Leftover struct {
 	// Memory still allocated in MiB.
 	MemoryMb uint64 `protobuf:"varint,6,opt,name=memory_mb,json=memoryMb,proto3" json:"memory_mb,omitempty"`
 	// Other generic resources still allocated.
-	Gres          []*GresShare `protobuf:"bytes,7,rep,name=gres,proto3" json:"gres,omitempty"`
+	Gres []*GresShare `protobuf:"bytes,7,rep,name=gres,proto3" json:"gres,omitempty"`
+	// The node left the attempt after its start, so tasks may still run there (feature level 9).
+	Started       bool `protobuf:"varint,8,opt,name=started,proto3" json:"started,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5344,7 +5618,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5357,7 +5631,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -5409,6 +5683,13 @@ func (x *Leftover) GetGres() []*GresShare {
 	return nil
 }
 
+func (x *Leftover) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
 // SubmitJobsRequest submits jobs. Each job is accepted or refused separately.
 type SubmitJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5425,7 +5706,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5719,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5732,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -5504,7 +5785,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +5798,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +5811,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -5602,7 +5883,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5615,7 +5896,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5628,7 +5909,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -5663,7 +5944,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5676,7 +5957,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5689,7 +5970,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -5749,7 +6030,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +6043,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +6056,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -5856,7 +6137,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5869,7 +6150,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5882,7 +6163,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -5919,7 +6200,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5932,7 +6213,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5945,7 +6226,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -5993,7 +6274,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6287,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6300,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -6130,6 +6411,7 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_Suspend
 	//	*UpdateJobRequest_Edit
 	//	*UpdateJobRequest_StepTimeLimit
+	//	*UpdateJobRequest_Resize
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold the job afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
@@ -6143,7 +6425,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6156,7 +6438,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6169,7 +6451,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -6373,6 +6655,15 @@ func (x *UpdateJobRequest) GetStepTimeLimit() *StepTimeLimit {
 	return nil
 }
 
+func (x *UpdateJobRequest) GetResize() *JobResize {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Resize); ok {
+			return x.Resize
+		}
+	}
+	return nil
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -6498,6 +6789,11 @@ type UpdateJobRequest_StepTimeLimit struct {
 	StepTimeLimit *StepTimeLimit `protobuf:"bytes,361,opt,name=step_time_limit,json=stepTimeLimit,proto3,oneof"`
 }
 
+type UpdateJobRequest_Resize struct {
+	// Change the size of a running job (feature level 9).
+	Resize *JobResize `protobuf:"bytes,24,opt,name=resize,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -6538,6 +6834,8 @@ func (*UpdateJobRequest_Edit) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_StepTimeLimit) isUpdateJobRequest_Change() {}
 
+func (*UpdateJobRequest_Resize) isUpdateJobRequest_Change() {}
+
 // JobEdit sets fields of a job's specification.
 type JobEdit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6551,7 +6849,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6862,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6875,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -6590,6 +6888,72 @@ func (x *JobEdit) GetFields() []string {
 func (x *JobEdit) GetValues() *JobSpec {
 	if x != nil {
 		return x.Values
+	}
+	return nil
+}
+
+// JobResize shrinks a running job at once: steps on the released nodes end, and the job continues. For an elastic job it sets the range of
+// sizes instead, and the job restarts if it is too large.
+type JobResize struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of nodes to keep: the first in rank order. For an elastic job, the largest size.
+	Nodes uint32 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// For an elastic job, the smallest size; 0 lowers it only as far as necessary.
+	NodesMin uint32 `protobuf:"varint,2,opt,name=nodes_min,json=nodesMin,proto3" json:"nodes_min,omitempty"`
+	// Names of the nodes to keep, instead of a number.
+	NodeList      []string `protobuf:"bytes,3,rep,name=node_list,json=nodeList,proto3" json:"node_list,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobResize) Reset() {
+	*x = JobResize{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobResize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobResize) ProtoMessage() {}
+
+func (x *JobResize) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
+func (*JobResize) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *JobResize) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *JobResize) GetNodesMin() uint32 {
+	if x != nil {
+		return x.NodesMin
+	}
+	return 0
+}
+
+func (x *JobResize) GetNodeList() []string {
+	if x != nil {
+		return x.NodeList
 	}
 	return nil
 }
@@ -6607,7 +6971,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6984,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6997,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -6663,7 +7027,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6676,7 +7040,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6689,7 +7053,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -6719,7 +7083,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6732,7 +7096,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6745,7 +7109,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -6775,7 +7139,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6788,7 +7152,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6801,7 +7165,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -6837,7 +7201,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6850,7 +7214,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6863,7 +7227,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -6933,7 +7297,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6946,7 +7310,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6959,7 +7323,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -7060,7 +7424,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7437,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7450,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -7148,7 +7512,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7161,7 +7525,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7174,7 +7538,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -7219,7 +7583,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7232,7 +7596,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7245,7 +7609,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -7282,7 +7646,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7295,7 +7659,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7308,7 +7672,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -7390,7 +7754,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7403,7 +7767,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7416,7 +7780,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StepSpec) GetName() string {
@@ -7561,7 +7925,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7574,7 +7938,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7587,7 +7951,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -7706,7 +8070,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7719,7 +8083,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7732,7 +8096,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -7952,7 +8316,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8329,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8342,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -8038,7 +8402,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8051,7 +8415,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8064,7 +8428,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -8113,7 +8477,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8490,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8503,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -8208,7 +8572,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8221,7 +8585,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8234,7 +8598,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -8283,7 +8647,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8296,7 +8660,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8309,7 +8673,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -8351,7 +8715,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8364,7 +8728,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8377,7 +8741,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -8404,7 +8768,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8417,7 +8781,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8430,7 +8794,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -8476,7 +8840,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8489,7 +8853,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8502,7 +8866,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -8544,7 +8908,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8557,7 +8921,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8570,7 +8934,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -8614,7 +8978,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +8991,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +9004,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -8672,7 +9036,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8685,7 +9049,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8698,7 +9062,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -8737,7 +9101,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8750,7 +9114,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8763,7 +9127,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -8798,13 +9162,17 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05tries\x18\x03 \x01(\rR\x05tries\"@\n" +
 	"\rHangDetection\x12\x1b\n" +
 	"\ttimeout_s\x18\x01 \x01(\rR\btimeoutS\x12\x12\n" +
-	"\x04file\x18\x02 \x01(\tR\x04file\"\xd7\x01\n" +
+	"\x04file\x18\x02 \x01(\tR\x04file\"\x8c\x02\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
 	"\x06spares\x18\x03 \x01(\rR\x06spares\x12#\n" +
 	"\rspare_percent\x18\x04 \x01(\rR\fsparePercent\x120\n" +
-	"\x04hang\x18\x05 \x01(\v2\x1c.muster.api.v1.HangDetectionR\x04hang\"\xc8\x02\n" +
+	"\x04hang\x18\x05 \x01(\v2\x1c.muster.api.v1.HangDetectionR\x04hang\x123\n" +
+	"\aelastic\x18\x06 \x01(\v2\x19.muster.api.v1.ElasticityR\aelastic\"4\n" +
+	"\n" +
+	"Elasticity\x12&\n" +
+	"\x0fgrow_interval_s\x18\x01 \x01(\rR\rgrowIntervalS\"\xe2\x02\n" +
 	"\x06Notice\x120\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1a.muster.api.v1.NoticeCauseR\x05cause\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12.\n" +
@@ -8814,7 +9182,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\afor_job\x18\x06 \x01(\rR\x06forJob\x12?\n" +
 	"\rwithdraw_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\fwithdrawTime\x12\x17\n" +
 	"\agrace_s\x18\b \x01(\rR\x06graceS\x12 \n" +
-	"\vinterrupted\x18\t \x01(\bR\vinterrupted\"Y\n" +
+	"\vinterrupted\x18\t \x01(\bR\vinterrupted\x12\x18\n" +
+	"\aleaving\x18\n" +
+	" \x03(\rR\aleaving\"Y\n" +
 	"\n" +
 	"ClassCount\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x12\x14\n" +
@@ -9173,7 +9543,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
-	"\x05_step\"\xff\r\n" +
+	"\x05_step\"\xbe\x0e\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -9222,7 +9592,27 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fpublications\x18! \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x12!\n" +
 	"\foutputs_lost\x18\" \x01(\bR\voutputsLost\x12X\n" +
 	"\x15infrastructure_faults\x18\xa4\x03 \x03(\v2\".muster.api.v1.InfrastructureFaultR\x14infrastructureFaults\x12=\n" +
-	"\flocal_resume\x18# \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"\xd9\x01\n" +
+	"\flocal_resume\x18# \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x12=\n" +
+	"\n" +
+	"membership\x18$ \x01(\v2\x1d.muster.api.v1.NodeMembershipR\n" +
+	"membership\"e\n" +
+	"\x0eNodeMembership\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x123\n" +
+	"\achanges\x18\x02 \x03(\v2\x19.muster.api.v1.NodeChangeR\achanges\"\xa2\x02\n" +
+	"\n" +
+	"NodeChange\x125\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x1f.muster.api.v1.NodeChange.CauseR\x05cause\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x129\n" +
+	"\n" +
+	"fault_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tfaultTime\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"D\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eCAUSE_RELEASED\x10\x01\x12\x10\n" +
+	"\fCAUSE_FAILED\x10\x02\"\xd9\x01\n" +
 	"\x13InfrastructureFault\x12:\n" +
 	"\x04kind\x18\x01 \x01(\x0e2&.muster.api.v1.InfrastructureFaultKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
@@ -9235,7 +9625,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\x12\x18\n" +
-	"\astorage\x18\x04 \x01(\bR\astorage\"\xd3\x01\n" +
+	"\astorage\x18\x04 \x01(\bR\astorage\"\xed\x01\n" +
 	"\bLeftover\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x14\n" +
@@ -9243,7 +9633,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bcpu_mask\x18\x04 \x03(\x04R\acpuMask\x12\x19\n" +
 	"\bgpu_mask\x18\x05 \x03(\x04R\agpuMask\x12\x1b\n" +
 	"\tmemory_mb\x18\x06 \x01(\x04R\bmemoryMb\x12,\n" +
-	"\x04gres\x18\a \x03(\v2\x18.muster.api.v1.GresShareR\x04gres\"\x89\x01\n" +
+	"\x04gres\x18\a \x03(\v2\x18.muster.api.v1.GresShareR\x04gres\x12\x18\n" +
+	"\astarted\x18\b \x01(\bR\astarted\"\x89\x01\n" +
 	"\x11SubmitJobsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x120\n" +
@@ -9308,7 +9699,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xc6\a\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xfa\a\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -9337,7 +9728,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x03top\x18\x15 \x01(\bH\x00R\x03top\x12\x1a\n" +
 	"\asuspend\x18\x17 \x01(\bH\x00R\asuspend\x12-\n" +
 	"\x04edit\x18\xe8\x02 \x01(\v2\x16.muster.api.v1.JobEditH\x00R\x04edit\x12G\n" +
-	"\x0fstep_time_limit\x18\xe9\x02 \x01(\v2\x1c.muster.api.v1.StepTimeLimitH\x00R\rstepTimeLimit\x12!\n" +
+	"\x0fstep_time_limit\x18\xe9\x02 \x01(\v2\x1c.muster.api.v1.StepTimeLimitH\x00R\rstepTimeLimit\x122\n" +
+	"\x06resize\x18\x18 \x01(\v2\x18.muster.api.v1.JobResizeH\x00R\x06resize\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belementsB\b\n" +
@@ -9345,6 +9737,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aJobEdit\x12\x16\n" +
 	"\x06fields\x18\x01 \x03(\tR\x06fields\x12.\n" +
 	"\x06values\x18\x02 \x01(\v2\x16.muster.api.v1.JobSpecR\x06values\"[\n" +
+	"\tJobResize\x12\x14\n" +
+	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1b\n" +
+	"\tnodes_min\x18\x02 \x01(\rR\bnodesMin\x12\x1b\n" +
+	"\tnode_list\x18\x03 \x03(\tR\bnodeList\"[\n" +
 	"\rStepTimeLimit\x12\x1c\n" +
 	"\astep_id\x18\x01 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12 \n" +
 	"\ftime_limit_s\x18\x02 \x01(\rR\n" +
@@ -9623,12 +10019,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14RECOVERY_ACTION_HOLD\x10\x02\x12\x1b\n" +
 	"\x17RECOVERY_ACTION_REQUEUE\x10\x03\x12!\n" +
 	"\x1dRECOVERY_ACTION_REQUEUE_FRONT\x10\x04\x12\x1c\n" +
-	"\x18RECOVERY_ACTION_IN_PLACE\x10\x05*~\n" +
+	"\x18RECOVERY_ACTION_IN_PLACE\x10\x05*\x97\x01\n" +
 	"\vNoticeCause\x12\x1c\n" +
 	"\x18NOTICE_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17NOTICE_CAUSE_PREEMPTION\x10\x01\x12\x16\n" +
 	"\x12NOTICE_CAUSE_DRAIN\x10\x02\x12\x1c\n" +
-	"\x18NOTICE_CAUSE_MAINTENANCE\x10\x03*\x97\x01\n" +
+	"\x18NOTICE_CAUSE_MAINTENANCE\x10\x03\x12\x17\n" +
+	"\x13NOTICE_CAUSE_RESIZE\x10\x04*\x97\x01\n" +
 	"\x11ContainerNameMode\x12#\n" +
 	"\x1fCONTAINER_NAME_MODE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONTAINER_NAME_MODE_CREATE\x10\x01\x12\x1c\n" +
@@ -9722,8 +10119,8 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 	return file_muster_api_v1_job_proto_rawDescData
 }
 
-var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 17)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 18)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -9742,279 +10139,291 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(RestoreHold)(0),               // 14: muster.api.v1.RestoreHold
 	(Obstacle_Kind)(0),             // 15: muster.api.v1.Obstacle.Kind
 	(Obstacle_Resource)(0),         // 16: muster.api.v1.Obstacle.Resource
-	(*RecoveryRule)(nil),           // 17: muster.api.v1.RecoveryRule
-	(*HangDetection)(nil),          // 18: muster.api.v1.HangDetection
-	(*RecoveryPolicy)(nil),         // 19: muster.api.v1.RecoveryPolicy
-	(*Notice)(nil),                 // 20: muster.api.v1.Notice
-	(*ClassCount)(nil),             // 21: muster.api.v1.ClassCount
-	(*Progress)(nil),               // 22: muster.api.v1.Progress
-	(*FailedTask)(nil),             // 23: muster.api.v1.FailedTask
-	(*ResourceRequest)(nil),        // 24: muster.api.v1.ResourceRequest
-	(*LicenseRequest)(nil),         // 25: muster.api.v1.LicenseRequest
-	(*GresRequest)(nil),            // 26: muster.api.v1.GresRequest
-	(*TaskOptions)(nil),            // 27: muster.api.v1.TaskOptions
-	(*Container)(nil),              // 28: muster.api.v1.Container
-	(*ContainerMount)(nil),         // 29: muster.api.v1.ContainerMount
-	(*PinnedImage)(nil),            // 30: muster.api.v1.PinnedImage
-	(*RankProgram)(nil),            // 31: muster.api.v1.RankProgram
-	(*ResourceLimit)(nil),          // 32: muster.api.v1.ResourceLimit
-	(*WarnSignal)(nil),             // 33: muster.api.v1.WarnSignal
-	(*JobSpec)(nil),                // 34: muster.api.v1.JobSpec
-	(*Dependency)(nil),             // 35: muster.api.v1.Dependency
-	(*JobOwner)(nil),               // 36: muster.api.v1.JobOwner
-	(*JobStatus)(nil),              // 37: muster.api.v1.JobStatus
-	(*Obstacle)(nil),               // 38: muster.api.v1.Obstacle
-	(*JobInput)(nil),               // 39: muster.api.v1.JobInput
-	(*Job)(nil),                    // 40: muster.api.v1.Job
-	(*TraceContext)(nil),           // 41: muster.api.v1.TraceContext
-	(*NodeGroup)(nil),              // 42: muster.api.v1.NodeGroup
-	(*GresShare)(nil),              // 43: muster.api.v1.GresShare
-	(*Placement)(nil),              // 44: muster.api.v1.Placement
-	(*PreparedNode)(nil),           // 45: muster.api.v1.PreparedNode
-	(*SignalOrder)(nil),            // 46: muster.api.v1.SignalOrder
-	(*Attempt)(nil),                // 47: muster.api.v1.Attempt
-	(*InfrastructureFault)(nil),    // 48: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 49: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 50: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 51: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 52: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 53: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 54: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 55: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 56: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 57: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 58: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 59: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 60: muster.api.v1.JobEdit
-	(*StepTimeLimit)(nil),          // 61: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 62: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 63: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 64: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 65: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 66: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 67: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 68: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 69: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 70: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 71: muster.api.v1.StepSpec
-	(*StepUsage)(nil),              // 72: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 73: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 74: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 75: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 76: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 77: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 78: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 79: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 80: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 81: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 82: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 83: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 84: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 85: muster.api.v1.PreemptionTimes
-	nil,                            // 86: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 87: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 88: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 89: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 90: muster.api.v1.Revision
-	(*Fence)(nil),                  // 91: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 92: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 93: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 94: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 95: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 96: muster.api.v1.Page
-	(*TaskExit)(nil),               // 97: muster.api.v1.TaskExit
+	(NodeChange_Cause)(0),          // 17: muster.api.v1.NodeChange.Cause
+	(*RecoveryRule)(nil),           // 18: muster.api.v1.RecoveryRule
+	(*HangDetection)(nil),          // 19: muster.api.v1.HangDetection
+	(*RecoveryPolicy)(nil),         // 20: muster.api.v1.RecoveryPolicy
+	(*Elasticity)(nil),             // 21: muster.api.v1.Elasticity
+	(*Notice)(nil),                 // 22: muster.api.v1.Notice
+	(*ClassCount)(nil),             // 23: muster.api.v1.ClassCount
+	(*Progress)(nil),               // 24: muster.api.v1.Progress
+	(*FailedTask)(nil),             // 25: muster.api.v1.FailedTask
+	(*ResourceRequest)(nil),        // 26: muster.api.v1.ResourceRequest
+	(*LicenseRequest)(nil),         // 27: muster.api.v1.LicenseRequest
+	(*GresRequest)(nil),            // 28: muster.api.v1.GresRequest
+	(*TaskOptions)(nil),            // 29: muster.api.v1.TaskOptions
+	(*Container)(nil),              // 30: muster.api.v1.Container
+	(*ContainerMount)(nil),         // 31: muster.api.v1.ContainerMount
+	(*PinnedImage)(nil),            // 32: muster.api.v1.PinnedImage
+	(*RankProgram)(nil),            // 33: muster.api.v1.RankProgram
+	(*ResourceLimit)(nil),          // 34: muster.api.v1.ResourceLimit
+	(*WarnSignal)(nil),             // 35: muster.api.v1.WarnSignal
+	(*JobSpec)(nil),                // 36: muster.api.v1.JobSpec
+	(*Dependency)(nil),             // 37: muster.api.v1.Dependency
+	(*JobOwner)(nil),               // 38: muster.api.v1.JobOwner
+	(*JobStatus)(nil),              // 39: muster.api.v1.JobStatus
+	(*Obstacle)(nil),               // 40: muster.api.v1.Obstacle
+	(*JobInput)(nil),               // 41: muster.api.v1.JobInput
+	(*Job)(nil),                    // 42: muster.api.v1.Job
+	(*TraceContext)(nil),           // 43: muster.api.v1.TraceContext
+	(*NodeGroup)(nil),              // 44: muster.api.v1.NodeGroup
+	(*GresShare)(nil),              // 45: muster.api.v1.GresShare
+	(*Placement)(nil),              // 46: muster.api.v1.Placement
+	(*PreparedNode)(nil),           // 47: muster.api.v1.PreparedNode
+	(*SignalOrder)(nil),            // 48: muster.api.v1.SignalOrder
+	(*Attempt)(nil),                // 49: muster.api.v1.Attempt
+	(*NodeMembership)(nil),         // 50: muster.api.v1.NodeMembership
+	(*NodeChange)(nil),             // 51: muster.api.v1.NodeChange
+	(*InfrastructureFault)(nil),    // 52: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 53: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 54: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 55: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 56: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 57: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 58: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 59: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 60: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 61: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 62: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 63: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 64: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 65: muster.api.v1.JobResize
+	(*StepTimeLimit)(nil),          // 66: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 67: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 68: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 69: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 70: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 71: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 72: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 73: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 74: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 75: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 76: muster.api.v1.StepSpec
+	(*StepUsage)(nil),              // 77: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 78: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 79: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 80: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 81: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 82: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 83: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 84: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 85: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 86: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 87: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 88: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 89: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 90: muster.api.v1.PreemptionTimes
+	nil,                            // 91: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 92: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 93: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 94: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 95: muster.api.v1.Revision
+	(*Fence)(nil),                  // 96: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 97: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 98: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 99: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 100: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 101: muster.api.v1.Page
+	(*TaskExit)(nil),               // 102: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
-	17,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
-	18,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
-	5,   // 4: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	88,  // 5: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	88,  // 6: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
-	3,   // 7: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	88,  // 8: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	88,  // 9: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	88,  // 10: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
-	26,  // 11: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
-	25,  // 12: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
-	24,  // 13: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
-	31,  // 14: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
-	32,  // 15: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
-	28,  // 16: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	29,  // 17: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
-	6,   // 18: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
-	7,   // 19: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
-	8,   // 20: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
-	0,   // 21: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
-	24,  // 22: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	27,  // 23: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	88,  // 24: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
-	33,  // 25: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	19,  // 26: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	89,  // 27: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	35,  // 28: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	88,  // 29: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
-	9,   // 30: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
-	28,  // 31: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
-	10,  // 32: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 33: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 34: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	88,  // 35: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	88,  // 36: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	88,  // 37: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	88,  // 38: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	88,  // 39: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	21,  // 40: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	39,  // 41: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	82,  // 42: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	90,  // 43: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	83,  // 44: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	84,  // 45: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	85,  // 46: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	14,  // 47: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	30,  // 48: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	28,  // 49: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	38,  // 50: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	15,  // 51: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	16,  // 52: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	90,  // 53: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	34,  // 54: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	36,  // 55: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	37,  // 56: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	41,  // 57: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	43,  // 58: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	42,  // 59: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	90,  // 60: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	91,  // 61: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 62: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	44,  // 63: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	45,  // 64: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	88,  // 65: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	88,  // 66: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	88,  // 67: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 68: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	46,  // 69: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 70: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	50,  // 71: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	49,  // 72: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	50,  // 73: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	88,  // 74: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	92,  // 75: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 76: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	88,  // 77: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	20,  // 78: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	22,  // 79: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	88,  // 80: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	82,  // 81: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	90,  // 82: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	48,  // 83: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	92,  // 84: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	12,  // 85: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	88,  // 86: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	43,  // 87: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	52,  // 88: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	34,  // 89: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	86,  // 90: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	54,  // 91: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	90,  // 92: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	93,  // 93: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	58,  // 94: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	93,  // 95: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	90,  // 96: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 97: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	88,  // 98: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	88,  // 99: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	57,  // 100: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	62,  // 101: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	88,  // 102: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	88,  // 103: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	24,  // 104: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	60,  // 105: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	61,  // 106: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	57,  // 107: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	34,  // 108: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	35,  // 109: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	93,  // 110: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	90,  // 111: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	94,  // 112: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	40,  // 113: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	47,  // 114: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	73,  // 115: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	95,  // 116: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	66,  // 117: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	87,  // 118: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	58,  // 119: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	96,  // 120: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	94,  // 121: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	40,  // 122: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	73,  // 123: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	95,  // 124: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	58,  // 125: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	90,  // 126: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	40,  // 127: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	73,  // 128: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	90,  // 129: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	24,  // 130: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	27,  // 131: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	71,  // 132: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	33,  // 133: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	90,  // 134: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	71,  // 135: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 136: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	44,  // 137: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	97,  // 138: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	88,  // 139: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	88,  // 140: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	88,  // 141: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	45,  // 142: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 143: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	72,  // 144: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	88,  // 145: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	88,  // 146: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	23,  // 147: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	41,  // 148: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	28,  // 149: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	71,  // 150: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	73,  // 151: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	66,  // 152: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	90,  // 153: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	94,  // 154: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	73,  // 155: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	66,  // 156: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	95,  // 157: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	90,  // 158: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	94,  // 159: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	95,  // 160: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	88,  // 161: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	88,  // 162: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	88,  // 163: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	88,  // 164: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	51,  // 165: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	55,  // 166: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	59,  // 167: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	64,  // 168: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	67,  // 169: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	69,  // 170: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	74,  // 171: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	76,  // 172: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	78,  // 173: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	80,  // 174: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	53,  // 175: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	56,  // 176: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	63,  // 177: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	65,  // 178: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	68,  // 179: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	70,  // 180: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	75,  // 181: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	77,  // 182: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	79,  // 183: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	81,  // 184: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	175, // [175:185] is the sub-list for method output_type
-	165, // [165:175] is the sub-list for method input_type
-	165, // [165:165] is the sub-list for extension type_name
-	165, // [165:165] is the sub-list for extension extendee
-	0,   // [0:165] is the sub-list for field type_name
+	18,  // 2: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
+	19,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
+	21,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
+	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
+	93,  // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	93,  // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
+	93,  // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	93,  // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	93,  // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	28,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
+	27,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
+	26,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
+	33,  // 15: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
+	34,  // 16: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
+	30,  // 17: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
+	31,  // 18: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
+	6,   // 19: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
+	7,   // 20: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
+	8,   // 21: muster.api.v1.ContainerMount.kind:type_name -> muster.api.v1.ContainerMountKind
+	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
+	26,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	29,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	93,  // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	35,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	20,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	94,  // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	37,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
+	93,  // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
+	30,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
+	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	93,  // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	93,  // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	93,  // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	93,  // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	93,  // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	23,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	41,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	87,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	95,  // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	88,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	89,  // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	90,  // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	14,  // 48: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	32,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	30,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	40,  // 51: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	15,  // 52: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	16,  // 53: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	95,  // 54: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	36,  // 55: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	38,  // 56: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	39,  // 57: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	43,  // 58: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 59: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	44,  // 60: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	95,  // 61: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	96,  // 62: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	11,  // 63: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	46,  // 64: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	47,  // 65: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	93,  // 66: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	93,  // 67: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	93,  // 68: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 69: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	48,  // 70: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 71: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	54,  // 72: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	53,  // 73: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	54,  // 74: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	93,  // 75: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	97,  // 76: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 77: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	93,  // 78: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	22,  // 79: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	24,  // 80: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	93,  // 81: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	87,  // 82: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	95,  // 83: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	52,  // 84: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	97,  // 85: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	50,  // 86: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	51,  // 87: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	17,  // 88: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	93,  // 89: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	93,  // 90: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	12,  // 91: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	93,  // 92: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	45,  // 93: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	56,  // 94: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	36,  // 95: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	91,  // 96: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	58,  // 97: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	95,  // 98: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	98,  // 99: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	62,  // 100: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	98,  // 101: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	95,  // 102: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 103: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	93,  // 104: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	93,  // 105: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	61,  // 106: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	67,  // 107: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	93,  // 108: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	93,  // 109: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	26,  // 110: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	64,  // 111: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	66,  // 112: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	65,  // 113: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	61,  // 114: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	36,  // 115: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	37,  // 116: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	98,  // 117: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	95,  // 118: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	99,  // 119: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	42,  // 120: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	49,  // 121: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	78,  // 122: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	100, // 123: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	71,  // 124: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	92,  // 125: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	62,  // 126: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	101, // 127: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	99,  // 128: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	42,  // 129: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	78,  // 130: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	100, // 131: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	62,  // 132: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	95,  // 133: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	42,  // 134: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	78,  // 135: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	95,  // 136: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	26,  // 137: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	29,  // 138: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	76,  // 139: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	35,  // 140: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	95,  // 141: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	76,  // 142: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 143: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	46,  // 144: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	102, // 145: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	93,  // 146: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	93,  // 147: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	93,  // 148: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	47,  // 149: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 150: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	77,  // 151: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	93,  // 152: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	93,  // 153: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	25,  // 154: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	43,  // 155: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	30,  // 156: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	76,  // 157: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	78,  // 158: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	71,  // 159: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	95,  // 160: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	99,  // 161: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	78,  // 162: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	71,  // 163: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	100, // 164: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	95,  // 165: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	99,  // 166: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	100, // 167: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	93,  // 168: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	93,  // 169: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	93,  // 170: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	93,  // 171: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	55,  // 172: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	59,  // 173: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	63,  // 174: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	69,  // 175: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	72,  // 176: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	74,  // 177: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	79,  // 178: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	81,  // 179: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	83,  // 180: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	85,  // 181: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	57,  // 182: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	60,  // 183: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	68,  // 184: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	70,  // 185: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	73,  // 186: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	75,  // 187: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	80,  // 188: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	82,  // 189: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	84,  // 190: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	86,  // 191: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	182, // [182:192] is the sub-list for method output_type
+	172, // [172:182] is the sub-list for method input_type
+	172, // [172:172] is the sub-list for extension type_name
+	172, // [172:172] is the sub-list for extension extendee
+	0,   // [0:172] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -10025,15 +10434,15 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_checkpoint_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_exit_proto_init()
-	file_muster_api_v1_job_proto_msgTypes[7].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[11].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[22].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[31].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[35].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[8].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[12].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[23].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[34].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[41].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[45].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -10054,17 +10463,18 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Suspend)(nil),
 		(*UpdateJobRequest_Edit)(nil),
 		(*UpdateJobRequest_StepTimeLimit)(nil),
+		(*UpdateJobRequest_Resize)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[44].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[59].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[48].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[63].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
-			NumEnums:      17,
-			NumMessages:   71,
+			NumEnums:      18,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

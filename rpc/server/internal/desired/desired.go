@@ -63,6 +63,10 @@ func desired(view desiredView, number uint32, known *Gangs) []*nodev1.DesiredAtt
 
 // leftover is the order for a node that was taken out of an attempt: end what the old placement left there.
 func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *apiv1.Leftover) *nodev1.DesiredAttempt {
+	why := "this node was replaced in the job's allocation"
+	if left.Started {
+		why = "this node has left the job's allocation"
+	}
 	return &nodev1.DesiredAttempt{
 		Job: job,
 		Fence: &apiv1.Fence{
@@ -78,7 +82,7 @@ func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *ap
 		StopsItself: job.Spec.GetAutomaticRecovery(),
 		TimeLimitS:  attempt.TimeLimitS,
 		KillGraceS:  grace(view, job),
-		EndSentence: "this node was replaced in the job's allocation",
+		EndSentence: why,
 	}
 }
 

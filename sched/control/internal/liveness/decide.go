@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -94,7 +95,7 @@ func (p *pass) endUnreachableAttempts(n *absentNode) {
 	hasLiveAttempt, hasFailedAttempt := false, false
 	for a := range p.view.NodeAttempts(n.Number) {
 		if !p.isLiveOn(a, n.Number) {
-			hasFailedAttempt = hasFailedAttempt || a.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && a.FaultNode == n.Spec.Name
+			hasFailedAttempt = hasFailedAttempt || hasFailedOn(a, n.Node)
 			continue
 		}
 		hasLiveAttempt = true
@@ -108,9 +109,20 @@ func (p *pass) endUnreachableAttempts(n *absentNode) {
 	}
 }
 
-// endsWithNode reports whether an attempt runs and cannot do without one of its nodes. A job with --no-kill waits until the node is lost.
+// hasFailedOn reports whether an attempt has ended because of a node, or goes on without it.
+func hasFailedOn(a *apiv1.Attempt, n *apiv1.Node) bool {
+	isItsFailure := func(c *apiv1.NodeChange) bool {
+		return c.Cause == apiv1.NodeChange_CAUSE_FAILED && c.Node == n.Spec.Name
+	}
+	hasEnded := a.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && a.FaultNode == n.Spec.Name
+	return hasEnded || slices.ContainsFunc(a.Membership.GetChanges(), isItsFailure)
+}
+
+// endsWithNode reports whether an attempt runs and is affected by the failure of one of its nodes. Below level 9, a job with --no-kill
+// waits for proof of the node's death.
 func (p *pass) endsWithNode(a *apiv1.Attempt) bool {
-	return a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !p.view.Job(a.JobId).GetSpec().GetNoKill()
+	waitsForProof := p.view.Level() < level.Resizing && p.view.Job(a.JobId).GetSpec().GetNoKill()
+	return a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && !waitsForProof
 }
 
 type probeResult uint8
@@ -149,7 +161,7 @@ func (p *pass) probesOf(n *absentNode, a *apiv1.Attempt) probeResult {
 // concludeSelfFencedWork ends the self-fencing attempts of a node that has self-fenced, and confirms the cleanup of those that have ended.
 func (p *pass) concludeSelfFencedWork(n *absentNode) {
 	for a := range p.view.NodeAttempts(n.Number) {
-		isEnding := a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING
+		isEnding := a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDING || hasLeftRunningAttempt(a, n.Number)
 		switch {
 		case !selfFences(p.view, a):
 		case !isUp(n.Node):
@@ -163,6 +175,10 @@ func (p *pass) concludeSelfFencedWork(n *absentNode) {
 			p.endSelfFencedAttempt(n, a)
 		}
 	}
+}
+
+func hasLeftRunningAttempt(a *apiv1.Attempt, node uint32) bool {
+	return slices.ContainsFunc(a.Leftovers, func(l *apiv1.Leftover) bool { return l.Node == node && l.Started })
 }
 
 // endSelfFencedAttempt blames the node, unless it is alive and has only not got through to the controllers since an outage.

@@ -24,6 +24,7 @@ func (m *Mirror) followClaimRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 	if j != nil && j.Status.Attempt > 0 && m.unlessLeftOut(j) != nil {
 		a = v.Attempt(id, j.Status.Attempt)
 	}
+	m.resizable.follow(id, j, a)
 	if a == nil || a.State == apiv1.AttemptState_ATTEMPT_STATE_ENDED && len(a.Kept) == 0 {
 		m.view.RemoveClaim(sched.JobID(id))
 		return
@@ -111,6 +112,7 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 		return nil
 	}
 	k := &sched.Keep{Partition: j.Status.Partition, Until: Time(a.KeepUntil), Proven: !j.Spec.AutomaticRecovery}
+	k.Elastic, k.Shrinks = j.Spec.Recovery.GetElastic() != nil, len(fsm.NoticeOf(a).GetLeaving()) > 0
 	if tally.Holds(j) {
 		k.Counted = useOf(tally.UseOf(a))
 	}
@@ -148,7 +150,7 @@ func keptGroups(a *apiv1.Attempt, besides map[uint32]bool) []sched.Group {
 	return groups
 }
 
-// Replacement translates an attempt that prepares, for sched.View.Replace. The caller adds the nodes that leave, and others to avoid.
+// Replacement translates a live attempt for the planner. The caller adds the nodes that leave, and others to avoid.
 func Replacement(v *fsm.View, j *apiv1.Job, a *apiv1.Attempt) *sched.Replacement {
 	r := &sched.Replacement{Job: Job(v, j), Partition: j.Status.Partition, Spares: keptGroups(a, nil), Avoid: map[sched.NodeID]bool{}}
 	r.Job.Attempt = a.Number

@@ -43,7 +43,8 @@ type Mirror struct {
 	unread         uint32
 	partial, again bool
 	// poolsAt has the revisions of the configuration and the pools' status that the view's pools were taken from.
-	poolsAt [2]state.Rev
+	poolsAt   [2]state.Rev
+	resizable resizable
 }
 
 // View returns the planner's view; nil before the first Follow.
@@ -92,6 +93,7 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 			m.followClaimRecord(v, c.Job, j)
 		case state.ChangeNode:
 			regroup = m.followNode(v, c.Node) || regroup
+			m.resizable.changes++
 		case state.ChangeLedger:
 			if m.customs.rules.Any() { // What was saved is not lost if the job makes way.
 				m.followClaim(v, c.Job)
@@ -114,7 +116,7 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 }
 
 func (m *Mirror) rebuild(v *fsm.View) {
-	m.outages = outages{}
+	m.outages, m.resizable.jobs = outages{}, nil
 	m.view, m.members, m.hardware = sched.NewView(), map[sched.NodeID]string{}, map[sched.NodeID]hardware{}
 	for n := range v.Nodes() {
 		m.followNode(v, n.Number)

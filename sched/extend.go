@@ -1,0 +1,95 @@
+package sched
+
+import "slices"
+
+// Extension asks for further nodes for a running job. Job.TimeLimitS is the time that the job has left.
+type Extension struct {
+	// Replacement describes the job. The nodes in Leave are replaced ahead of the queue: by spares, or else by free nodes.
+	Replacement
+	// Vacated are those of Leave that hold nothing of the job any more. One that works again may replace itself.
+	Vacated []NodeID
+	// Add is the number of spares to add. They come from behind the queue, and so delay no backfill reservation.
+	Add int
+}
+
+// Extended is the answer to an Extension.
+type Extended struct {
+	// Replaced are the nodes for which Nodes.Groups has a replacement, in the same order. Nodes.Spares are the spares to add.
+	Replaced []NodeID
+	Nodes    Placement
+}
+
+// SetExtensions gives the next pass the requests of running jobs.
+func (v *View) SetExtensions(extensions []Extension) { v.extensions = extensions }
+
+// extender finds nodes for running jobs. It neither preempts nor asks pools for them, and leaves quotas to Apply.
+type extender struct {
+	requests  []Extension
+	inventory *inventory
+	fitter    *fitter
+	starter   *starter
+	decisions *Decisions
+}
+
+// replaceNodes runs before the queue is walked: a job that waits for a replacement gets the next free node.
+func (e *extender) replaceNodes() {
+	for i := range e.requests {
+		request := &e.requests[i]
+		if len(request.Leave) == 0 {
+			continue
+		}
+		rep, shares := e.newReplacer(request, &query{restarting: true})
+		if rep == nil {
+			continue
+		}
+		var replaced []NodeID
+		var replacements []Group
+		for _, gap := range gapsOf(shares, request.Leave) {
+			lost := &shares[gap]
+			g, ok := rep.replace(lost)
+			if !ok && slices.Contains(request.Vacated, lost.Nodes[0]) {
+				g, ok = rep.takeRecoveredNode(lost, lost.Nodes)
+			}
+			if ok {
+				replaced, replacements = append(replaced, lost.Nodes[0]), append(replacements, g)
+			}
+		}
+		rep.spares = nil
+		e.answer(replaced, rep.placement(replacements))
+	}
+}
+
+// addSpares runs after the queue.
+func (e *extender) addSpares() {
+	for i := range e.requests {
+		request := &e.requests[i]
+		if request.Add == 0 || len(request.Leave) > 0 {
+			continue
+		}
+		rep, shares := e.newReplacer(request, &query{place: endOfQueue})
+		if rep == nil || rep.shape.part.closed {
+			continue
+		}
+		rep.spares = nil
+		rep.addSpares(shares, request.Add)
+		e.answer(nil, rep.placement(nil))
+	}
+}
+
+func (e *extender) answer(replaced []NodeID, nodes Placement) {
+	if len(nodes.Groups)+len(nodes.Spares) > 0 {
+		e.decisions.Extended = append(e.decisions.Extended, Extended{Replaced: replaced, Nodes: nodes})
+	}
+}
+
+// newReplacer completes the query, and also returns the job's shares. The replacer is nil if the job can no longer run in its partition.
+func (e *extender) newReplacer(request *Extension, q *query) (*replacer, []Group) {
+	q.job, q.limitS = newJob(&request.Job), request.Job.TimeLimitS
+	q.within = e.inventory.reservationOn(&request.Job, request.Groups[0].Nodes[0])
+	placed := e.inventory.asPlaced(&request.Job, request.Groups)
+	rep := newAllocatingReplacer(e.inventory, placed, request.Partition, e.fitter.newSearch(q), e.starter)
+	if rep == nil {
+		return nil, nil
+	}
+	return rep, rep.adoptPlacedJob(&request.Replacement)
+}
