@@ -28,16 +28,33 @@ func Goodput(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoi
 		JobId: job.GetId(), Split: &a.split, DeviceSeconds: seconds(&a.devices), Restarts: job.GetStatus().GetRestarts(),
 		EttrPpm: share(a.split.UsefulMs, uint64(max(a.end-first, 0))), SaveMs: rhythm.save, SaveIntervalMs: rhythm.interval,
 	}
-	for _, t := range attempts {
-		if t.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
-			g.HardwareFailures++
-		}
-	}
+	countRecoveries(g, job, attempts)
 	mttf := jobMTTF(attempts, now, clusterMTTF)
 	g.MttfS = uint64(mttf / time.Second)
 	g.BestIntervalMs = uint64(BestInterval(time.Duration(g.SaveMs)*time.Millisecond, mttf).Milliseconds())
 	g.Advice = append(advise(g, ledger), adviseLead(job, g)...)
 	return g
+}
+
+func countRecoveries(g *apiv1.JobGoodput, job *apiv1.Job, attempts []*apiv1.Attempt) {
+	g.Replacements = job.GetStatus().GetReplacements()
+	g.HardwareFailures = g.Replacements
+	size := 0
+	for _, t := range attempts {
+		if t.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
+			g.HardwareFailures++
+		}
+		if t.GetLocalResume() != nil {
+			g.LocalResumes++
+		}
+		if t.GetStartTime() == nil {
+			continue
+		}
+		if size != 0 && size != nodesOf(t) && job.GetSpec().GetRecovery().GetElastic() != nil {
+			g.Resizes++
+		}
+		size = nodesOf(t)
+	}
 }
 
 // Add adds a job's goodput to a sum over jobs, which begins as an empty message. The sum has device-seconds only, because an hour of
@@ -54,6 +71,9 @@ func Add(sum, job *apiv1.JobGoodput) {
 	sum.EttrPpm = share(sum.DeviceSeconds.UsefulMs, all)
 	sum.HardwareFailures += job.GetHardwareFailures()
 	sum.Restarts += job.GetRestarts()
+	sum.LocalResumes += job.GetLocalResumes()
+	sum.Resizes += job.GetResizes()
+	sum.Replacements += job.GetReplacements()
 }
 
 // part is one field of a split.
@@ -66,9 +86,10 @@ func useful(s *apiv1.TimeSplit) *uint64     { return &s.UsefulMs }
 func recomputed(s *apiv1.TimeSplit) *uint64 { return &s.RecomputedMs }
 func detecting(s *apiv1.TimeSplit) *uint64  { return &s.DetectingMs }
 func deciding(s *apiv1.TimeSplit) *uint64   { return &s.DecidingMs }
+func regrouping(s *apiv1.TimeSplit) *uint64 { return &s.ReplacingMs }
 func idle(s *apiv1.TimeSplit) *uint64       { return &s.IdleMs }
 
-var parts = []part{queued, preparing, loading, useful, recomputed, detecting, deciding, idle}
+var parts = []part{queued, preparing, loading, useful, recomputed, detecting, deciding, regrouping, idle}
 
 // account hands out a job's time. Everything before at is handed out, so that the parts add up however odd the times are.
 type account struct {
@@ -101,7 +122,7 @@ func (a *account) splitTime(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []
 			next = millis(attempts[i+1].GetPlaceTime())
 		}
 		a.onGPUs = a.keepsSpans && hasGPUs(t)
-		a.run(t, loadedAt(t, attempts, ledger, begun, r), counted[i])
+		a.run(t, loadedAt(t, attempts, ledger, begun, r), counted[i], stoppedShare(job, t, a.end))
 		a.wait(job, t, next)
 	}
 	return first
@@ -135,8 +156,9 @@ func (a *account) waitFirst(job *apiv1.Job, attempts []*apiv1.Attempt) {
 	a.spend(placed, queued, 0)
 }
 
-// run hands out the time of an attempt: loading ended at loaded, and what was trained until counted was not lost.
-func (a *account) run(t *apiv1.Attempt, loaded, counted int64) {
+// run hands out the time of an attempt: loading ended at loaded, and what was trained until counted was not lost, except
+// for the milliseconds that its stopped groups cost.
+func (a *account) run(t *apiv1.Attempt, loaded, counted, stopped int64) {
 	had := devicesOf(t)
 	ended := endOf(t, a.end)
 	if t.GetStartTime() == nil {
@@ -148,15 +170,30 @@ func (a *account) run(t *apiv1.Attempt, loaded, counted int64) {
 	from := a.at
 	a.spend(min(loaded, failed), loading, had)
 	loaded = a.at
-	a.spend(min(counted, failed), useful, had)
+	a.spend(min(counted, failed)-stopped, useful, had)
+	kept := a.at - loaded
+	a.spend(min(counted, failed), regrouping, had)
 	counted = a.at
 	a.spend(failed, recomputed, had)
 	// Only the sum of its suspensions is known, not when they were: in doubt it is useful time that it did not have.
 	stood := suspension.Total(t.GetSuspension(), time.UnixMilli(ended)).Milliseconds()
-	stood -= a.requeue(min(stood, counted-loaded), useful, had)
+	stood -= a.requeue(min(stood, kept), useful, had)
 	stood -= a.requeue(min(stood, a.at-counted), recomputed, had)
 	a.requeue(min(stood, loaded-from), loading, had)
 	a.spend(ended, detecting, had)
+}
+
+// stoppedShare returns for how many milliseconds replica groups of an attempt were stopped, divided by their number.
+func stoppedShare(job *apiv1.Job, t *apiv1.Attempt, end int64) int64 {
+	size := max(1, job.GetSpec().GetRecovery().GetGroupSize())
+	total, isCounted := int64(t.GetMembership().GetStoppedGroupsMs()), map[uint32]bool{}
+	for _, c := range t.GetMembership().GetChanges() {
+		if group := c.GetSlot() / size; c.Slot != nil && c.RestartTime == nil && !isCounted[group] {
+			isCounted[group] = true
+			total += max(0, cmp.Or(millis(c.ReplaceTime), failureOf(t, end))-millis(cmp.Or(c.FaultTime, c.Time)))
+		}
+	}
+	return total / max(1, int64(nodesOf(t))/int64(size))
 }
 
 // requeue counts milliseconds that were handed to a part as waiting instead, and returns them.

@@ -283,3 +283,19 @@ func TestASuspendedJobWaits(t *testing.T) {
 		t.Errorf("%v", s)
 	}
 }
+
+func TestAStoppedGroupCostsItsShareOfTheTime(t *testing.T) {
+	spec := &apiv1.JobSpec{Recovery: &apiv1.RecoveryPolicy{GroupSize: 2}}
+	job := &apiv1.Job{Spec: spec, Status: &apiv1.JobStatus{SubmitTime: at(0), Attempt: 1, Replacements: 3}}
+	vacant := func(slot uint32) *apiv1.NodeChange {
+		return &apiv1.NodeChange{Slot: &slot, FaultTime: at(900), Time: at(910)}
+	}
+	attempts := []*apiv1.Attempt{{
+		Number: 1, PlaceTime: at(0), StartTime: at(0), Placement: on(1, 2, 3, 4, 5, 6, 7, 8),
+		Membership: &apiv1.NodeMembership{StoppedGroupsMs: 20_000, Changes: []*apiv1.NodeChange{vacant(2), vacant(3)}},
+	}}
+	got := Goodput(job, attempts, nil, at(1000).AsTime(), 0)
+	if want := (&apiv1.TimeSplit{UsefulMs: 970_000, ReplacingMs: 30_000}); !proto.Equal(got.Split, want) || got.HardwareFailures != 3 {
+		t.Errorf("%v", got)
+	}
+}

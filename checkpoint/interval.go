@@ -49,7 +49,7 @@ func NodeMTTF(attempts iter.Seq[*apiv1.Attempt], now time.Time) time.Duration {
 type Exposure struct {
 	// NodeNs is the time that nodes spent in the attempts, in nanoseconds.
 	NodeNs float64
-	// Failures counts the attempts that hardware or a hang ended.
+	// Failures counts the attempts that hardware or a hang ended, and the failed nodes that attempts outlived.
 	Failures float64
 }
 
@@ -59,6 +59,11 @@ func (e *Exposure) Add(attempts iter.Seq[*apiv1.Attempt], now time.Time) {
 		e.NodeNs += float64(nodesOf(t)) * float64(trained(t, now))
 		if broke(t) {
 			e.Failures++
+		}
+		for _, change := range t.GetMembership().GetChanges() {
+			if change.Cause == apiv1.NodeChange_CAUSE_FAILED {
+				e.Failures++
+			}
 		}
 	}
 }

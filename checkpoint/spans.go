@@ -15,7 +15,7 @@ const (
 	SpanOverhead SpanKind = iota
 	// SpanUseful is training that was kept.
 	SpanUseful
-	// SpanLost is what failures cost: recomputing, detecting and deciding.
+	// SpanLost is what failures cost: recomputing, detecting, deciding and replacing.
 	SpanLost
 )
 
@@ -60,7 +60,7 @@ func (a *account) kindOf(p part) SpanKind {
 	switch p(&a.split) {
 	case &a.split.UsefulMs:
 		return SpanUseful
-	case &a.split.RecomputedMs, &a.split.DetectingMs, &a.split.DecidingMs:
+	case &a.split.RecomputedMs, &a.split.DetectingMs, &a.split.DecidingMs, &a.split.ReplacingMs:
 		return SpanLost
 	}
 	return SpanOverhead

@@ -297,6 +297,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.Completing, s.Sentence, s.Suspension = true, e.sentence, next.Suspension
 		s.ExitCode, s.ExitSignal = e.exit.code, e.exit.signal
+		s.NodeChange, s.Observations = nil, nil
 		if next.FinalState == jobPending {
 			s.TimeLimitS = limitAfter(next, s.TimeLimitS)
 			m.scheduleRestart(s, e, f)
@@ -400,6 +401,10 @@ func (m *Machine) confirmCleanupKeeping(a *apiv1.Attempt, node uint32, kept *api
 	}
 	next.Unaccounted = withoutNode(a.Unaccounted, node)
 	next.Leftovers = slices.DeleteFunc(slices.Clone(a.Leftovers), func(l *apiv1.Leftover) bool { return l.Node == node })
+	next.Membership = afterCleanupOf(a.Membership, node)
+	if reportOn(a, node) != nil {
+		m.changeNode(m.s.Node(node), func(n *apiv1.Node) { n.Untested = true })
+	}
 	m.s.PutAccounted(next, node)
 	m.s.Touch(node)
 	m.abandonSteps(next, node)

@@ -115,6 +115,8 @@ func (c JobChange) After() *apiv1.JobSpec {
 			return nil
 		}
 		spec.Resources = resizedRequest(spec.Resources, change.Resize)
+	case *apiv1.UpdateJobRequest_Replace:
+		spec.Resources = withExcluded(spec.Resources, change.Replace.GetNodes())
 	case *apiv1.UpdateJobRequest_ArrayThrottle:
 		spec.ArrayThrottle = change.ArrayThrottle
 	}
@@ -157,6 +159,8 @@ func (c JobChange) affectsPlacement() bool {
 		return pending
 	case *apiv1.UpdateJobRequest_Edit:
 		return pending && jobedit.AffectsPlacement(change.Edit)
+	case *apiv1.UpdateJobRequest_Replace:
+		return !pending && c.Job.Spec.Requeue // It must still fit at its next restart.
 	default:
 		return false
 	}

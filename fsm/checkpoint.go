@@ -53,7 +53,7 @@ func (m *Machine) writer(job uint32, f *apiv1.Fence) (*apiv1.Attempt, *apiv1.Err
 	switch {
 	case a == nil:
 		return nil, stale("job %d has no attempt %d; a checkpoint is entered by the attempt that wrote it", job, f.GetAttempt())
-	case f.Incarnation != 0 && f.Incarnation != a.Fence.Incarnation, f.Placement != 0 && f.Placement != a.Fence.Placement:
+	case f.Incarnation != 0 && f.Incarnation != a.Fence.Incarnation, f.Placement != 0 && !isToken(a, f.Placement):
 		return nil, staleFence(job, f)
 	case a.StartTime == nil:
 		return nil, stale("attempt %d of job %d was never started; it cannot have written a checkpoint", a.Number, job)

@@ -24,6 +24,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/requests"
 	"github.com/muster-hpc/muster/fsm/internal/reservations"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -371,7 +372,7 @@ func AttributedLedger(v *View, job *apiv1.Job) []*apiv1.Checkpoint {
 func WebhookKey(secret string) ([]byte, bool) { return notify.WebhookKey(secret) }
 
 // CheckWebhook refuses malformed settings.
-func CheckWebhook(w *apiv1.Webhook) *apiv1.ErrorDetail { return notify.CheckWebhook(w) }
+func CheckWebhook(w *apiv1.Webhook) *apiv1.ErrorDetail { return notify.CheckWebhook(w, level.Max) }
 
 // UnknownWebhook is the refusal for a name that no webhook has.
 func UnknownWebhook(name string) *apiv1.ErrorDetail { return notify.UnknownWebhook(name) }

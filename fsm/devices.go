@@ -25,7 +25,7 @@ type held struct {
 func holding(a *apiv1.Attempt, node uint32) (*held, int) {
 	i := 0
 	for _, g := range a.Placement.Groups {
-		if at := slices.Index(g.Nodes, node); at >= 0 {
+		if at := slices.Index(g.Nodes, node); at >= 0 && !isVacant(a, node) {
 			return &held{
 				cpus: g.CpuMask, gpus: g.GpuMask, memory: g.MemoryMb, gres: g.Gres, epoch: a.Placement.Epochs[i+at], placement: a.Fence.Placement,
 			}, i + at

@@ -47,12 +47,10 @@ func (m *Machine) recordHardwareFault(number, job uint32, sentence string) {
 	}
 	m.changeNode(n, func(n *apiv1.Node) {
 		now := m.now().Seconds
-		faults := slices.DeleteFunc(slices.Clone(n.Faults), func(f *apiv1.NodeFault) bool { return f.Time.Seconds < now-faultMemoryS })
-		faults = append(faults, &apiv1.NodeFault{Time: m.now(), JobId: job, Sentence: sentence})
-		n.Faults, n.Untested = faults[max(0, len(faults)-recovery.MaxFaults):], true
+		n.Faults, n.Untested = withFault(n.Faults, &apiv1.NodeFault{Time: m.now(), JobId: job, Sentence: sentence}), true
 		recent := uint32(0)
 		for _, f := range n.Faults {
-			if f.Time.Seconds > now-lemonWindowS {
+			if f.Time.Seconds > now-lemonWindowS && !f.Reported {
 				recent++
 			}
 		}
@@ -61,6 +59,16 @@ func (m *Machine) recordHardwareFault(number, job uint32, sentence string) {
 		}
 	})
 	m.s.Touch(number)
+}
+
+// withFault returns a node's history with one more entry. Reports are forgotten first, so that users cannot push failures out.
+func withFault(old []*apiv1.NodeFault, fault *apiv1.NodeFault) []*apiv1.NodeFault {
+	faults := slices.DeleteFunc(slices.Clone(old), func(f *apiv1.NodeFault) bool { return f.Time.Seconds < fault.Time.Seconds-faultMemoryS })
+	if faults = append(faults, fault); len(faults) <= recovery.MaxFaults {
+		return faults
+	}
+	oldest := max(0, slices.IndexFunc(faults, (*apiv1.NodeFault).GetReported))
+	return slices.Delete(faults, oldest, oldest+1)
 }
 
 // markTested notes that a node's checks have run since its last failure.

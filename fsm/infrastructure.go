@@ -114,6 +114,9 @@ func (m *Machine) forgetRefusalsBy(n *apiv1.Node) {
 // restartAfterFault ends the attempt of a job that recovers automatically, because a step could not do its work. The script might
 // go on and complete the job without that work. An attempt that was given notice ends as the notice says.
 func (m *Machine) restartAfterFault(a *apiv1.Attempt, f *apiv1.InfrastructureFault) {
+	if isGroupStep(m.s.Step(a.JobId, a.Number, f.GetStepId())) {
+		return
+	}
 	if m.s.Job(a.JobId).Spec.AutomaticRecovery && a.State == attemptRunning && NoticeOf(a) == nil {
 		m.finishAttempt(a, ending{class: m.classOfFault(a, f), sentence: f.Message})
 	}
@@ -132,6 +135,10 @@ func (m *Machine) classOfFault(a *apiv1.Attempt, f *apiv1.InfrastructureFault) a
 // weighInfrastructureFaults changes the class of a program's failure that a recorded fault explains.
 func (m *Machine) weighInfrastructureFaults(a *apiv1.Attempt, e ending) ending {
 	if e.class != apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
+		return e
+	}
+	if change := replacementBefore(a, cmp.Or(e.at, m.now())); change != nil {
+		e.class, e.sentence = classHardware, "the job failed after it had lost a node: "+change.Message
 		return e
 	}
 	lastStep := m.s.LastStep(a.JobId, a.Number)

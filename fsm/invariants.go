@@ -99,6 +99,9 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 			if a.State == attemptRunning && v.Job(a.JobId).Spec.NoKill && !slices.Contains(a.Unaccounted, number) {
 				continue // lost: it goes on without it
 			}
+			if isVacant(a, number) {
+				continue
+			}
 			if !slices.Contains(a.Unaccounted, number) || !same && !silent {
 				return fmt.Errorf("it is live on node %d (epoch %d of %d, %s, unaccounted nodes %v)", number, a.Placement.Epochs[i], n.Epoch,
 					n.State, a.Unaccounted)
@@ -129,6 +132,8 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 			return fmt.Errorf("step %d is %s with unreported nodes %v", step.Id, step.State, step.Unreported)
 		case !ended && !live && !step.Ending:
 			return fmt.Errorf("step %d is not being ended", step.Id)
+		case step.State == apiv1.StepState_STEP_STATE_RUNNING && AwaitsFormerHolder(a, step):
+			return fmt.Errorf("step %d runs in a slot whose former node has not confirmed its cleanup", step.Id)
 		case !ended && a.State == attemptEnded:
 			return fmt.Errorf("step %d outlives it", step.Id)
 		}

@@ -38,7 +38,8 @@ func (m *Machine) keepIfHealthy(a *apiv1.Attempt, node uint32) *apiv1.Leftover {
 	}
 	n := m.s.Node(node)
 	l := &apiv1.Leftover{Node: node, Placement: a.Fence.Placement, Epoch: h.epoch, CpuMask: h.cpus, GpuMask: h.gpus, MemoryMb: h.memory, Gres: h.gres}
-	if !isKeptUsable(n, l) || n.Suspect || n.Spec.Name == a.FaultNode || isUnprepared(a, node) || slices.Contains(NoticeOf(a).GetLeaving(), node) {
+	isSuspect := n.Suspect || n.Spec.Name == a.FaultNode || reportOn(a, node) != nil
+	if !isKeptUsable(n, l) || isSuspect || isUnprepared(a, node) || slices.Contains(NoticeOf(a).GetLeaving(), node) {
 		return nil
 	}
 	return l

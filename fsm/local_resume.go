@@ -16,7 +16,7 @@ func acceptLocalResume(v *View, a *apiv1.Attempt, offered *apiv1.ResumePoint) *a
 	// Any other set is from a branch of the training that the last attempt has abandoned.
 	wasResumedFrom := last.LocalResume != nil && offered.Attempt == last.LocalResume.Attempt && offered.Step == last.LocalResume.Step
 	isInLineage := offered.Attempt == last.Number || wasResumedFrom
-	hasSameSize := len(last.Placement.Epochs) == len(a.Placement.Epochs) && last.Membership == nil
+	hasSameSize := len(last.Placement.Epochs) == len(a.Placement.Epochs) && last.Membership.GetGeneration() == 0
 	if !isInLineage || !hasSameSize || !isNewerThanShared(offered, a.Resume) {
 		return nil
 	}

@@ -26,6 +26,11 @@ const (
 // failNode draws the consequence of a node's failure for a live attempt: it ends, unless its job has chosen to outlive the node.
 // It returns the attempt as it is then.
 func (m *Machine) failNode(a *apiv1.Attempt, e ending) *apiv1.Attempt {
+	change := &apiv1.NodeChange{Cause: causeFailed, FaultTime: faultTime(a, ending{failed: e.failed, at: m.now()}), Message: e.sentence}
+	if m.replacesFailedNode(a, e.fault) {
+		m.recordHardwareFault(e.fault, a.JobId, e.sentence)
+		return m.vacate(a, e.fault, change)
+	}
 	if m.s.Level() < level.Resizing || !m.goesOnWithout(a, e.fault) {
 		m.finishAttempt(a, e)
 		return m.s.Attempt(a.JobId, a.Number)
@@ -36,15 +41,17 @@ func (m *Machine) failNode(a *apiv1.Attempt, e ending) *apiv1.Attempt {
 	if a = m.s.Attempt(a.JobId, a.Number); a.State != attemptRunning { // Those were the last tasks of its first step.
 		return a
 	}
-	return m.dropNodes(a, []uint32{e.fault}, &apiv1.NodeChange{Cause: causeFailed, FaultTime: e.failed, Message: e.sentence})
+	return m.dropNodes(a, []uint32{e.fault}, change)
 }
 
 // dropNodes makes a running attempt smaller, and returns it. The caller ends the steps on those nodes.
 func (m *Machine) dropNodes(a *apiv1.Attempt, nodes []uint32, change *apiv1.NodeChange) *apiv1.Attempt {
 	leaves := setOf(nodes)
 	next := m.withLeftovers(a, nodes, change)
+	next.Membership.Vacant = slices.DeleteFunc(slices.Clone(next.Membership.Vacant), func(n uint32) bool { return leaves[n] })
+	next.Membership.Drains = slices.DeleteFunc(slices.Clone(next.Membership.Drains), func(d *apiv1.DrainDeadline) bool { return leaves[d.Node] })
 	next.Placement = placementOf(slices.DeleteFunc(slotsOf(a.Placement), func(s slot) bool { return leaves[s.node] }))
-	return m.storeMembers(next)
+	return m.storeMembers(next, change)
 }
 
 // withLeftovers returns a copy of a running attempt in which some nodes are leftovers, and which is charged up to now.
@@ -53,9 +60,9 @@ func (m *Machine) withLeftovers(a *apiv1.Attempt, nodes []uint32, change *apiv1.
 	next.Leftovers = slices.Clone(a.Leftovers)
 	leaves, unaccounted := setOf(nodes), setOf(a.Unaccounted)
 	for _, s := range slotsOf(a.Placement) {
-		if leaves[s.node] && unaccounted[s.node] {
+		if leaves[s.node] && unaccounted[s.node] && !isVacant(a, s.node) {
 			next.Leftovers = append(next.Leftovers, &apiv1.Leftover{
-				Node: s.node, Placement: a.Fence.Placement, Epoch: s.epoch, Started: true,
+				Node: s.node, Placement: FenceOn(a, s.node).Placement, Epoch: s.epoch, Started: true,
 				CpuMask: s.share.CpuMask, GpuMask: s.share.GpuMask, MemoryMb: s.share.MemoryMb, Gres: s.share.Gres,
 			})
 		}
@@ -68,15 +75,39 @@ func (m *Machine) withLeftovers(a *apiv1.Attempt, nodes []uint32, change *apiv1.
 }
 
 func nextGeneration(old *apiv1.NodeMembership) *apiv1.NodeMembership {
-	return &apiv1.NodeMembership{Generation: old.GetGeneration() + 1, Changes: old.GetChanges()}
+	members := copyMembership(old)
+	members.Generation++
+	return members
+}
+
+// copyMembership shares the lists. old may be nil.
+func copyMembership(old *apiv1.NodeMembership) *apiv1.NodeMembership {
+	return &apiv1.NodeMembership{
+		Generation: old.GetGeneration(), Changes: old.GetChanges(), Vacant: old.GetVacant(), Joined: old.GetJoined(), Drains: old.GetDrains(),
+		Reported: old.GetReported(), StoppedGroupsMs: old.GetStoppedGroupsMs(),
+	}
+}
+
+// afterCleanupOf returns the membership of an attempt in which a node has confirmed its cleanup.
+func afterCleanupOf(old *apiv1.NodeMembership, node uint32) *apiv1.NodeMembership {
+	if len(old.GetJoined())+len(old.GetReported()) == 0 {
+		return old
+	}
+	members := copyMembership(old)
+	members.Joined = slices.DeleteFunc(slices.Clone(old.Joined), func(j *apiv1.JoinedNode) bool { return j.Node == node })
+	members.Reported = slices.DeleteFunc(slices.Clone(old.Reported), func(r *apiv1.ReportedNode) bool { return r.Node == node })
+	return members
 }
 
 // storeMembers stores an attempt whose nodes have changed, and shows them in its job.
-func (m *Machine) storeMembers(a *apiv1.Attempt) *apiv1.Attempt {
+func (m *Machine) storeMembers(a *apiv1.Attempt, change *apiv1.NodeChange) *apiv1.Attempt {
 	a.Revision = m.rev
 	m.s.PutAttempt(a)
 	m.touchAttempt(a)
-	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) { m.showPlacement(s, a.Placement) })
+	m.changeJob(m.s.Job(a.JobId), func(s *apiv1.JobStatus) {
+		m.showPlacement(s, a.Placement)
+		s.NodeChange = change
+	})
 	return a
 }
 
@@ -116,7 +147,13 @@ func (m *Machine) loseTasks(a *apiv1.Attempt, node uint32, sentence string) {
 		if step.StartTime != nil {
 			next.Exits = mergeExits(step.Exits, lost)
 		}
+		if isGroupStep(step) && step.FinalState == apiv1.StepState_STEP_STATE_FAILED { // The node's peers notice its failure first.
+			next.FinalState = stepNodeFail
+		}
 		next.FinalState, next.EndSentence = cmp.Or(next.FinalState, stepNodeFail), cmp.Or(next.EndSentence, sentence)
+		if isGroupStep(step) && next.FinalState == stepNodeFail {
+			next.EndSentence = sentence
+		}
 		m.s.PutStep(next)
 		if !next.Ending && (!step.Spec.NoKill || step.State == apiv1.StepState_STEP_STATE_PREPARING) {
 			m.orderStepEnd(next, stepNodeFail, sentence)

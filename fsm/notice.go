@@ -73,6 +73,10 @@ func (m *Machine) answerNotice(a *apiv1.Attempt) {
 // endWorkAfter gives notice to everything on a node that is drained.
 func (m *Machine) endWorkAfter(n *apiv1.Node, reason string, leadS uint32) {
 	for _, a := range m.liveAttemptsOn(n.Number) {
+		if m.mayVacate(a, n.Number) {
+			m.scheduleVacancy(a, n.Number, leadS)
+			continue
+		}
 		m.notice(a, &apiv1.Notice{Cause: apiv1.NoticeCause_NOTICE_CAUSE_DRAIN, Time: m.now(), LeadS: leadS,
 			Sentence: fmt.Sprintf("node %s is drained: %s", n.Spec.Name, reason)})
 	}
@@ -84,6 +88,9 @@ func (m *Machine) withdrawNotices(n *apiv1.Node) {
 		drained := func(other uint32) bool { return other != n.Number && m.s.Node(other).Drain }
 		if NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !slices.ContainsFunc(records.NodesOf(a.Placement), drained) {
 			m.takeBack(a)
+		}
+		if a = m.s.Attempt(a.JobId, a.Number); len(a.Membership.GetDrains()) > 0 {
+			m.changeMembership(a, func(members *apiv1.NodeMembership) { members.Drains = withoutDrainOf(members.Drains, n.Number) })
 		}
 	}
 }

@@ -47,15 +47,17 @@ var operations = map[protoreflect.Name]operation{
 	"update_checkpoint": {apply: function(ledger.Update), callers: allButNodes, host: checkedPerJob, forward: forUsers},
 
 	// The leader's decisions about jobs.
-	"place":          {apply: method((*Machine).place), callers: controllers},
-	"start_attempt":  {apply: method((*Machine).startAttempt), callers: controllers},
-	"notice_attempt": {apply: method((*Machine).noticeAttempt), callers: controllers},
-	"end_attempt":    {apply: method((*Machine).endAttempt), callers: controllers},
-	"release_nodes":  {apply: method((*Machine).releaseNodes), callers: controllers},
-	"change_spares":  {apply: method((*Machine).changeSpares), callers: controllers},
-	"start_step":     {apply: method((*Machine).startStep), callers: controllers},
-	"end_step":       {apply: method((*Machine).endStep), callers: controllers},
-	"explain_jobs":   {apply: method((*Machine).explainJobs), callers: controllers},
+	"place":           {apply: method((*Machine).place), callers: controllers},
+	"start_attempt":   {apply: method((*Machine).startAttempt), callers: controllers},
+	"notice_attempt":  {apply: method((*Machine).noticeAttempt), callers: controllers},
+	"end_attempt":     {apply: method((*Machine).endAttempt), callers: controllers},
+	"release_nodes":   {apply: method((*Machine).releaseNodes), callers: controllers},
+	"change_spares":   {apply: method((*Machine).changeSpares), callers: controllers},
+	"replace_nodes":   {apply: method((*Machine).replaceNodes), callers: controllers},
+	"observe_attempt": {apply: method((*Machine).observeAttempt), callers: controllers},
+	"start_step":      {apply: method((*Machine).startStep), callers: controllers},
+	"end_step":        {apply: method((*Machine).endStep), callers: controllers},
+	"explain_jobs":    {apply: method((*Machine).explainJobs), callers: controllers},
 
 	// Nodes.
 	"join_node":        {apply: method((*Machine).joinNode), callers: controllersAndJoiningNode, host: checkJoiningHost},

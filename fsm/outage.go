@@ -45,18 +45,21 @@ func lastSelfFenceNs(outage *logv1.Outage, settings *apiv1.Settings) int64 {
 }
 
 // endIfSelfFencedInOutage ends a running attempt as a failure of the control plane if a node's step reached its fencing deadline in
-// the last outage.
-func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, node uint32, e *logv1.StepEnded) {
+// the last outage, and reports whether that was so. If the step is a group's, only that group restarts.
+func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, node uint32, e *logv1.StepEnded) bool {
 	outage := m.s.Outage()
 	isScriptFailure := step.Id == BatchStep && e.FirstFailure != nil // An agent reports a partition within the job so.
 	hasSelfFenced := m.s.Job(a.JobId).Spec.AutomaticRecovery && !isScriptFailure && step.StartTime != nil
-	if outage == nil || !hasSelfFenced || a.State != attemptRunning || m.goesOnWithout(a, node) {
-		return
+	if outage == nil || !hasSelfFenced || a.State != attemptRunning || m.goesOnWithout(a, node) || isStartedLeftover(a, node) {
+		return false
 	}
 	ranMs := min(e.ElapsedMs, uint64(max(0, m.nowNs()-records.Nanos(step.StartTime))/nsPerMs))
 	fencedAt := records.Nanos(step.StartTime) + int64(ranMs)*nsPerMs
 	if fencedAt < records.Nanos(outage.StartTime) || fencedAt > lastSelfFenceNs(outage, m.s.Settings()) {
-		return
+		return false
+	}
+	if isGroupStep(step) {
+		return true
 	}
 	m.finishAttempt(a, ending{
 		class:  classControlPlane,
@@ -64,6 +67,7 @@ func (m *Machine) endIfSelfFencedInOutage(a *apiv1.Attempt, step *apiv1.Step, no
 		sentence: fmt.Sprintf("the controllers renewed no lease of node %s during an outage of %d s, and too few other nodes answered it, so it self-fenced",
 			m.s.Node(node).Spec.Name, outage.EndTime.Seconds-outage.StartTime.Seconds),
 	})
+	return true
 }
 
 // isAboutOutageLoss reports whether the command is about a node that went away while the cluster was down, as all do in a power cut.

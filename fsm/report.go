@@ -36,6 +36,9 @@ func (m *Machine) reportTasks(r *logv1.ReportTasks) *logv1.Result {
 	}
 	result := &logv1.Result{}
 	for _, line := range r.Reports {
+		if line = m.underAttemptFence(n.Number, line); line == nil {
+			continue
+		}
 		var refusal *apiv1.ErrorDetail
 		switch event := line.Event.(type) {
 		case *logv1.TaskReport_StepEnded:
@@ -132,7 +135,9 @@ func (m *Machine) prepareFailed(node uint32, line *logv1.TaskReport, f *logv1.Pr
 				a = m.recordInfrastructureFault(a, &apiv1.InfrastructureFault{Kind: faultNotPrepared, Message: sentence, StepId: f.StepId})
 				m.restartWithoutNode(a, node, sentence)
 			}
-			m.leaveStep(step, node)
+			if step = m.s.Step(step.JobId, step.Attempt, step.Id); slices.Contains(step.Unreported, node) { // A replaced node has left it.
+				m.leaveStep(step, node)
+			}
 		}
 	case a.State == attemptRunning || a.State == attemptEnding || a.State == attemptEnded:
 		// The attempt went on or ended without it: history.
@@ -198,8 +203,12 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		a = m.s.Attempt(a.JobId, a.Number)
 	}
 	if e.Deadline {
-		m.endIfSelfFencedInOutage(a, next, node, e)
-		next = m.endIfSelfFenced(m.s.Attempt(a.JobId, a.Number), m.s.Step(next.JobId, next.Attempt, next.Id), node)
+		if !m.endIfSelfFencedInOutage(a, next, node, e) {
+			m.endIfSelfFenced(a, next, node)
+		}
+		if next = m.s.Step(next.JobId, next.Attempt, next.Id); !slices.Contains(next.Unreported, node) {
+			return refusal // The node was replaced.
+		}
 	} else if e.StorageFault != nil {
 		m.requeueForStorage(m.s.Attempt(a.JobId, a.Number), node, e.StorageFault)
 		next = m.s.Step(next.JobId, next.Attempt, next.Id)
@@ -219,14 +228,13 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 
 // endIfSelfFenced draws the conclusion from a step that a node stopped because it was cut off: the attempt has failed with the node. Left to the job's
 // script, on another node, it would be an error of the job. A first step says so by its own end.
-func (m *Machine) endIfSelfFenced(a *apiv1.Attempt, step *apiv1.Step, node uint32) *apiv1.Step {
+func (m *Machine) endIfSelfFenced(a *apiv1.Attempt, step *apiv1.Step, node uint32) {
 	first, has := firstStepID(m.s.Job(a.JobId).Spec.Kind)
-	if m.s.Level() < level.Recovery || !has || step.Id == first || a.State != attemptRunning || m.goesOnWithout(a, node) {
-		return step
+	if m.s.Level() < level.Recovery || !has || step.Id == first || a.State != attemptRunning || m.goesOnWithout(a, node) || isStartedLeftover(a, node) {
+		return
 	}
-	m.finishAttempt(a, ending{class: classHardware, fault: node, sentence: fmt.Sprintf(
+	m.failNode(a, ending{class: classHardware, fault: node, sentence: fmt.Sprintf(
 		"node %s was cut off from the controllers and stopped its tasks at the lease deadline", m.s.Node(node).Spec.Name)})
-	return m.s.Step(step.JobId, step.Attempt, step.Id)
 }
 
 // endsPeers reports whether the end of tasks on one node ends the step on the others: a program that could not be

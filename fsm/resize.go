@@ -84,6 +84,12 @@ func (m *Machine) checkShrink(job *apiv1.Job, a *apiv1.Attempt, leaving []uint32
 	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_RUN && !job.Spec.NoKill {
 		return refuseResize(job, "is one step on all its nodes, and would end with it; start such a job with --no-kill or --elastic")
 	}
+	if size := groupSizeOf(job); size > 0 {
+		staying := len(slots) - len(leaving)
+		if staying%size != 0 || slots[staying].node != leaving[0] {
+			return refuseResize(job, "can release only its last groups; give a multiple of %d as NumNodes", size)
+		}
+	}
 	for component := range uint32(len(shape.Components(job.Spec.Resources))) {
 		if !slices.ContainsFunc(slots, func(s slot) bool { return s.share.Component == component && !leaves[s.node] }) {
 			return refuseResize(job, "would have no node for component %d; name the nodes to keep with NodeList", component)
@@ -107,18 +113,27 @@ func (m *Machine) shrink(a *apiv1.Attempt, leaving []uint32) {
 
 // resizeElastic stores the range, and gives notice if the attempt is too large. The leader sees to growth.
 func (m *Machine) resizeElastic(job *apiv1.Job, a *apiv1.Attempt, r *apiv1.JobResize, leaving []uint32) *apiv1.ErrorDetail {
-	spec := state.CopyJobSpec(job.Spec)
-	spec.Resources = resizedRequest(spec.Resources, r)
-	if refusal, _ := admission.ValidateSpec(&m.s.View, spec, &apiv1.Principal{Kind: memberKind}); refusal != nil {
+	request := resizedRequest(job.Spec.Resources, r)
+	if refusal := m.changeRequest(job, request); refusal != nil {
 		return refusal
 	}
-	m.changeSpec(job, func(s *apiv1.JobSpec, _ *apiv1.JobStatus) { s.Resources = spec.Resources })
 	if len(leaving) > 0 {
 		m.notice(a, &apiv1.Notice{
 			Cause: causeResize, Time: m.now(), LeadS: m.s.Settings().GetPreemptGraceS(), Leaving: leaving,
-			Sentence: fmt.Sprintf("%s resized job %d from %d nodes to %d", m.cmd.Principal.Name, job.Id, job.Status.NumNodes, spec.Resources.NodesMax),
+			Sentence: fmt.Sprintf("%s resized job %d from %d nodes to %d", m.cmd.Principal.Name, job.Id, job.Status.NumNodes, request.NodesMax),
 		})
 	}
+	return nil
+}
+
+// changeRequest stores what a running job's later attempts ask for, if they could get it.
+func (m *Machine) changeRequest(job *apiv1.Job, request *apiv1.ResourceRequest) *apiv1.ErrorDetail {
+	spec := state.CopyJobSpec(job.Spec)
+	spec.Resources, spec.Array, spec.ArrayThrottle, spec.Dependencies, spec.Deadline = request, "", 0, nil, nil
+	if refusal, _ := admission.ValidateSpec(&m.s.View, spec, &apiv1.Principal{Kind: memberKind}); refusal != nil {
+		return refusal
+	}
+	m.changeSpec(job, func(s *apiv1.JobSpec, _ *apiv1.JobStatus) { s.Resources = request })
 	return nil
 }
 
@@ -140,10 +155,13 @@ func checkLeavingForPreemptor(job *apiv1.Job, a *apiv1.Attempt, leaving []uint32
 	return nil
 }
 
-// isResizing reports whether an attempt was given notice so that its job restarts at another size. That holds after a withdrawal too,
+// isResizing reports whether an attempt was given notice so that its job restarts on other nodes. That holds after a withdrawal too,
 // because the program may have left.
-func isResizing(a *apiv1.Attempt) bool {
-	return a.Notice.GetCause() == causeResize || len(a.Notice.GetLeaving()) > 0
+func isResizing(a *apiv1.Attempt) bool { return isOwnRestart(a) || len(a.Notice.GetLeaving()) > 0 }
+
+// isOwnRestart reports whether an attempt was given notice for its own sake.
+func isOwnRestart(a *apiv1.Attempt) bool {
+	return a.Notice.GetCause() == causeResize || a.Notice.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT
 }
 
 // movesInPlace reports whether an attempt that ends on a notice keeps its nodes, although the job's rule for preemption says otherwise.
@@ -156,7 +174,7 @@ func movesInPlace(v *View, a *apiv1.Attempt, rule apiv1.RecoveryAction) bool {
 // limitAfter returns the time limit for the attempt after one that has ended. A resize gives no new time, or a job could live for ever by
 // growing, and delay the backfill reservations on its nodes.
 func limitAfter(a *apiv1.Attempt, limitS uint32) uint32 {
-	if a.Failure != classPreemption || a.Notice.GetCause() != causeResize || limitS == Unlimited || limitS == 0 {
+	if a.Failure != classPreemption || !isOwnRestart(a) || limitS == Unlimited || limitS == 0 {
 		return limitS
 	}
 	return uint32(max(int64(limitS)-ranS(a, a.EndTime), min(int64(limitS), minLimitAfterResizeS)))

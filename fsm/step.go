@@ -106,6 +106,9 @@ func (m *Machine) startStep(c *logv1.StartStep) *logv1.Result {
 	case m.s.Attempt(c.JobId, step.Attempt).State != attemptRunning:
 		return txn.Refused(txn.Refuse("JOB_NOT_RUNNING", subject, "job %d does not run; its first step starts with it", c.JobId))
 	}
+	if AwaitsFormerHolder(m.s.Attempt(c.JobId, step.Attempt), step) {
+		return txn.Refused(txn.Refuse("NODE_UNACCOUNTED", subject, "a node that was replaced for %s has not confirmed its cleanup", subject))
+	}
 	if refusal := m.checkPrepared(subject, step.Placement, c.Prepared); refusal != nil {
 		return txn.Refused(refusal)
 	}
@@ -141,6 +144,9 @@ func (m *Machine) runStep(step *apiv1.Step, prepared []*apiv1.PreparedNode) {
 	next := state.CopyStep(step)
 	next.State, next.StartTime, next.Prepared, next.Revision = apiv1.StepState_STEP_STATE_RUNNING, m.now(), prepared, m.rev
 	next.ProgressMessage = ""
+	if isGroupStep(step) {
+		m.noteGroupStart(m.s.Attempt(step.JobId, step.Attempt), next)
+	}
 	m.s.PutStep(next)
 }
 
@@ -153,7 +159,11 @@ func (m *Machine) endStep(c *logv1.EndStep) *logv1.Result {
 	if !state.StepEnded(c.State) {
 		return txn.Refused(txn.Refuse("STATE_INVALID", stepSubject(c.JobId, c.StepId), "%s is not a state in which a step ends", c.State))
 	}
-	m.orderStepEnd(step, c.State, c.Sentence)
+	final := c.State
+	if c.NotPrepared && isGroupStep(step) {
+		final = stepNodeFail
+	}
+	m.orderStepEnd(step, final, c.Sentence)
 	if c.NotPrepared && step.State == apiv1.StepState_STEP_STATE_PREPARING && !step.Ending {
 		// No node is charged: the job itself may be why it is late, for example with an output file that blocks.
 		fault := &apiv1.InfrastructureFault{Kind: faultNotPrepared, Message: c.Sentence, StepId: new(step.Id)}
@@ -355,5 +365,5 @@ func (m *Machine) restartWithoutNode(a *apiv1.Attempt, node uint32, sentence str
 	if m.s.Level() < level.StepFailureRecovery || !spec.AutomaticRecovery || NoticeOf(a) != nil {
 		return
 	}
-	m.finishAttempt(a, ending{class: classHardware, fault: node, sentence: sentence})
+	m.failNode(a, ending{class: classHardware, fault: node, sentence: sentence})
 }

@@ -27,6 +27,12 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 		}
 		return &shape.Layout{Placement: placement, Tasks: tasks}, nil
 	}
+	if spec.Group != nil {
+		var refusal *apiv1.ErrorDetail
+		if shares, refusal = m.sharesOfGroup(a, spec.Group.Index, shares); refusal != nil {
+			return nil, refusal
+		}
+	}
 	m.holds(a, shares)
 	parts := []shape.Part{{Resources: spec.Resources, Options: spec.TaskOptions}}
 	for _, p := range spec.Parts {
@@ -43,6 +49,8 @@ func (m *Machine) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 	switch {
 	case errors.As(err, &busy):
 		return nil, impossible("STEP_BUSY", err)
+	case err != nil && spec.Group == nil && len(a.Membership.GetVacant()) > 0:
+		return nil, txn.Refuse("STEP_BUSY", txn.JobSubject(a.JobId), "job %d waits for a replacement node", a.JobId)
 	case err != nil:
 		return nil, impossible("STEP_IMPOSSIBLE", err)
 	default:
@@ -60,7 +68,7 @@ func (m *Machine) shares(a *apiv1.Attempt) []shape.Share {
 	i := 0
 	for _, g := range a.Placement.Groups {
 		for _, n := range g.Nodes {
-			if left == nil || left[n] {
+			if (left == nil || left[n]) && !isVacant(a, n) {
 				spec := m.s.Node(n).Spec
 				share := shape.Share{
 					Node: n, Name: spec.Name, CPUMask: g.CpuMask, GPUMask: g.GpuMask, MemoryMB: g.MemoryMb, Gres: g.Gres, Spec: spec,

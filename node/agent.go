@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/activity"
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/blobs"
 	"github.com/muster-hpc/muster/node/internal/confine"
@@ -259,6 +260,9 @@ type attempt struct {
 	unchecked bool
 	// faultLines has the journal's last line about each kind of infrastructure fault.
 	faultLines map[apiv1.InfrastructureFaultKind]uint64
+	// shownGeneration is that of the members file; nil before this agent has written it.
+	shownGeneration *uint32
+	meter           activity.Meter
 }
 
 // Run serves until ctx ends, which returns nil and leaves all work running, or until the agent cannot be admitted.

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/members"
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/notice"
@@ -54,6 +55,7 @@ func (a *Agent) attend(ctx context.Context) {
 		}
 		a.vet(ctx, at, order)
 		a.giveNotice(at, order)
+		a.showMembers(at, order)
 		a.orderGrace(at, order.GetNotice())
 		if order.GetNodeIndex() != 0 {
 			continue
@@ -118,7 +120,26 @@ func (a *Agent) forgetRecovery(at *attempt) {
 		a.ledger.Forget(attemptFile(at.record))
 	}
 	path := a.records.noticeFile(at.record.GetJobId(), at.record.GetFence().GetAttempt())
-	a.records.write("cannot remove the notice file of a finished job", at.record.GetJobId(), func() error { return notice.Withdraw(path) })
+	a.records.write("cannot remove the notice file of a finished job", at.record.GetJobId(), func() error {
+		return errors.Join(notice.Withdraw(path), notice.Withdraw(path+environ.MembersSuffix))
+	})
+}
+
+// showMembers keeps the members file of a job with replica groups current. a.mu is held.
+func (a *Agent) showMembers(at *attempt, order *nodev1.DesiredAttempt) {
+	job := order.GetJob()
+	if job.GetSpec().GetRecovery().GetGroupSize() == 0 || at.shownGeneration != nil && *at.shownGeneration == order.GetGeneration() {
+		return
+	}
+	at.shownGeneration = new(order.GetGeneration())
+	path := a.records.noticeFile(job.GetId(), order.GetFence().GetAttempt()) + environ.MembersSuffix
+	a.records.write("cannot write a job's members file", job.GetId(), func() error {
+		data, err := members.Encode(order)
+		if err != nil {
+			return err
+		}
+		return notice.WriteFile(path, job.GetOwner().GetUid(), job.GetOwner().GetGid(), data)
+	})
 }
 
 // heartbeats is an attempt as package progress sees it. a.mu is held.
@@ -196,6 +217,7 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		p := a.heartbeats(at, order)
 		a.progress.Tend(p)
 		a.progress.Hear(p.Name, req.Rank, req.GetStep())
+		at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
 		return order.GetNotice(), nil
 	}
 	if a.control.holds == nil {

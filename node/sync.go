@@ -86,6 +86,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 		Load:      load,
 	}
 	req.Inventory = a.inventoryIfDue()
+	req.Activities = a.activities()
 	req.ImageJobs = a.imageJobs()
 	req.LocalDirJobs = a.localSets.IdleJobs(a.hasUnreapedAttempt)
 	a.health.addTo(req)

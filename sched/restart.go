@@ -167,8 +167,17 @@ func (r *restarter) restart(q *query) Reason {
 		return j.shownOr(Cleaning)
 	}
 	rep.refillSpares(shares)
+	if most := int(rep.shape.nodesMax); keep.Elastic && !keep.Shrinks && len(shares) < most {
+		// It restarts anyway, so growth costs it nothing. The nodes come from behind the queue.
+		rep.search = r.fitter.newSearch(&query{job: j, class: q.class, place: endOfQueue, limitS: q.limitS, within: q.within})
+		rep.search.contested.slots = slices.Clone(rep.search.contested.slots)
+		rep.addSpares(shares, most-len(shares)+rep.shape.sparesFor(most))
+	}
 	for len(rep.spares) > 0 && r.quotas.secure(q, shares, rep.spares) != nil { // No restart waits for spares.
 		rep.spares = rep.spares[:len(rep.spares)-1]
+	}
+	if keep.Elastic {
+		shares = rep.resize(shares)
 	}
 	placement := rep.placement(shares)
 	if q.within != nil {

@@ -36,7 +36,11 @@ func (r *restartQuotas) secure(q *query, groups, spares []Group) *shortfall {
 	need := useOfPlacement(groups, spares).forTimeLimit(q.limitS)
 	draws := r.holds.table.drawsOf(q.class, keep.Partition)
 	for _, d := range draws {
-		if why := r.checkOne(d, need, secured); why.Code != None {
+		why := r.checkOne(d, need, secured)
+		if why.Code == None && len(spares) > 0 {
+			why, _ = d.checkPerJobLimit(&need)
+		}
+		if why.Code != None {
 			return &shortfall{reason: why, quota: d.quota, need: need.minus(secured), draws: draws}
 		}
 	}

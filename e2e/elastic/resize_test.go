@@ -67,10 +67,10 @@ func TestAnElasticJobFollowsFailuresPreemptionDrainsAndItsOwner(t *testing.T) {
 		t.Errorf("the job did not wait for a replacement:\n%s", attempts)
 	}
 	s.touch("done")
-	s.awaitOutput(id, "attempt 5: n2 n3.")
+	s.awaitOutput(id, "attempt 5: n3 n5.", "attempt 5: n2 n3.")
 
 	s.Must(s.Dir, "scontrol", "update", "JobId="+id, "NumNodes=1")
-	s.awaitOutput(id, "attempt 6: n2.")
+	s.awaitOutput(id, "attempt 6: n5.", "attempt 6: n2.")
 }
 
 func TestADrainedJobHoldsItsReplacementAgainstTheQueue(t *testing.T) {

@@ -3,6 +3,7 @@ package elastic
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,8 +23,8 @@ type site struct {
 	t *testing.T
 }
 
-func startSite(t *testing.T, nodes string) *site {
-	s := &site{cluster.Up(t, "--nodes", nodes, "--lease", "3s", "--fence-window", "2s"), t}
+func startSite(t *testing.T, nodes string, flags ...string) *site {
+	s := &site{cluster.Up(t, append(flags, "--nodes", nodes, "--lease", "3s", "--fence-window", "2s")...), t}
 	s.configure(func(c *apiv1.Configuration) { c.Settings.PreemptGraceS = 1 })
 	s.AwaitWitnesses()
 	return s
@@ -36,7 +37,10 @@ func (s *site) submit(script string, options ...string) (id string) {
 }
 
 func (s *site) read(name string) string {
-	text, _ := os.ReadFile(filepath.Join(s.Dir, name)) // It is missing at first.
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(s.Dir, name)
+	}
+	text, _ := os.ReadFile(name) // It is missing at first.
 	return string(text)
 }
 
@@ -46,17 +50,15 @@ func (s *site) touch(name string) {
 	}
 }
 
-func (s *site) awaitOutput(id, text string) {
+// awaitOutput waits for any of some texts.
+func (s *site) awaitOutput(id string, texts ...string) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); !strings.Contains(s.read("out."+id), text); time.Sleep(50 * time.Millisecond) {
+	isWritten := func(text string) bool { return strings.Contains(s.read("out."+id), text) }
+	for end := time.Now().Add(patience); !slices.ContainsFunc(texts, isWritten); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.t.Fatalf("job %s has not written %q:\n%s\n%s", id, text, s.read("out."+id), s.Must(s.Dir, "squeue", "-o", "%i %T %r %N"))
+			s.t.Fatalf("job %s has not written %q:\n%s\n%s", id, texts, s.read("out."+id), s.Must(s.Dir, "squeue", "-o", "%i %T %r %N"))
 		}
 	}
-}
-
-func (s *site) nodesOf(id string) []string {
-	return strings.Fields(s.Must(s.Dir, "scontrol", "show", "hostnames", s.Must(s.Dir, "squeue", "-h", "-j", id, "-o", "%N")))
 }
 
 func (s *site) configure(change func(*apiv1.Configuration)) {

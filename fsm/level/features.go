@@ -194,4 +194,8 @@ const (
 	// Resizing lets nodes leave a running attempt, gives it further spares, and restarts an elastic job at another size. A job with
 	// --no-kill releases a lost node without waiting for proof that it is dead.
 	Resizing = 9
+	// ReplicaGroups replaces a node in a running attempt, and ends only the steps that it had.
+	ReplicaGroups = 9
+	// Suspects lets a job report nodes, and records its stragglers and idle GPUs.
+	Suspects = 9
 )

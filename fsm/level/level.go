@@ -80,6 +80,8 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 
 	"assign_witnesses": Witnesses,
 	"change_spares":    Resizing,
+	"replace_nodes":    ReplicaGroups,
+	"observe_attempt":  Suspects,
 }, map[protoreflect.FullName]uint32{
 	"muster.api.v1.ResourceRequest.relative":       2,
 	"muster.api.v1.ResourceRequest.exact":          2,
@@ -367,6 +369,22 @@ var current = must(New(Max, map[protoreflect.Name]uint32{
 	"muster.api.v1.Attempt.membership":      Resizing,
 	"muster.api.v1.Leftover.started":        Resizing,
 	"muster.log.v1.NoticeAttempt.leaving":   Resizing,
+
+	"muster.api.v1.RecoveryPolicy.group_size": ReplicaGroups,
+	"muster.api.v1.StepSpec.group":            ReplicaGroups,
+	"muster.api.v1.Step.resume":               ReplicaGroups,
+	"muster.api.v1.Leftover.slot":             ReplicaGroups,
+	"muster.api.v1.JobStatus.replacements":    ReplicaGroups,
+	"muster.api.v1.JobStatus.node_change":     Resizing,
+
+	"muster.api.v1.UpdateJobRequest.replace": Suspects,
+	"muster.api.v1.NOTICE_CAUSE_REPLACEMENT": Suspects,
+	"muster.api.v1.NodeFault.reported":       Suspects,
+	"muster.api.v1.Settings.idle_gpus":       Suspects,
+	"muster.api.v1.Attempt.observations":     Suspects,
+	"muster.api.v1.JobStatus.observations":   Suspects,
+	"muster.api.v1.WebhookJob.observations":  Suspects,
+	"muster.api.v1.WebhookJob.node_change":   Resizing,
 }))
 
 func must(l *Ladder, err error) *Ladder {

@@ -75,7 +75,7 @@ func Decide(c Case) Decision {
 	tries := cmp.Or(c.Spec.GetRecovery().GetStalledTries(), c.Settings.GetStalledTries())
 	switch {
 	case d.Action == actionHold:
-	case rule.Tries > 0 && Restarts(c.Status, c.Failure) >= rule.Tries:
+	case rule.Tries > 0 && used(c.Status, c.Failure) >= rule.Tries:
 		d.Action = actionHold
 		d.Held = fmt.Sprintf("held: it began again %d times because of %s, which is the most that its recovery policy allows; the last failure: %s; "+
 			"release it to let it begin again", rule.Tries, names[c.Failure], cause(c))

@@ -80,6 +80,9 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	if wrong := checkElastic(spec); wrong != "" {
 		return bad("recovery.elastic", "an elastic job %s", wrong)
 	}
+	if wrong := checkGroups(spec); wrong != "" {
+		return bad("recovery.group_size", "a job with replica groups %s", wrong)
+	}
 	return checkCheckpoint(spec.GetCheckpoint(), allocation)
 }
 

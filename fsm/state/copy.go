@@ -79,6 +79,9 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		Images:                from.Images,
 		PartitionContainer:    from.PartitionContainer,
 		Obstacle:              from.Obstacle,
+		Replacements:          from.Replacements,
+		NodeChange:            from.NodeChange,
+		Observations:          from.Observations,
 	}
 }
 
@@ -182,6 +185,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		InfrastructureFaults: from.InfrastructureFaults,
 		LocalResume:          from.LocalResume,
 		Membership:           from.Membership,
+		Observations:         from.Observations,
 	}
 }
 
@@ -216,6 +220,7 @@ func CopyStep(from *apiv1.Step) *apiv1.Step {
 		Trace:           from.Trace,
 		Containers:      from.Containers,
 		ProgressMessage: from.ProgressMessage,
+		Resume:          from.Resume,
 	}
 }
 

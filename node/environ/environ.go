@@ -150,14 +150,14 @@ func Late(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) []string {
 	v := newVars(nil)
 	status := order.GetJob().GetStatus()
 	v.setPositive("SLURM_RESTART_COUNT", uint64(status.GetRestarts()))
-	if from := order.GetResume(); from != nil {
+	if from := cmp.Or(step.GetStep().GetResume(), order.GetResume()); from != nil {
 		v.set("MUSTER_CHECKPOINT_PATH", from.GetPath())
 		v.setNumber("MUSTER_CHECKPOINT_STEP", from.GetStep())
 	}
 	if start := status.GetStartTime(); start != nil {
 		v.set("SLURM_JOB_START_TIME", strconv.FormatInt(start.GetSeconds(), 10))
 		if limit := order.GetTimeLimitS(); limit != Unlimited && limit != 0 {
-			v.set("SLURM_JOB_END_TIME", strconv.FormatInt(start.GetSeconds()+int64(limit), 10))
+			v.set("SLURM_JOB_END_TIME", strconv.FormatInt(start.GetSeconds()+int64(order.GetJoinedAfterS())+int64(limit), 10))
 		}
 	}
 	if wantsRendezvous(order, step) && step.GetMasterAddress() != "" && step.GetMasterPort() != 0 {
@@ -331,6 +331,7 @@ func (r Request) muster(v *vars) {
 	v.setIf("MUSTER_NOTICE_FILE", r.NoticeFile)
 	v.setIf("MUSTER_LOCAL_DIR", r.LocalDir)
 	v.setIf("MUSTER_AGENT_SOCKET", r.AgentSocket)
+	r.groups(v)
 }
 
 // RestartReason is why the attempt before this one ended: a word for programs and a sentence for people ("hardware: node n3 was lost"). Empty for

@@ -18,11 +18,11 @@ type rendezvous struct {
 	touch     map[string]bool
 }
 
-// wantsRendezvous reports whether the tasks get MASTER_ADDR and MASTER_PORT: every step of several tasks does, unless
+// wantsRendezvous reports whether the tasks get MASTER_ADDR and MASTER_PORT: every step of several tasks or of a group does, unless
 // job, step or cluster turned it off.
 func wantsRendezvous(order *nodev1.DesiredAttempt, step *nodev1.DesiredStep) bool {
 	s := step.GetStep()
-	return s.GetId() != BatchStep && s.GetNumTasks() > 1 &&
+	return s.GetId() != BatchStep && (s.GetNumTasks() > 1 || isGroupStep(step)) &&
 		!order.GetNoRendezvousEnvironment() && !s.GetSpec().GetTaskOptions().GetNoRendezvousEnvironment()
 }
 

@@ -47,13 +47,17 @@ func Write(path string, uid, gid uint32, n *apiv1.Notice) error {
 	if err != nil {
 		return fmt.Errorf("encode a notice: %w", err)
 	}
+	return WriteFile(path, uid, gid, append(data, '\n'))
+}
+
+// WriteFile replaces a file in the directory of notices. Only the job's user can read it.
+func WriteFile(path string, uid, gid uint32, data []byte) (err error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil {
 		return fmt.Errorf("make the directory of notices: %w", err)
 	}
 	if err := os.Chmod(filepath.Dir(path), 0o711); err != nil { // whatever umask the agent was started with
 		return fmt.Errorf("let users through the directory of notices: %w", err)
 	}
-	data = append(data, '\n')
 	if os.Geteuid() == 0 {
 		err = atomicfile.WriteOwned(path, data, 0o400, int(uid), int(gid))
 	} else {

@@ -98,6 +98,12 @@ func Recovery(sp *apiv1.JobSpec, formatTime func(uint32) string) string {
 	if p.GetSparePercent() > 0 {
 		text += fmt.Sprintf("; spare nodes: %d %%", p.SparePercent)
 	}
+	if p.GetGroupSize() > 0 {
+		text += fmt.Sprintf("; nodes per replica group: %d", p.GroupSize)
+	}
+	if p.GetElastic() != nil {
+		text += "; elastic"
+	}
 	if mb := sp.Checkpoint.GetLocalDirMb(); mb > 0 {
 		text += fmt.Sprintf("; local directory: %d MiB", mb)
 	}

@@ -30,6 +30,7 @@ func Parts(split *apiv1.TimeSplit) (parts []Part, total uint64) {
 		{"preparing", "node preparation", Overhead, split.GetPreparingMs()},
 		{"detecting", "from a failure to its detection", Lost, split.GetDetectingMs()},
 		{"deciding", "from detection to the next placement", Lost, split.GetDecidingMs()},
+		{"replacing", "a replica group was stopped, by its share of the job", Lost, split.GetReplacingMs()},
 		{"idle", "job held, or nothing running on its nodes", Waiting, split.GetIdleMs()},
 		{"queued", "waiting for nodes", Waiting, split.GetQueuedMs()},
 	}

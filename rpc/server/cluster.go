@@ -134,16 +134,17 @@ func (s clusterService) GetCluster(ctx context.Context, request *apiv1.GetCluste
 		return nil, err
 	}
 	response := &apiv1.GetClusterResponse{
-		Configuration:  view.Configuration(),
-		Level:          view.Level(),
-		Term:           s.replica.Leader().Term,
-		Digest:         fmt.Sprintf("%016x", view.Digest()),
-		Info:           s.core.ReadInfo(view),
-		AnsweredBy:     s.replica.ID(),
-		JobsByState:    map[string]uint64{},
-		UserLimits:     describeUserLimits(view),
-		ControllerUid:  proto.Uint32(uint32(os.Geteuid())),
-		ControllerTime: timestamppb.New(clustertime.Now()),
+		Configuration:     view.Configuration(),
+		EffectiveSettings: view.Settings(),
+		Level:             view.Level(),
+		Term:              s.replica.Leader().Term,
+		Digest:            fmt.Sprintf("%016x", view.Digest()),
+		Info:              s.core.ReadInfo(view),
+		AnsweredBy:        s.replica.ID(),
+		JobsByState:       map[string]uint64{},
+		UserLimits:        describeUserLimits(view),
+		ControllerUid:     proto.Uint32(uint32(os.Geteuid())),
+		ControllerTime:    timestamppb.New(clustertime.Now()),
 	}
 	_, response.AccessWarnings = fsm.CheckPartitionLists(view, view.Configuration())
 	response.CertificateWarnings = s.identity.CertificateWarnings(view, clustertime.Now())

@@ -39,7 +39,9 @@ type workKey struct {
 // waiting is something that prepares, or waits for its end, as watched by this leader.
 type waiting struct {
 	fence *apiv1.Fence
-	since time.Time
+	// attempt is as of the last look.
+	attempt *apiv1.Attempt
+	since   time.Time
 	// nodes are the node numbers in rank order, which the fence fixes; nil before the first look.
 	nodes []uint32
 	// first is the index of the first node that was not prepared at the last look; those before it stay prepared, mostly.
@@ -172,6 +174,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 		w.nodes = g.nodesOf(v, key)
 	}
 	nodes := w.nodes
+	w.attempt = v.Attempt(key.job, key.attempt)
 	if w.steps == nil && !key.isStep {
 		w.steps = stepsByNode(v, key)
 	}
@@ -202,6 +205,8 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	switch {
 	case missing == 0 && !key.isStep && awaitsEarlierCleanup(v, key):
 		return nil, barrierIdle // The end of the attempt before is a change, and wakes the barrier.
+	case missing == 0 && key.isStep && fsm.AwaitsFormerHolder(v.Attempt(key.job, key.attempt), v.Step(key.job, key.attempt, key.step)):
+		return nil, barrierIdle // So is that node's cleanup.
 	case missing == 0:
 		return g.startCommand(key, w, nodes), 0
 	case at.Sub(w.timeoutStart()) >= timeout:
@@ -367,16 +372,21 @@ func (g *launchBarrier) hasCheckedResume(key workKey, w *waiting, first uint32) 
 	if w.newest == "" && !w.scans {
 		return true
 	}
-	r := g.r.nodes.Reported(first, key.job, w.fence).GetResume()
+	r := g.reported(first, w.attempt).GetResume()
 	if w.newest == "" {
 		return !resumecheck.IsPending(r)
 	}
 	return r != nil && (r.Path == w.newest || slices.Contains(r.Torn, w.newest))
 }
 
+// reported returns what a node says of an attempt. A node that has joined the attempt later reports under its own token.
+func (g *launchBarrier) reported(node uint32, a *apiv1.Attempt) *nodev1.ActualAttempt {
+	return g.r.nodes.Reported(node, a.GetJobId(), fsm.FenceOn(a, node))
+}
+
 // readinessOf returns what a node found out, nil if it is not prepared.
 func (g *launchBarrier) readinessOf(key workKey, w *waiting, node uint32) *apiv1.PreparedNode {
-	a := g.r.nodes.Reported(node, key.job, w.fence)
+	a := g.reported(node, w.attempt)
 	if a == nil {
 		return nil
 	}
@@ -421,7 +431,7 @@ func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *l
 			JobId: key.job, StepId: key.step, Fence: w.fence, Prepared: prepared}}}
 	}
 	start := &logv1.StartAttempt{JobId: key.job, Fence: w.fence, Prepared: prepared}
-	first := g.r.nodes.Reported(nodes[0], key.job, w.fence)
+	first := g.reported(nodes[0], w.attempt)
 	start.Storage, start.LocalResume = first.GetStorage(), first.GetLocalResume()
 	if w.newest != "" {
 		start.Resume = first.GetResume()

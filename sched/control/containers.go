@@ -81,7 +81,7 @@ func containerStep(v *fsm.View, key workKey) *apiv1.Step {
 func (g *launchBarrier) describeImageFetch(v *fsm.View, step *apiv1.Step, fence *apiv1.Fence) string {
 	message, fetching := "", 0
 	for _, node := range step.Unreported {
-		for _, actual := range g.r.nodes.Reported(node, step.JobId, fence).GetSteps() {
+		for _, actual := range g.reported(node, v.Attempt(step.JobId, fence.GetAttempt())).GetSteps() {
 			if actual.StepId != step.Id || actual.ImageProgress == "" {
 				continue
 			}

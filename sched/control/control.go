@@ -217,6 +217,7 @@ func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Du
 		{"power", r.power},
 		{"expiry", r.afterRestore(r.expire)},
 		{"limits", r.afterRestore(r.limits)},
+		{"activity", r.afterRestore(r.watchActivity)},
 		{"reservations", r.afterRestore(r.reservations)},
 		{"pools", r.tendPools},
 		{"charge", r.charge},

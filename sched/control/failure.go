@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -28,11 +30,19 @@ func (r *leaderTerm) noteFailed(v *fsm.View, beats []*peerv1.Beat) {
 			for _, s := range a.Steps {
 				key := workKey{job: a.JobId, attempt: a.Fence.GetAttempt(), step: s.StepId, isStep: true}
 				if s.Failure != nil && r.failed[key] == nil && othersRun(v.Step(key.job, key.attempt, key.step), b.Node) {
-					r.failed[key] = &failedStep{fence: a.Fence, failure: s.Failure}
+					r.failed[key] = &failedStep{fence: attemptFence(v, b.Node, a), failure: s.Failure}
 				}
 			}
 		}
 	}
+}
+
+// attemptFence returns the token of the attempt of which a node reports under its present token, and else the reported one.
+func attemptFence(v *fsm.View, node uint32, reported *nodev1.ActualAttempt) *apiv1.Fence {
+	if a := v.Attempt(reported.JobId, reported.Fence.GetAttempt()); a != nil && proto.Equal(fsm.FenceOn(a, node), reported.Fence) {
+		return a.Fence
+	}
+	return reported.Fence
 }
 
 // othersRun tells whether a step runs, its end was not ordered, and a node besides the given one has tasks of it.

@@ -28,7 +28,7 @@ func (g *launchBarrier) followProlog(v *fsm.View, key workKey, w *waiting, at ti
 	if at.Sub(w.timeoutStart()) >= timeout {
 		nodes = w.nodes
 	}
-	isRunning := slices.ContainsFunc(nodes, func(n uint32) bool { return g.r.nodes.Reported(n, key.job, w.fence).GetRunsProlog() })
+	isRunning := slices.ContainsFunc(nodes, func(n uint32) bool { return g.reported(n, w.attempt).GetRunsProlog() })
 	if isRunning && w.prolog.began.IsZero() {
 		w.prolog.began = at
 	}
@@ -49,7 +49,7 @@ func timeForSitePrograms(settings *apiv1.Settings) time.Duration {
 
 // describeAwaited says what a late node waits for, as the end of a message.
 func (g *launchBarrier) describeAwaited(v *fsm.View, key workKey, w *waiting, node uint32) string {
-	awaited := g.r.nodes.Reported(node, key.job, w.fence).GetAwaited()
+	awaited := g.reported(node, w.attempt).GetAwaited()
 	if awaited == "" {
 		return ""
 	}

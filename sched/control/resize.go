@@ -28,8 +28,9 @@ const (
 	resizeRetryMost = time.Minute
 )
 
-// resizer decides about the nodes of running jobs: it lets elastic jobs grow, and finds replacements for drained nodes. A job first gets
-// such nodes as spares, and then notice. Each command follows from the state alone, so a new leader continues where the last one stopped.
+// resizer decides about the nodes of running jobs: it lets elastic jobs grow, and finds replacements for drained, reported and failed
+// nodes. A job that must restart first gets them as spares, and then notice. Each command follows from the state alone, so a new leader
+// continues where the last one stopped.
 type resizer struct {
 	// jobs are those of the present pass.
 	jobs []*runningJob
@@ -55,6 +56,8 @@ type runningJob struct {
 	at      time.Time
 	// leaving are the nodes for which it wants replacements.
 	leaving []sched.NodeID
+	// replacesInPlace is set if those join the running attempt.
+	replacesInPlace bool
 }
 
 // isDue reports whether a pass must run for the sake of running jobs.
@@ -128,14 +131,21 @@ func newRunningJob(v *fsm.View, id uint32, at time.Time) *runningJob {
 		return nil
 	}
 	j := &runningJob{view: v, job: job, attempt: a, at: at}
-	if j.movesOffDrainedNodes() {
-		for _, number := range shape.Nodes(a.Placement) {
-			if v.Node(number).Drain {
-				j.leaving = append(j.leaving, sched.NodeID(number))
-			}
+	nodes, leavesDrained := shape.Nodes(a.Placement), j.movesOffDrainedNodes()
+	if j.groupSize() > 0 && !leavesDrained && (!j.isReported(nodes[0]) || len(a.Membership.GetVacant()) > 0) {
+		j.leaving, j.replacesInPlace = j.findSlotsToFill(), true
+		return j
+	}
+	for _, number := range nodes {
+		if leavesDrained && v.Node(number).Drain || j.isReported(number) {
+			j.leaving = append(j.leaving, sched.NodeID(number))
 		}
 	}
 	return j
+}
+
+func (j *runningJob) isReported(node uint32) bool {
+	return slices.ContainsFunc(j.attempt.Membership.GetReported(), func(r *apiv1.ReportedNode) bool { return r.Node == node })
 }
 
 func (j *runningJob) isElastic() bool { return j.job.Spec.Recovery.GetElastic() != nil }
@@ -184,7 +194,7 @@ func (j *runningJob) extraSpares(size int) int {
 }
 
 func (j *runningJob) missingSpares() int {
-	if growth := j.growth(); growth > 0 {
+	if growth := j.growth(); growth > 0 || j.replacesInPlace {
 		return max(0, growth-j.extraSpares(j.size()+growth))
 	}
 	return 0
@@ -192,7 +202,7 @@ func (j *runningJob) missingSpares() int {
 
 func (j *runningJob) extension(add int) sched.Extension {
 	e := sched.Extension{Replacement: *mirror.Replacement(j.view, j.job, j.attempt), Add: add}
-	e.Leave = j.leaving
+	e.Leave, e.Vacated = j.leaving, vacatedNodes(j.attempt)
 	if left, isLimited := j.timeLeft(); isLimited {
 		e.Job.TimeLimitS = uint32(max(1, left/time.Second))
 	}
@@ -201,6 +211,9 @@ func (j *runningJob) extension(add int) sched.Extension {
 
 // nextCommand returns nil if the job has what it wants, or must wait for nodes.
 func (j *runningJob) nextCommand(found sched.Extended) *logv1.Command {
+	if j.replacesInPlace && len(j.leaving) > 0 {
+		return j.replaceNodes(found)
+	}
 	if add := j.newNodes(found.Nodes); add != nil {
 		return j.changeSpares(&logv1.ChangeSpares{Add: add})
 	}
@@ -212,10 +225,12 @@ func (j *runningJob) nextCommand(found sched.Extended) *logv1.Command {
 		}
 		return j.changeSpares(change)
 	}
-	switch {
+	switch isReady := len(j.leaving) > 0 && len(found.Replaced) == len(j.leaving); {
 	case fsm.NoticeOf(j.attempt) != nil:
 		return nil
-	case len(j.leaving) > 0 && len(found.Replaced) == len(j.leaving):
+	case isReady && len(j.attempt.Membership.GetReported()) > 0:
+		return j.giveNotice(apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT, j.attempt.Membership.Reported[0].Message)
+	case isReady:
 		return j.giveNotice(apiv1.NoticeCause_NOTICE_CAUSE_DRAIN, fmt.Sprintf("job %d moves off the drained %s", j.job.Id, foldNodes(j.view, j.leaving)))
 	case len(j.leaving) == 0 && growth > 0 && j.extraSpares(j.size()+1) > 0:
 		return j.giveNotice(apiv1.NoticeCause_NOTICE_CAUSE_RESIZE, fmt.Sprintf("job %d restarts to grow from %d nodes", j.job.Id, j.size()))

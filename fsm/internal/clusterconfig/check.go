@@ -114,6 +114,9 @@ func checkSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 	if refusal := recovery.CheckSettings(full); refusal != nil {
 		return refusal
 	}
+	if p := s.GetIdleGpus(); p != nil && (p.FlagAfterS == 0 || p.CancelAfterS != 0 && p.CancelAfterS < p.FlagAfterS || p.MaxUtilizationPercent > 99) {
+		return bad("idle_gpus", "idle_gpus needs flag_after_s; cancel_after_s may not be lower, and max_utilization_percent must be below 100")
+	}
 	if refusal := notify.CheckMailSettings(s); refusal != nil {
 		return refusal
 	}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -19,23 +20,26 @@ const jobRunning = apiv1.JobState_JOB_STATE_RUNNING
 // level.Webhooks no webhook exists.
 
 const (
-	eventJobSubmitted  = "job.submitted"
-	eventJobPlaced     = "job.placed"
-	eventJobStarted    = "job.started"
-	eventJobSuspended  = "job.suspended"
-	eventJobResumed    = "job.resumed"
-	eventJobCompleting = "job.completing"
-	eventJobEnded      = "job.ended"
-	eventJobRequeued   = "job.requeued"
-	eventJobRestarted  = "job.restarted"
-	eventJobHeld       = "job.held"
-	eventJobReleased   = "job.released"
-	eventNodeJoined    = "node.joined"
-	eventNodeDown      = "node.down"
-	eventNodeReleased  = "node.released"
-	eventNodeDrained   = "node.drained"
-	eventNodeResumed   = "node.resumed"
-	eventNodeRemoved   = "node.removed"
+	eventJobSubmitted    = "job.submitted"
+	eventJobPlaced       = "job.placed"
+	eventJobStarted      = "job.started"
+	eventJobSuspended    = "job.suspended"
+	eventJobResumed      = "job.resumed"
+	eventJobCompleting   = "job.completing"
+	eventJobEnded        = "job.ended"
+	eventJobRequeued     = "job.requeued"
+	eventJobRestarted    = "job.restarted"
+	eventJobHeld         = "job.held"
+	eventJobReleased     = "job.released"
+	eventJobNodesChanged = "job.nodes_changed"
+	eventJobStraggler    = "job.straggler"
+	eventJobGPUsIdle     = "job.gpus_idle"
+	eventNodeJoined      = "node.joined"
+	eventNodeDown        = "node.down"
+	eventNodeReleased    = "node.released"
+	eventNodeDrained     = "node.drained"
+	eventNodeResumed     = "node.resumed"
+	eventNodeRemoved     = "node.removed"
 	// eventOverflow goes to a webhook whatever types it has selected.
 	eventOverflow = "webhook.overflow"
 )
@@ -45,6 +49,23 @@ var eventTypes = []string{
 	eventJobSubmitted, eventJobPlaced, eventJobStarted, eventJobSuspended, eventJobResumed, eventJobCompleting, eventJobEnded,
 	eventJobRequeued, eventJobRestarted, eventJobHeld, eventJobReleased,
 	eventNodeJoined, eventNodeDown, eventNodeReleased, eventNodeDrained, eventNodeResumed, eventNodeRemoved,
+}
+
+// laterEventTypes can be selected from level.Suspects on.
+var laterEventTypes = []string{eventJobNodesChanged, eventJobStraggler, eventJobGPUsIdle}
+
+// checkEventTypes refuses a selector that covers no event type of a feature level.
+func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
+	known := eventTypes
+	if at >= level.Suspects {
+		known = slices.Concat(eventTypes, laterEventTypes)
+	}
+	for _, selector := range w.EventTypes {
+		if !slices.ContainsFunc(known, func(eventType string) bool { return selectsEvent(selector, eventType) }) {
+			return txn.Refuse("WEBHOOK_INVALID", "event_types", "unknown event type: use job.*, node.*, %s", strings.Join(known, ", "))
+		}
+	}
+	return nil
 }
 
 // maxEventText bounds each message and list in an event, so that the number of events bounds the bytes of a backlog.
@@ -62,10 +83,6 @@ func selectsEvent(selector, eventType string) bool {
 		return strings.HasPrefix(eventType, strings.TrimSuffix(selector, "*"))
 	}
 	return selector == eventType
-}
-
-func selectsNoEvent(selector string) bool {
-	return !slices.ContainsFunc(eventTypes, func(eventType string) bool { return selectsEvent(selector, eventType) })
 }
 
 // subscribers returns the webhooks that want events of a type.
@@ -115,6 +132,15 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	if eventType, changed := stateChangeEvent(before, after); changed {
 		emit(eventType)
 	}
+	if after.NodeChange != nil && !proto.Equal(before.NodeChange, after.NodeChange) {
+		emit(eventJobNodesChanged)
+	}
+	if hasNewStraggler(before.Observations, after.Observations) {
+		emit(eventJobStraggler)
+	}
+	if after.Observations.GetGpusIdleSince() != nil && before.Observations.GetGpusIdleSince() == nil {
+		emit(eventJobGPUsIdle)
+	}
 	switch {
 	case state.Ended(after.State):
 	case before.Held == 0 && after.Held != 0:
@@ -122,6 +148,12 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	case before.Held != 0 && after.Held == 0:
 		emit(eventJobReleased)
 	}
+}
+
+func hasNewStraggler(before, after *apiv1.Observations) bool {
+	return slices.ContainsFunc(after.GetStragglers(), func(s *apiv1.Straggler) bool {
+		return !slices.ContainsFunc(before.GetStragglers(), func(old *apiv1.Straggler) bool { return old.Node == s.Node })
+	})
 }
 
 // stateChangeEvent returns the event type for a job's new state, if its state has changed.
@@ -162,6 +194,11 @@ func describeJob(old, job *apiv1.Job) *apiv1.WebhookJob {
 		Id: job.Id, Name: job.Spec.Name, User: job.Owner.User, Uid: job.Owner.Uid, Account: job.Spec.Account, Partition: s.Partition,
 		State: slurmStateName(s), Attempt: s.Attempt, Restarts: s.Restarts, NodeList: omitLongList(s.NodeList),
 		ArrayJobId: s.ArrayJobId, ArrayIndexes: omitLongList(s.ArrayIndexes), Message: ShortenText(s.Sentence),
+		Observations: s.Observations,
+	}
+	if change := s.NodeChange; change != nil {
+		described.NodeChange = proto.CloneOf(change)
+		described.NodeChange.Node, described.NodeChange.Message = omitLongList(change.Node), ShortenText(change.Message)
 	}
 	if old != nil {
 		described.PreviousState = slurmStateName(old.Status)

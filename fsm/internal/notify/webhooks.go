@@ -43,7 +43,7 @@ func WebhookKey(secret string) ([]byte, bool) {
 
 // CheckWebhook refuses malformed settings. The message quotes no value, because a secret may have been put in the wrong field.
 // Servers also parse the URL and the certificates, which Apply cannot do: those parsers change between Go releases.
-func CheckWebhook(w *apiv1.Webhook) *apiv1.ErrorDetail {
+func CheckWebhook(w *apiv1.Webhook, featureLevel uint32) *apiv1.ErrorDetail {
 	_, secretIsValid := WebhookKey(w.GetSecret())
 	backlog := cmp.Or(w.GetMaxBacklog(), defaultWebhookBacklog)
 	switch {
@@ -58,10 +58,8 @@ func CheckWebhook(w *apiv1.Webhook) *apiv1.ErrorDetail {
 		return txn.Refuse("WEBHOOK_INVALID", "max_backlog", "a webhook's backlog must be between %d and %d events", minWebhookBacklog, MaxWebhookBacklog)
 	case proto.Size(w) > MaxWebhookBytes:
 		return txn.Refuse("WEBHOOK_INVALID", "webhook", "a webhook's settings must fit in %d KiB: give only the CAs that it needs", MaxWebhookBytes>>10)
-	case slices.ContainsFunc(w.EventTypes, selectsNoEvent):
-		return txn.Refuse("WEBHOOK_INVALID", "event_types", "unknown event type: use job.*, node.*, %s", strings.Join(eventTypes, ", "))
 	}
-	return nil
+	return checkEventTypes(w, featureLevel)
 }
 
 // UnknownWebhook is the refusal for a name that no webhook has.
@@ -84,7 +82,7 @@ func ChangeWebhook(tx txn.Tx, c *logv1.ChangeWebhook) *logv1.Result {
 }
 
 func addWebhook(tx txn.Tx, request *apiv1.AddWebhookRequest) *apiv1.ErrorDetail {
-	if refusal := CheckWebhook(request.GetWebhook()); refusal != nil {
+	if refusal := CheckWebhook(request.GetWebhook(), tx.View().Level()); refusal != nil {
 		return refusal
 	}
 	settings := proto.CloneOf(request.Webhook)

@@ -13,7 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// maxReportedJobs bounds the jobs with series of their own. Each has up to 17, and these dominate the time and size of a scrape.
+// maxReportedJobs bounds the jobs with series of their own. Each has up to 23, and these dominate the time and size of a scrape.
 const maxReportedJobs = 250
 
 var (
@@ -28,6 +28,12 @@ var (
 	jobRestarts = metrics.Family{Name: metrics.JobPrefix + "restarts", Help: "How often the job was restarted."}
 	jobGoodput  = metrics.Family{Name: metrics.JobPrefix + "goodput_ratio", Help: "Useful share of the job's time since its first placement."}
 	jobTime     = metrics.Family{Name: metrics.JobPrefix + "phase_seconds", Help: "The job's time since its submission, by phase."}
+
+	jobReplacements = metrics.Family{Name: metrics.JobPrefix + "replacements", Help: "Failed nodes that were replaced without a restart."}
+	jobLocalResumes = metrics.Family{Name: metrics.JobPrefix + "local_resumes", Help: "Restarts from a local checkpoint."}
+	jobVacantSlots  = metrics.Family{Name: metrics.JobPrefix + "vacant_slots", Help: "Nodes for which the job's replica groups wait."}
+	jobStraggler    = metrics.Family{Name: metrics.JobPrefix + "straggler_excess_ratio", Help: "By how much the job's slowest node computes longer than its median node."}
+	jobGPUsIdle     = metrics.Family{Name: metrics.JobPrefix + "gpus_idle_seconds", Help: "For how long all GPUs of a flagged job have been idle."}
 
 	checkpointAge      = metrics.Family{Name: metrics.JobPrefix + "checkpoint_age_seconds", Help: "Age of the checkpoint that the job would resume from."}
 	checkpointStep     = metrics.Family{Name: metrics.JobPrefix + "checkpoint_step", Help: "Training step of that checkpoint."}
@@ -52,6 +58,7 @@ func collectRunningJobs(batch *metrics.Batch, view *fsm.View, running []runningJ
 		checkpoint.Add(sum, goodput)
 		id := attribute.String("job_id", strconv.FormatUint(uint64(job.Id), 10))
 		reportJob(batch, id, job, goodput)
+		reportNodeChanges(batch, id, job, view.Attempt(job.Id, job.Status.Attempt), goodput)
 		reportCheckpoints(batch, id, checkpoint.Candidates(ledger, job.Spec.Checkpoint), goodput)
 	}
 	for _, phase := range phasesOf(sum.DeviceSeconds) {
@@ -73,6 +80,23 @@ func reportJob(batch *metrics.Batch, id attribute.KeyValue, job *apiv1.Job, good
 	batch.Gauge(jobGoodput, float64(goodput.EttrPpm)/1e6, id)
 	for _, phase := range phasesOf(goodput.Split) {
 		batch.Gauge(jobTime, float64(phase.amount)/1000, id, attribute.String("phase", phase.name))
+	}
+}
+
+// reportNodeChanges gives a job only the series that apply to it.
+func reportNodeChanges(batch *metrics.Batch, id attribute.KeyValue, job *apiv1.Job, a *apiv1.Attempt, goodput *apiv1.JobGoodput) {
+	if job.Spec.Recovery.GetGroupSize() > 0 {
+		batch.Gauge(jobReplacements, float64(goodput.Replacements), id)
+		batch.Gauge(jobVacantSlots, float64(len(a.GetMembership().GetVacant())), id)
+	}
+	if job.Spec.Checkpoint.GetLocalDirMb() > 0 {
+		batch.Gauge(jobLocalResumes, float64(goodput.LocalResumes), id)
+	}
+	if stragglers := job.Status.Observations.GetStragglers(); len(stragglers) > 0 {
+		batch.Gauge(jobStraggler, float64(stragglers[0].ExcessPercent)/100, id, attribute.String("node", stragglers[0].Node))
+	}
+	if since := job.Status.Observations.GetGpusIdleSince(); since != nil {
+		batch.Gauge(jobGPUsIdle, max(0, batch.Now.Sub(since.AsTime()).Seconds()), id)
 	}
 }
 
@@ -103,6 +127,7 @@ func phasesOf(split *apiv1.TimeSplit) []phase {
 		{"recomputed", split.GetRecomputedMs()},
 		{"detecting", split.GetDetectingMs()},
 		{"deciding", split.GetDecidingMs()},
+		{"replacing", split.GetReplacingMs()},
 		{"idle", split.GetIdleMs()},
 	}
 }

@@ -121,6 +121,14 @@ type Options struct {
 	Shares []*apiv1.NodeShare
 	// Trace, if set, is told the stages of the launch.
 	Trace *Trace
+	// Group is nil unless the step is one of several that are shown as one.
+	Group *Group
+}
+
+// Group places the step of a replica group among the others.
+type Group struct {
+	// FirstRank is the label of its first task, and AllTasks the number of tasks of all groups.
+	FirstRank, AllTasks uint32
 }
 
 // Outcome is how the step ended.

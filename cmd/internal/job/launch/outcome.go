@@ -78,6 +78,9 @@ func (a *attachment) patienceWith(reader *nodeReader) time.Duration {
 		return drainLeaving
 	default:
 	}
+	if a.options.Group != nil && a.step.GetState() == apiv1.StepState_STEP_STATE_NODE_FAIL { // The group's restart waits for this.
+		return drainLeaving
+	}
 	completed := a.step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED
 	if a.options.Launcher && completed && !reader.wasRefused() {
 		return drainUnreachable

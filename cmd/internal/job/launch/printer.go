@@ -32,6 +32,9 @@ type printer struct {
 }
 
 func newPrinter(o Options, tasks uint32) *printer {
+	if o.Group != nil {
+		tasks = max(tasks, o.Group.AllTasks)
+	}
 	width := 1
 	if tasks > 1 {
 		width = len(strconv.FormatUint(uint64(tasks-1), 10))
@@ -76,6 +79,9 @@ func (p *printer) write(at source, data []byte) {
 
 // label appends one labelled line.
 func (p *printer) label(to []byte, rank uint32, line []byte) []byte {
+	if group := p.options.Group; group != nil {
+		rank += group.FirstRank
+	}
 	to = fmt.Appendf(to, "%*d: ", p.width, rank)
 	to = append(to, line...)
 	return append(to, '\n')

@@ -38,11 +38,13 @@ type reader struct {
 	spec       *apiv1.JobSpec
 	policy     *apiv1.RecoveryPolicy
 	checkpoint *apiv1.CheckpointOptions
+	// replaces is set by the rule hardware:replace.
+	replaces bool
 }
 
 // Fill reads the options into a specification that has its working directory. given returns the values of an option, one for each time that
 // it was given. A job of mode OnRequest whose rules let it begin again is made one that may. Who asks for a restart after a failure of
-// hardware, for spares or for an elastic size does not want to wait until a silent node is proven dead: that opts into automatic recovery.
+// hardware, for spares, groups or an elastic size does not want to wait until a silent node is proven dead: that opts into automatic recovery.
 func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) error {
 	r := &reader{spec: spec, policy: &apiv1.RecoveryPolicy{}, checkpoint: &apiv1.CheckpointOptions{}}
 	for _, o := range Options {
@@ -62,7 +64,7 @@ func Fill(spec *apiv1.JobSpec, mode Mode, given func(name string) []string) erro
 		spec.Checkpoint = r.checkpoint
 	}
 	spec.Requeue = spec.GetRequeue() || mode == OnRequest && r.restarts()
-	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.Spares+r.policy.SparePercent > 0 || r.policy.Elastic != nil ||
+	spec.AutomaticRecovery = spec.GetAutomaticRecovery() || r.policy.Spares+r.policy.SparePercent+r.policy.GroupSize > 0 || r.policy.Elastic != nil ||
 		slices.ContainsFunc(r.policy.Rules, func(rule *apiv1.RecoveryRule) bool {
 			return rule.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE && rule.Action != apiv1.RecoveryAction_RECOVERY_ACTION_FAIL
 		})
@@ -88,6 +90,10 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	}
 	if (r.policy.Spares > 0 || r.policy.SparePercent > 0) && !r.keepsNodes() {
 		return errors.New("--spares applies only to a job that keeps its nodes after a failure: add --on-failure=hardware:in-place")
+	}
+	if r.replaces && r.policy.GroupSize == 0 {
+		return errors.New("hardware:replace needs --group-size, with which srun runs a separate copy of the program in each group; " +
+			"for one program on all nodes, use hardware:in-place")
 	}
 	if resources := r.spec.GetResources(); r.policy.Elastic != nil && resources.GetNodesMax() <= resources.GetNodesMin() {
 		return errors.New("--elastic needs a range of sizes, for example --nodes=2-8")
@@ -129,6 +135,12 @@ func (r *reader) onFailure(text string) error {
 		rule := &apiv1.RecoveryRule{}
 		if rule.Failure, ok = classes.value(class); !ok {
 			return fmt.Errorf("%q is not a failure class: use one of %s", class, classes.words())
+		}
+		if action == "replace" {
+			if rule.Failure != apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
+				return errors.New("only nodes are replaced: use hardware:replace")
+			}
+			action, r.replaces = "in-place", true
 		}
 		if rule.Action, ok = actions.value(action); !ok {
 			return fmt.Errorf("%q is not an action: use one of %s", action, actions.words())
@@ -179,6 +191,11 @@ func (r *reader) growInterval(text string) (err error) {
 		return errors.New("only a job with --elastic grows")
 	}
 	r.policy.Elastic.GrowIntervalS, err = Seconds(text)
+	return err
+}
+
+func (r *reader) groupSize(text string) (err error) {
+	r.policy.GroupSize, err = count(text)
 	return err
 }
 

@@ -22,13 +22,15 @@ type Option struct {
 // Options are all of them, in the order of help texts.
 var Options = []Option{
 	{Name: "on-failure", Meta: "CLASS:ACTION[:TRIES],...", Repeats: true, Restarts: true, read: (*reader).onFailure,
-		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail"},
+		Help: "failure policy; classes: hardware, hang, preemption, user-code, out-of-memory, time-limit; actions: in-place, requeue, requeue-front, hold, fail; with --group-size also hardware:replace"},
 	{Name: "spares", Meta: "N|P%", Restarts: true, read: (*reader).spares,
 		Help: "spare nodes to allocate, which replace failed nodes at once"},
 	{Name: "elastic", IsFlag: true, Restarts: true, read: (*reader).elastic,
 		Help: "restart at any size within --nodes=MIN-MAX, instead of waiting for a node or being preempted, and grow again"},
 	{Name: "grow-interval", Meta: "TIME", Restarts: true, read: (*reader).growInterval,
 		Help: "with --elastic, how long the job runs before it restarts to grow (default: 30m)"},
+	{Name: "group-size", Meta: "N", Restarts: true, read: (*reader).groupSize,
+		Help: "divide the nodes into replica groups of N; a failed node is replaced while the job runs, and only its group restarts"},
 	{Name: "stalled-tries", Meta: "N", Restarts: true, read: (*reader).stalledTries,
 		Help: "hold the job after N consecutive restarts without progress"},
 	{Name: "checkpoint-dir", Meta: "DIR", Repeats: true, read: (*reader).directory,

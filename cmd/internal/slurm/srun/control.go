@@ -51,8 +51,13 @@ func (c *control) listen(ctx context.Context) (stop func()) {
 	var group sync.WaitGroup
 	done := make(chan struct{})
 	group.Go(func() {
+		stopped := c.run.group.stopSignal()
 		for {
 			select {
+			case <-stopped:
+				stopped = nil
+				c.leaving()
+				c.calls.Go(func() { c.end(ctx) })
 			case s := <-c.run.heard:
 				if number, ok := s.(syscall.Signal); ok {
 					c.handle(ctx, number)

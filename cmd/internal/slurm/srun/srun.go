@@ -37,6 +37,7 @@ type run struct {
 	prolog    string           // programs around the step, on this host
 	epilog    string           //
 	terminal  *launch.Terminal // of rank 0; nil if there is none
+	group     *groupRun        // nil unless this runs the step of one replica group
 	inherits  inherited
 	bindsGPUs bool // a step of the job has GPUs, whether it asks for some or not
 

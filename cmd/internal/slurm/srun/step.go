@@ -33,6 +33,9 @@ func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int
 		return request.Allocation.Say(r.s, err)
 	}
 	r.runProgram(ctx, "prolog", r.prolog, nil)
+	if r.spansGroups(spec) {
+		return r.runGroups(ctx, cluster, spec)
+	}
 	answer, code := r.create(ctx, cluster, spec)
 	if answer == nil {
 		return code
@@ -107,7 +110,9 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 	if rpc.Reason(err) != busy || r.immediate != nil && *r.immediate == 0 {
 		return nil, r.noStep(err)
 	}
-	if !r.options.Has("quiet") {
+	if spec.GetGroup().GetRestarts() > 0 {
+		r.s.Line("%s", r.s.Sentence(err))
+	} else if !r.options.Has("quiet") {
 		r.s.Line("Job %d step creation temporarily disabled, retrying (Requested nodes are busy)", r.job)
 	}
 	if r.options.Has("verbose") {
@@ -129,6 +134,8 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		case <-changes.over:
 			noanswer.Report(ctx, r.s.Get, changes.err)
 			return nil, r.noStep(changes.err)
+		case <-r.group.stopSignal():
+			return nil, request.ErrorCode(r.s)
 		case <-limit:
 			return nil, r.noStep(err)
 		case heard := <-r.heard:
@@ -213,6 +220,9 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 	}
 	if r.streams.stdin {
 		options.Stdin = f.stdin
+	}
+	if r.group != nil {
+		options.Group = &r.group.ranks
 	}
 	if r.wait > 0 {
 		options.FirstEnd = func() { control.endAfter(ctx, r.wait) }

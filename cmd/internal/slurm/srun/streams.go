@@ -266,7 +266,11 @@ func (r *run) awaitFiles(step *apiv1.Step, shares []*apiv1.NodeShare, pass func(
 
 // openStdin sets the input of an attempt. path is that of --input, or empty.
 func (r *run) openStdin(f *files, path string) (err error) {
-	mayRestart := r.spec.GetRequeue()
+	if r.group != nil && path == "" { // The groups cannot share srun's input, and a restarted one could not read it again.
+		f.stdin = strings.NewReader("")
+		return nil
+	}
+	mayRestart := r.spec.GetRequeue() && r.group == nil
 	if path != "" && r.streams.replay == nil {
 		file, err := os.Open(path)
 		if err != nil {

@@ -384,6 +384,8 @@ func failureRows() []row {
 			env:  "SLURM_KILL_BAD_EXIT",
 			help: "end all tasks when one fails (default: on with GPUs on several nodes)", muster: variant{boolean: true, off: "0"},
 			set: store(killOnBadExit, func(j *job, kill bool) { j.TaskOptions.KillOnBadExit = kill })},
+		{name: "no-replace", commands: Srun, extension: true,
+			help: "in a job with --group-size, run one step on all nodes, which is not restarted when a node is replaced"},
 		{name: "wait", short: 'W', meta: "SECONDS", commands: Srun | MusterRun, env: "SLURM_WAIT",
 			help: "end the remaining tasks this long after the first one exits (0: never)"},
 	}

@@ -42,7 +42,7 @@ func addWebhookCommand(a *cli.App) *cobra.Command {
 
 Event types:
   job.submitted, job.placed, job.started, job.completing, job.ended, job.requeued, job.restarted,
-  job.suspended, job.resumed, job.held, job.released,
+  job.suspended, job.resumed, job.held, job.released, job.nodes_changed, job.straggler, job.gpus_idle,
   node.joined, node.down, node.released, node.drained, node.resumed, node.removed`,
 		Example: "  muster webhook add pipeline --url https://ci.example.org/muster --events job.ended,'node.*'",
 		RunE: func(c *cobra.Command, args []string) error {

@@ -33,14 +33,19 @@ const (
 	noticeAskEvery  = 5 * time.Second
 )
 
+const maxBusy = 24 * time.Hour
+
 // HeartbeatCommand is `muster heartbeat`.
 func HeartbeatCommand(a *cli.App) *cobra.Command {
 	var step uint64
 	var rank uint32
+	var busyS float64
 	c := &cobra.Command{
-		Use: "heartbeat [--step N] [--rank R]", Short: "Report progress from inside a job (resets the hang timer)", Args: cli.NoArguments,
+		Use: "heartbeat [--step N] [--rank R] [--busy SECONDS]", Short: "Report progress from inside a job (resets the hang timer)", Args: cli.NoArguments,
 		Long: `Report progress from inside a job, for example after each training step. A job submitted with --hang-timeout is restarted
 when its heartbeats stop. The call is cheap: it contacts only the local agent.
+
+With --busy on every node, Muster compares the nodes and shows stragglers in "muster show job".
 
 If the job has a termination notice, the command prints it on stdout; otherwise it prints nothing.
 If the agent is unreachable, the command warns and exits 0: agent downtime does not count as a hang.`,
@@ -50,7 +55,10 @@ If the agent is unreachable, the command warns and exits 0: agent downtime does 
 			if in.Attempt == 0 {
 				return cli.Usagef("heartbeat must run inside a job: MUSTER_JOB_ID and MUSTER_ATTEMPT are not set")
 			}
-			request := &nodev1.HeartbeatRequest{JobId: in.Job, Attempt: in.Attempt, Rank: in.Rank, Step: step}
+			if isValid := busyS >= 0 && busyS <= maxBusy.Seconds(); !isValid {
+				return cli.Usagef("--busy is the compute time of one training step in seconds, at most a day")
+			}
+			request := &nodev1.HeartbeatRequest{JobId: in.Job, Attempt: in.Attempt, Rank: in.Rank, Step: step, BusyUs: uint64(busyS * 1e6)}
 			if c.Flags().Changed("rank") {
 				request.Rank = &rank
 			}
@@ -72,6 +80,7 @@ If the agent is unreachable, the command warns and exits 0: agent downtime does 
 		},
 	}
 	c.Flags().Uint64Var(&step, "step", 0, "training `step` that was reached")
+	c.Flags().Float64Var(&busyS, "busy", 0, "`seconds` for which this rank computed in the step, without waiting for other ranks")
 	c.Flags().Uint32Var(&rank, "rank", 0, "`rank` to report for (default: the rank of the calling task)")
 	return c
 }

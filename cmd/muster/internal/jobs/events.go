@@ -178,6 +178,12 @@ func printChange(a *cli.App, change *apiv1.WatchJobsResponse) {
 		if sentence := describe.JobReason(j); sentence != "" {
 			detail = strings.TrimSpace(detail + " (" + sentence + ")")
 		}
+		if change := j.Status.NodeChange; change != nil {
+			detail += " (" + jobreport.NodeChange(change) + ")"
+		}
+		for _, warning := range jobreport.Warnings(&apiv1.Attempt{Observations: j.Status.Observations}) {
+			detail += " (" + warning + ")"
+		}
 		if describe.HasEnded(j) {
 			detail = strings.TrimSpace(detail + " exit " + value.ExitCode(j.Status.ExitCode, j.Status.ExitSignal))
 		}

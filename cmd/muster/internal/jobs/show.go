@@ -96,6 +96,7 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		fmt.Fprintln(a.Out)
 		t.Write(a.Out, a.Colour)
 	}
+	writeNodeChanges(a, answer.Attempts)
 	if len(answer.Steps) > 0 {
 		t := cli.Table{Header: []string{"STEP", "ATTEMPT", "NAME", "STATE", "TASKS", "NODES", "TIME", "SKEW", "END"},
 			Right: map[int]bool{1: true, 4: true, 6: true, 7: true}, Paint: cli.PaintStates(3)}
@@ -109,10 +110,28 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 	return nil
 }
 
+// writeNodeChanges lists the nodes that have left running attempts.
+func writeNodeChanges(a *cli.App, attempts []*apiv1.Attempt) {
+	t, isEmpty := cli.Table{Header: []string{"ATTEMPT", "TIME", "NODE CHANGE"}, Right: map[int]bool{0: true}}, true
+	for _, at := range attempts {
+		for _, change := range at.Membership.GetChanges() {
+			t.Add(strconv.Itoa(int(at.Number)), describe.Timestamp(change.Time), value.Safe(jobreport.NodeChange(change)))
+			isEmpty = false
+		}
+	}
+	if !isEmpty {
+		fmt.Fprintln(a.Out)
+		t.Write(a.Out, a.Colour)
+	}
+}
+
 // attemptFields adds what is to be known of the last attempt: its notice, and nodes that are kept for the job.
 func attemptFields(ctx context.Context, c *client.Client, f *cli.Fields, at *apiv1.Attempt, now time.Time) error {
 	if at.Notice != nil && at.Notice.WithdrawTime == nil && at.EndTime == nil {
 		f.Add("Notice", "%s", describe.Notice(at.JobId, at.Notice, now))
+	}
+	for _, warning := range jobreport.Warnings(at) {
+		f.Add("Warning", "%s", value.Safe(warning))
 	}
 	if at.ImexChannel != 0 {
 		f.Add("IMEX channel", "%d", at.ImexChannel)
@@ -167,7 +186,7 @@ func resumedFrom(at *apiv1.Attempt) string {
 }
 
 func attemptEnd(at *apiv1.Attempt) string {
-	class := recovery.Class(at.Failure)
+	class := jobreport.Outcome(at)
 	if class == "" || at.EndSentence == "" {
 		return cmp.Or(class, at.EndSentence)
 	}

@@ -84,8 +84,7 @@ func printGoodput(a *cli.App, answer *apiv1.GetGoodputResponse, named []uint32) 
 	sum := answer.Sum
 	f := &cli.Fields{}
 	f.Add("Effective training time", "%s", percent(sum.GetEttrPpm()))
-	f.Add("Restarts", "%d", sum.GetRestarts())
-	f.Add("Hardware failures", "%d", sum.GetHardwareFailures())
+	addRecoveries(f, sum)
 	f.Write(a.Out)
 	fmt.Fprintln(a.Out)
 	printSplit(a, sum.GetDeviceSeconds(), "GPU HOURS", describe.GPUHours)
@@ -96,8 +95,7 @@ func printJobGoodput(a *cli.App, g *apiv1.JobGoodput) {
 	f := &cli.Fields{}
 	f.Add("Job", "%d", g.JobId)
 	f.Add("Effective training time", "%s", percent(g.EttrPpm))
-	f.Add("Restarts", "%d", g.Restarts)
-	f.Add("Hardware failures", "%d", g.HardwareFailures)
+	addRecoveries(f, g)
 	if g.SaveIntervalMs > 0 {
 		f.Add("Saves", "every %s", spent(g.SaveIntervalMs))
 	}
@@ -112,6 +110,20 @@ func printJobGoodput(a *cli.App, g *apiv1.JobGoodput) {
 	printSplit(a, g.Split, "TIME", spent)
 	for _, advice := range g.Advice {
 		fmt.Fprintf(a.Out, "\n%s\n", advice)
+	}
+}
+
+func addRecoveries(f *cli.Fields, g *apiv1.JobGoodput) {
+	f.Add("Restarts", "%d", g.GetRestarts())
+	if g.GetLocalResumes() > 0 {
+		f.Add("  from a local checkpoint", "%d", g.LocalResumes)
+	}
+	if g.GetResizes() > 0 {
+		f.Add("  at another size", "%d", g.Resizes)
+	}
+	f.Add("Hardware failures", "%d", g.GetHardwareFailures())
+	if g.GetReplacements() > 0 {
+		f.Add("  without a restart", "%d", g.Replacements)
 	}
 }
 

@@ -32,7 +32,8 @@ func PostmortemCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "postmortem [JOB]", Short: "Explain why a job's attempts failed, what was lost and what happens next",
 		Long: `For each failed attempt of a job, show what failed first, its last lines of output, the work lost and what happens next.
-Attempts that a user cancelled or requeued are shown only with --attempt. Inside a job, JOB defaults to the current job.`,
+It also lists the nodes that attempts outlived. Attempts that a user cancelled or requeued are shown only with --attempt.
+Inside a job, JOB defaults to the current job.`,
 		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
 			return printPostmortem(ctx, a, api, job, attempt)
 		}),
@@ -140,10 +141,13 @@ type failure struct {
 	LostSeconds uint64 `json:"lostSeconds"`
 	Action      string `json:"action"`
 	Next        string `json:"next"`
+	// NodeChanges are the nodes that left while it ran. Warnings are its stragglers and idle GPUs.
+	NodeChanges []string `json:"nodeChanges,omitempty"`
+	Warnings    []string `json:"warnings,omitempty"`
 	// Hidden names the members that the caller may not see, which are empty or 0.
 	Hidden []string `json:"hidden,omitempty"`
 
-	actionTaken string
+	outcome, actionTaken string
 }
 
 // deadTask is the first task that ended with an error.
@@ -156,11 +160,12 @@ type deadTask struct {
 	LastLines string `json:"lastLines,omitempty"`
 }
 
-// attempts tells of every failed attempt, or of one that is named.
+// attempts tells of every attempt that has failed or lost a node, or of one that is named.
 func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	found := []*failure{}
 	for i, at := range q.detail.Attempts {
-		if at.Number == only || (only == 0 && jobreport.Failed(at)) {
+		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil
+		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
 	}
@@ -175,6 +180,10 @@ func (q *inquest) examine(i int) *failure {
 	f := &failure{
 		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.ActionTaken(at.Action),
+		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at),
+	}
+	for _, change := range at.Membership.GetChanges() {
+		f.NodeChanges = append(f.NodeChanges, describe.Timestamp(change.Time)+": "+jobreport.NodeChange(change))
 	}
 	for _, n := range q.nodes {
 		if n.Spec.GetName() == at.FaultNode {
@@ -190,11 +199,14 @@ func (q *inquest) examine(i int) *failure {
 	if slices.ContainsFunc(q.detail.Attempts, func(later *apiv1.Attempt) bool { return resume != nil && later.LocalResume == resume }) {
 		from += " (a local checkpoint)"
 	}
+	if size := len(next.GetPlacement().GetEpochs()); size != 0 && size != len(at.Placement.GetEpochs()) {
+		from += fmt.Sprintf(", on %d nodes instead of %d", size, len(at.Placement.GetEpochs()))
+	}
 	hasRestarted := slices.ContainsFunc(q.detail.Attempts[i+1:], func(later *apiv1.Attempt) bool { return later.StartTime != nil })
 	if q.isRestricted && !hasRestarted {
 		from = "from its latest checkpoint, if it has one (" + notShown + ")"
 		f.Hidden = []string{"lostSteps", "lostSeconds"}
-	} else {
+	} else if at.Failure != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
 		f.LostSteps, f.LostSeconds = jobreport.Loss(at, resume)
 	}
 	if q.isRestricted && f.Task != nil {
@@ -250,13 +262,19 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 
 // print writes a page.
 func (f *failure) print(a *cli.App, q *inquest) {
-	what := cmp.Or(f.Class, "did not fail")
+	what := cmp.Or(f.outcome, "did not fail")
 	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, value.Safe(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &cli.Fields{}
 	p.Add("  Cause", "%s", f.Sentence)
 	p.Add("  Faulty node", "%s", f.Node)
 	for _, finding := range f.Findings {
 		p.Add("  Node condition", "%s", finding)
+	}
+	for _, change := range f.NodeChanges {
+		p.Add("  Node change", "%s", value.Safe(change))
+	}
+	for _, warning := range f.Warnings {
+		p.Add("  Warning", "%s", value.Safe(warning))
 	}
 	if t := f.Task; t != nil {
 		how := fmt.Sprintf("exit code %d", t.Code)

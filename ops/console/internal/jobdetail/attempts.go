@@ -28,7 +28,7 @@ func (v *view) attempts() g.Node {
 	for i := len(v.Attempts) - 1; i >= len(v.Attempts)-len(shown); i-- {
 		rows = append(rows, v.attemptRow(i, faultyNode))
 	}
-	heads := columns("Attempt", "Outcome", "Started", "Ran", "Resumed from", "Work lost", "Cause")
+	heads := columns("Attempt", "Outcome", "Nodes", "Started", "Ran", "Resumed from", "Work lost", "Cause")
 	open := min(len(rows), openAttempts)
 	var earlier g.Node
 	if len(rows) > open {
@@ -39,6 +39,29 @@ func (v *view) attempts() g.Node {
 		earlier = h.Details(h.ID("earlier-attempts"), h.Summary(g.Text(summary)), ui.Table(heads, rows[open:]))
 	}
 	return ui.Section("Attempts", h.ID("attempts"), ui.Table(heads, rows[:open]), earlier)
+}
+
+// nodeChanges lists the nodes that have left running attempts, newest first.
+func (v *view) nodeChanges() g.Node {
+	var rows []g.Node
+	for _, attempt := range slices.Backward(v.Attempts) {
+		for _, change := range slices.Backward(attempt.Membership.GetChanges()) {
+			rows = append(rows, h.Tr(ui.TextCell(fmt.Sprint(attempt.Number)), h.Td(v.clock.Time(change.Time)),
+				h.Td(h.Class("job-cause"), g.Text(sentence(jobreport.NodeChange(change))))))
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	return ui.Section("Node changes", h.ID("node-changes"), ui.Table(columns("Attempt", "Time", "Change"), rows[:min(len(rows), maxAttempts)]))
+}
+
+// warnings are what slows the running attempt.
+func (v *view) warnings() g.Node {
+	if last := v.lastAttempt(); last != nil && last.EndTime == nil {
+		return g.Map(jobreport.Warnings(last), func(text string) g.Node { return ui.Notice(ui.Warning, g.Text(sentence(text))) })
+	}
+	return nil
 }
 
 // latestFaultyNode returns the node of the latest failure, whose present findings may explain it; nil if there is none to read.
@@ -66,14 +89,17 @@ func (v *view) attemptRow(i int, faultyNode *apiv1.Node) g.Node {
 		resumed = "step " + ui.Number(attempt.Resume.Step)
 	}
 	return h.Tr(h.ID("attempt-"+number), h.Td(ui.Link(v.link(zoomParameter, number, attemptParameter, number, stepParameter, "", rankParameter, ""), number)),
-		h.Td(outcomeBadge(attempt)), h.Td(v.clock.Time(attempt.StartTime)), ui.TextCell(ui.Duration(v.runTime(attempt))), ui.TextCell(resumed),
+		h.Td(outcomeBadge(attempt)), ui.TextCell(ui.Number(len(attempt.Placement.GetEpochs()))),
+		h.Td(v.clock.Time(attempt.StartTime)), ui.TextCell(ui.Duration(v.runTime(attempt))), ui.TextCell(resumed),
 		ui.TextCell(v.workLost(i)), h.Td(h.Class("job-cause"), v.cause(attempt, faultyNode)))
 }
 
 func outcomeBadge(attempt *apiv1.Attempt) g.Node {
-	switch {
-	case attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:
+	switch outcome := jobreport.Outcome(attempt); {
+	case outcome == "preemption":
 		return ui.Badge(ui.Warning, "Preempted")
+	case attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:
+		return ui.Badge(ui.Neutral, ui.Capitalize(outcome))
 	case jobreport.Failed(attempt):
 		return ui.Badge(ui.Bad, failureName(attempt.Failure))
 	case attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED:

@@ -222,6 +222,11 @@ func (v *view) checkpointMarks(axis ui.Axis) g.Node {
 func (v *view) failureMarks(axis ui.Axis) g.Node {
 	var events []event
 	for _, attempt := range v.Attempts {
+		for _, change := range attempt.Membership.GetChanges() {
+			if at := v.clock.OrNow(cmp.Or(change.FaultTime, change.Time)); change.Cause == apiv1.NodeChange_CAUSE_FAILED {
+				events = append(events, event{at, fmt.Sprintf("Attempt %d at %s. %s", attempt.Number, v.clock.Format(at), sentence(jobreport.NodeChange(change)))})
+			}
+		}
 		if jobreport.Failed(attempt) {
 			at := v.clock.OrNow(cmp.Or(attempt.FaultTime, attempt.EndTime))
 			text := fmt.Sprintf("Attempt %d at %s. %s: %s", attempt.Number, v.clock.Format(at), failureName(attempt.Failure), attempt.EndSentence)

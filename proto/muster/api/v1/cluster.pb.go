@@ -1069,7 +1069,9 @@ type NodeFault struct {
 	// Job whose attempt it ended.
 	JobId uint32 `protobuf:"varint,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// Description for people.
-	Sentence      string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	Sentence string `protobuf:"bytes,3,opt,name=sentence,proto3" json:"sentence,omitempty"`
+	// It is only the job's suspicion, which does not count towards Settings.lemon_faults (feature level 9).
+	Reported      bool `protobuf:"varint,4,opt,name=reported,proto3" json:"reported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1124,6 +1126,13 @@ func (x *NodeFault) GetSentence() string {
 		return x.Sentence
 	}
 	return ""
+}
+
+func (x *NodeFault) GetReported() bool {
+	if x != nil {
+		return x.Reported
+	}
+	return false
 }
 
 // Instance identifies an agent's data directory during one boot of its host.
@@ -2242,7 +2251,9 @@ type Settings struct {
 	// in SLURM_* variables. Empty means that no mail is sent (feature level 8).
 	MailProgram string `protobuf:"bytes,340,opt,name=mail_program,json=mailProgram,proto3" json:"mail_program,omitempty"`
 	// Domain that is appended to a recipient without "@"; empty means none (feature level 8).
-	MailDomain    string `protobuf:"bytes,341,opt,name=mail_domain,json=mailDomain,proto3" json:"mail_domain,omitempty"`
+	MailDomain string `protobuf:"bytes,341,opt,name=mail_domain,json=mailDomain,proto3" json:"mail_domain,omitempty"`
+	// What happens to jobs that do not use their GPUs; unset means nothing (feature level 9).
+	IdleGpus      *IdleGpuPolicy `protobuf:"bytes,40,opt,name=idle_gpus,json=idleGpus,proto3" json:"idle_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2642,6 +2653,87 @@ func (x *Settings) GetMailDomain() string {
 	return ""
 }
 
+func (x *Settings) GetIdleGpus() *IdleGpuPolicy {
+	if x != nil {
+		return x.IdleGpus
+	}
+	return nil
+}
+
+// IdleGpuPolicy is about jobs of which every GPU is idle. A GPU without a recent reading counts as busy.
+type IdleGpuPolicy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Seconds after which the job is flagged; required.
+	FlagAfterS uint32 `protobuf:"varint,1,opt,name=flag_after_s,json=flagAfterS,proto3" json:"flag_after_s,omitempty"`
+	// Seconds after which it is cancelled, unless it runs in an advance reservation; 0 means never. Otherwise at least flag_after_s.
+	CancelAfterS uint32 `protobuf:"varint,2,opt,name=cancel_after_s,json=cancelAfterS,proto3" json:"cancel_after_s,omitempty"`
+	// Highest utilization that counts as idle; default 0.
+	MaxUtilizationPercent uint32 `protobuf:"varint,3,opt,name=max_utilization_percent,json=maxUtilizationPercent,proto3" json:"max_utilization_percent,omitempty"`
+	// Partitions whose jobs are only flagged.
+	ExemptPartitions []string `protobuf:"bytes,4,rep,name=exempt_partitions,json=exemptPartitions,proto3" json:"exempt_partitions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *IdleGpuPolicy) Reset() {
+	*x = IdleGpuPolicy{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdleGpuPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdleGpuPolicy) ProtoMessage() {}
+
+func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdleGpuPolicy.ProtoReflect.Descriptor instead.
+func (*IdleGpuPolicy) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *IdleGpuPolicy) GetFlagAfterS() uint32 {
+	if x != nil {
+		return x.FlagAfterS
+	}
+	return 0
+}
+
+func (x *IdleGpuPolicy) GetCancelAfterS() uint32 {
+	if x != nil {
+		return x.CancelAfterS
+	}
+	return 0
+}
+
+func (x *IdleGpuPolicy) GetMaxUtilizationPercent() uint32 {
+	if x != nil {
+		return x.MaxUtilizationPercent
+	}
+	return 0
+}
+
+func (x *IdleGpuPolicy) GetExemptPartitions() []string {
+	if x != nil {
+		return x.ExemptPartitions
+	}
+	return nil
+}
+
 // PrioritySettings are the weights of multifactor priority. Each factor is between 0 and 1. A job's priority is 2^31, plus the sum of
 // weight times factor, minus its nice value.
 type PrioritySettings struct {
@@ -2670,7 +2762,7 @@ type PrioritySettings struct {
 
 func (x *PrioritySettings) Reset() {
 	*x = PrioritySettings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2775,7 @@ func (*PrioritySettings) ProtoMessage() {}
 
 func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2788,7 @@ func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrioritySettings.ProtoReflect.Descriptor instead.
 func (*PrioritySettings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PrioritySettings) GetAgeWeight() uint32 {
@@ -2777,7 +2869,7 @@ type Billing struct {
 
 func (x *Billing) Reset() {
 	*x = Billing{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +2882,7 @@ func (*Billing) ProtoMessage() {}
 
 func (x *Billing) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +2895,7 @@ func (x *Billing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Billing.ProtoReflect.Descriptor instead.
 func (*Billing) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Billing) GetCpu() uint32 {
@@ -2840,7 +2932,7 @@ type License struct {
 
 func (x *License) Reset() {
 	*x = License{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2945,7 @@ func (*License) ProtoMessage() {}
 
 func (x *License) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2958,7 @@ func (x *License) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use License.ProtoReflect.Descriptor instead.
 func (*License) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *License) GetName() string {
@@ -2900,7 +2992,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2913,7 +3005,7 @@ func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2926,7 +3018,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Switch) GetName() string {
@@ -2981,7 +3073,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2994,7 +3086,7 @@ func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3007,7 +3099,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HealthCheck) GetName() string {
@@ -3079,7 +3171,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3184,7 @@ func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3197,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Configuration) GetClusterName() string {
@@ -3177,7 +3269,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3190,7 +3282,7 @@ func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3203,7 +3295,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Member) GetId() string {
@@ -3303,7 +3395,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3316,7 +3408,7 @@ func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3329,7 +3421,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SilentNode) GetNode() uint32 {
@@ -3363,7 +3455,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3376,7 +3468,7 @@ func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3389,7 +3481,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeLoad) GetNode() uint32 {
@@ -3435,7 +3527,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3540,7 @@ func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3553,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListNodesRequest) GetNames() []string {
@@ -3506,7 +3598,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3611,7 @@ func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3624,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -3606,7 +3698,7 @@ type UpdateNodesRequest struct {
 
 func (x *UpdateNodesRequest) Reset() {
 	*x = UpdateNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3619,7 +3711,7 @@ func (*UpdateNodesRequest) ProtoMessage() {}
 
 func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3632,7 +3724,7 @@ func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateNodesRequest) GetRequestId() string {
@@ -3783,7 +3875,7 @@ type UpdateNodesResponse struct {
 
 func (x *UpdateNodesResponse) Reset() {
 	*x = UpdateNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3888,7 @@ func (*UpdateNodesResponse) ProtoMessage() {}
 
 func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3901,7 @@ func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
@@ -3839,7 +3931,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3852,7 +3944,7 @@ func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3865,7 +3957,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetClusterRequest) GetRead() *ReadOptions {
@@ -3897,7 +3989,7 @@ type UserLimits struct {
 
 func (x *UserLimits) Reset() {
 	*x = UserLimits{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3910,7 +4002,7 @@ func (*UserLimits) ProtoMessage() {}
 
 func (x *UserLimits) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3923,7 +4015,7 @@ func (x *UserLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserLimits.ProtoReflect.Descriptor instead.
 func (*UserLimits) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UserLimits) GetMaxActiveJobs() uint32 {
@@ -3980,13 +4072,15 @@ type GetClusterResponse struct {
 	ControllerUid *uint32 `protobuf:"varint,361,opt,name=controller_uid,json=controllerUid,proto3,oneof" json:"controller_uid,omitempty"`
 	// The cluster's time when the controller answered.
 	ControllerTime *timestamppb.Timestamp `protobuf:"bytes,362,opt,name=controller_time,json=controllerTime,proto3" json:"controller_time,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The settings of configuration with their defaults.
+	EffectiveSettings *Settings `protobuf:"bytes,10,opt,name=effective_settings,json=effectiveSettings,proto3" json:"effective_settings,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4093,7 @@ func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4106,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetClusterResponse) GetConfiguration() *Configuration {
@@ -4120,6 +4214,13 @@ func (x *GetClusterResponse) GetControllerTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *GetClusterResponse) GetEffectiveSettings() *Settings {
+	if x != nil {
+		return x.EffectiveSettings
+	}
+	return nil
+}
+
 // CallStatistics counts the calls of users.
 type CallStatistics struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4135,7 +4236,7 @@ type CallStatistics struct {
 
 func (x *CallStatistics) Reset() {
 	*x = CallStatistics{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +4249,7 @@ func (*CallStatistics) ProtoMessage() {}
 
 func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +4262,7 @@ func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatistics.ProtoReflect.Descriptor instead.
 func (*CallStatistics) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CallStatistics) GetMethods() []*CallCount {
@@ -4202,7 +4303,7 @@ type CallCount struct {
 
 func (x *CallCount) Reset() {
 	*x = CallCount{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +4316,7 @@ func (*CallCount) ProtoMessage() {}
 
 func (x *CallCount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +4329,7 @@ func (x *CallCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallCount.ProtoReflect.Descriptor instead.
 func (*CallCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CallCount) GetName() string {
@@ -4300,7 +4401,7 @@ type SchedulerStatus struct {
 
 func (x *SchedulerStatus) Reset() {
 	*x = SchedulerStatus{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4313,7 +4414,7 @@ func (*SchedulerStatus) ProtoMessage() {}
 
 func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4326,7 +4427,7 @@ func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerStatus.ProtoReflect.Descriptor instead.
 func (*SchedulerStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SchedulerStatus) GetPasses() uint64 {
@@ -4456,7 +4557,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4570,7 @@ func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4583,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ConfigureRequest) GetRequestId() string {
@@ -4519,7 +4620,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4532,7 +4633,7 @@ func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4545,7 +4646,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfigureResponse) GetRevision() *Revision {
@@ -4583,7 +4684,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4596,7 +4697,7 @@ func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4609,7 +4710,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ChangeMemberRequest) GetChange() isChangeMemberRequest_Change {
@@ -4723,7 +4824,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4736,7 +4837,7 @@ func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4749,7 +4850,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ChangeMemberResponse) GetMembers() []*Member {
@@ -4784,7 +4885,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4797,7 +4898,7 @@ func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4810,7 +4911,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PutBlobRequest) GetSha256() string {
@@ -4852,7 +4953,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4865,7 +4966,7 @@ func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4878,7 +4979,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutBlobResponse) GetStored() uint64 {
@@ -4901,7 +5002,7 @@ type GetBlobRequest struct {
 
 func (x *GetBlobRequest) Reset() {
 	*x = GetBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4914,7 +5015,7 @@ func (*GetBlobRequest) ProtoMessage() {}
 
 func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4927,7 +5028,7 @@ func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobRequest.ProtoReflect.Descriptor instead.
 func (*GetBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GetBlobRequest) GetSha256() string {
@@ -4955,7 +5056,7 @@ type GetBlobResponse struct {
 
 func (x *GetBlobResponse) Reset() {
 	*x = GetBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4968,7 +5069,7 @@ func (*GetBlobResponse) ProtoMessage() {}
 
 func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4981,7 +5082,7 @@ func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobResponse.ProtoReflect.Descriptor instead.
 func (*GetBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetBlobResponse) GetData() []byte {
@@ -5060,11 +5161,12 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x0fruns_containers\x18\xc0\x02 \x01(\bH\x02R\x0erunsContainers\x88\x01\x01B\x10\n" +
 	"\x0e_imex_channelsB\r\n" +
 	"\v_can_rebootB\x12\n" +
-	"\x10_runs_containers\"n\n" +
+	"\x10_runs_containers\"\x8a\x01\n" +
 	"\tNodeFault\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\rR\x05jobId\x12\x1a\n" +
-	"\bsentence\x18\x03 \x01(\tR\bsentence\"9\n" +
+	"\bsentence\x18\x03 \x01(\tR\bsentence\x12\x1a\n" +
+	"\breported\x18\x04 \x01(\bR\breported\"9\n" +
 	"\bInstance\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\"n\n" +
@@ -5167,7 +5269,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\tallow_qos\x18\x11 \x03(\tR\ballowQos\x12\x1b\n" +
 	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\x12(\n" +
 	"\x0fcontainer_image\x18\xc0\x02 \x01(\tR\x0econtainerImage\x12*\n" +
-	"\x10container_mounts\x18\xc1\x02 \x01(\tR\x0fcontainerMounts\"\xa5\x12\n" +
+	"\x10container_mounts\x18\xc1\x02 \x01(\tR\x0fcontainerMounts\"\xe0\x12\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5229,10 +5331,17 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"mpiDefault\x12\"\n" +
 	"\fmail_program\x18\xd4\x02 \x01(\tR\vmailProgram\x12 \n" +
 	"\vmail_domain\x18\xd5\x02 \x01(\tR\n" +
-	"mailDomainB\x17\n" +
+	"mailDomain\x129\n" +
+	"\tidle_gpus\x18( \x01(\v2\x1c.muster.api.v1.IdleGpuPolicyR\bidleGpusB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
-	"\x11_user_calls_per_s\"\xde\x02\n" +
+	"\x11_user_calls_per_s\"\xbc\x01\n" +
+	"\rIdleGpuPolicy\x12 \n" +
+	"\fflag_after_s\x18\x01 \x01(\rR\n" +
+	"flagAfterS\x12$\n" +
+	"\x0ecancel_after_s\x18\x02 \x01(\rR\fcancelAfterS\x126\n" +
+	"\x17max_utilization_percent\x18\x03 \x01(\rR\x15maxUtilizationPercent\x12+\n" +
+	"\x11exempt_partitions\x18\x04 \x03(\tR\x10exemptPartitions\"\xde\x02\n" +
 	"\x10PrioritySettings\x12\x1d\n" +
 	"\n" +
 	"age_weight\x18\x01 \x01(\rR\tageWeight\x12\x1a\n" +
@@ -5341,7 +5450,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"UserLimits\x12&\n" +
 	"\x0fmax_active_jobs\x18\x01 \x01(\rR\rmaxActiveJobs\x12\"\n" +
 	"\rmax_stored_mb\x18\x02 \x01(\rR\vmaxStoredMb\x12\x1e\n" +
-	"\vcalls_per_s\x18\x03 \x01(\rR\tcallsPerS\"\xc4\x06\n" +
+	"\vcalls_per_s\x18\x03 \x01(\rR\tcallsPerS\"\x8c\a\n" +
 	"\x12GetClusterResponse\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x12/\n" +
 	"\amembers\x18\x02 \x03(\v2\x15.muster.api.v1.MemberR\amembers\x12\x14\n" +
@@ -5359,7 +5468,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"userLimits\x124\n" +
 	"\x05calls\x18\xe8\x02 \x01(\v2\x1d.muster.api.v1.CallStatisticsR\x05calls\x12+\n" +
 	"\x0econtroller_uid\x18\xe9\x02 \x01(\rH\x00R\rcontrollerUid\x88\x01\x01\x12D\n" +
-	"\x0fcontroller_time\x18\xea\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0econtrollerTime\x1a>\n" +
+	"\x0fcontroller_time\x18\xea\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0econtrollerTime\x12F\n" +
+	"\x12effective_settings\x18\n" +
+	" \x01(\v2\x17.muster.api.v1.SettingsR\x11effectiveSettings\x1a>\n" +
 	"\x10JobsByStateEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x11\n" +
@@ -5488,7 +5599,7 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
@@ -5510,136 +5621,139 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*WitnessSet)(nil),            // 17: muster.api.v1.WitnessSet
 	(*Partition)(nil),             // 18: muster.api.v1.Partition
 	(*Settings)(nil),              // 19: muster.api.v1.Settings
-	(*PrioritySettings)(nil),      // 20: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 21: muster.api.v1.Billing
-	(*License)(nil),               // 22: muster.api.v1.License
-	(*Switch)(nil),                // 23: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 24: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 25: muster.api.v1.Configuration
-	(*Member)(nil),                // 26: muster.api.v1.Member
-	(*SilentNode)(nil),            // 27: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 28: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 29: muster.api.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),     // 30: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 31: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 32: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 33: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 34: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 35: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 36: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 37: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 38: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 39: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 40: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 41: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 42: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 43: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 44: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 45: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 46: muster.api.v1.GetBlobResponse
-	nil,                           // 47: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
-	(*Revision)(nil),              // 49: muster.api.v1.Revision
-	(*GresShare)(nil),             // 50: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 51: muster.api.v1.NodePower
-	(*RecoveryRule)(nil),          // 52: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 53: muster.api.v1.OidcSettings
-	(*NodePool)(nil),              // 54: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 55: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 56: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 57: muster.api.v1.ErrorDetail
+	(*IdleGpuPolicy)(nil),         // 20: muster.api.v1.IdleGpuPolicy
+	(*PrioritySettings)(nil),      // 21: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 22: muster.api.v1.Billing
+	(*License)(nil),               // 23: muster.api.v1.License
+	(*Switch)(nil),                // 24: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 25: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 26: muster.api.v1.Configuration
+	(*Member)(nil),                // 27: muster.api.v1.Member
+	(*SilentNode)(nil),            // 28: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 29: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 30: muster.api.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),     // 31: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 32: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 33: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 34: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 35: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 36: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 37: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 38: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 39: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 40: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 41: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 42: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 43: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 44: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 45: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 46: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 47: muster.api.v1.GetBlobResponse
+	nil,                           // 48: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
+	(*Revision)(nil),              // 50: muster.api.v1.Revision
+	(*GresShare)(nil),             // 51: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 52: muster.api.v1.NodePower
+	(*RecoveryRule)(nil),          // 53: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 54: muster.api.v1.OidcSettings
+	(*NodePool)(nil),              // 55: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 56: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 57: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 58: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	48, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	48, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	49, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	49, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
 	7,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	48, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	49, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
 	8,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	48, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	49, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
 	8,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
 	13, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
 	3,  // 9: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
 	4,  // 10: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	48, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	48, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	49, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	49, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	49, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	50, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
 	10, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
 	12, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
 	0,  // 16: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	48, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	48, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	48, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	49, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	49, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	49, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
 	9,  // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	50, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	51, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
 	11, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	48, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	48, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	49, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	49, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
 	15, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
 	14, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
 	2,  // 27: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	51, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	52, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
 	17, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
-	49, // 30: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	50, // 30: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
 	6,  // 31: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	24, // 32: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	52, // 33: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	20, // 34: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	25, // 32: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	53, // 33: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	21, // 34: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
 	6,  // 35: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	22, // 36: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	23, // 37: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	53, // 38: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	21, // 39: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 40: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 41: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	18, // 42: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	19, // 43: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	54, // 44: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	55, // 45: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	16, // 46: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	18, // 47: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	56, // 48: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	27, // 49: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	28, // 50: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	57, // 51: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	49, // 52: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	55, // 53: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	25, // 54: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	26, // 55: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	56, // 56: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	38, // 57: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	47, // 58: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	34, // 59: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	36, // 60: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	48, // 61: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	37, // 62: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	37, // 63: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	48, // 64: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	48, // 65: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	25, // 66: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	49, // 67: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	49, // 68: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	26, // 69: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	26, // 70: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	29, // 71: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	31, // 72: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	33, // 73: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	39, // 74: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	41, // 75: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	43, // 76: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	45, // 77: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	30, // 78: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	32, // 79: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	35, // 80: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	40, // 81: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	42, // 82: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	44, // 83: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	46, // 84: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	78, // [78:85] is the sub-list for method output_type
-	71, // [71:78] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	23, // 36: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	24, // 37: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	54, // 38: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	20, // 39: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	22, // 40: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 41: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 42: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	18, // 43: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	19, // 44: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	55, // 45: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	56, // 46: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	16, // 47: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	18, // 48: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	57, // 49: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	28, // 50: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	29, // 51: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	58, // 52: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	50, // 53: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	56, // 54: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	26, // 55: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	27, // 56: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	57, // 57: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	39, // 58: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	48, // 59: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	35, // 60: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	37, // 61: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	49, // 62: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	19, // 63: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	38, // 64: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	38, // 65: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	49, // 66: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	49, // 67: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	26, // 68: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	50, // 69: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	50, // 70: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	27, // 71: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	27, // 72: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	30, // 73: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	32, // 74: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	34, // 75: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	40, // 76: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	42, // 77: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	44, // 78: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	46, // 79: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	31, // 80: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	33, // 81: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	36, // 82: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	41, // 83: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	43, // 84: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	45, // 85: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	47, // 86: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	80, // [80:87] is the sub-list for method output_type
+	73, // [73:80] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -5654,7 +5768,7 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[12].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
 		(*UpdateNodesRequest_Drain)(nil),
 		(*UpdateNodesRequest_Resume)(nil),
 		(*UpdateNodesRequest_Down)(nil),
@@ -5662,8 +5776,8 @@ func file_muster_api_v1_cluster_proto_init() {
 		(*UpdateNodesRequest_Comment)(nil),
 		(*UpdateNodesRequest_Extra)(nil),
 	}
-	file_muster_api_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[35].OneofWrappers = []any{
 		(*ChangeMemberRequest_AddLearner)(nil),
 		(*ChangeMemberRequest_Promote)(nil),
 		(*ChangeMemberRequest_Remove)(nil),
@@ -5676,7 +5790,7 @@ func file_muster_api_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -42,7 +42,9 @@ type TimeSplit struct {
 	// From the end of a failed attempt to the next placement, while the job kept its nodes.
 	DecidingMs uint64 `protobuf:"varint,7,opt,name=deciding_ms,json=decidingMs,proto3" json:"deciding_ms,omitempty"`
 	// Held, waiting for the begin time, or allocated without running anything.
-	IdleMs        uint64 `protobuf:"varint,8,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
+	IdleMs uint64 `protobuf:"varint,8,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
+	// From the loss of a node to the restart of its replica group, weighted by the group's share of the job.
+	ReplacingMs   uint64 `protobuf:"varint,9,opt,name=replacing_ms,json=replacingMs,proto3" json:"replacing_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +136,13 @@ func (x *TimeSplit) GetIdleMs() uint64 {
 	return 0
 }
 
+func (x *TimeSplit) GetReplacingMs() uint64 {
+	if x != nil {
+		return x.ReplacingMs
+	}
+	return 0
+}
+
 // JobGoodput divides a job's time into useful and lost time.
 type JobGoodput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -159,7 +168,13 @@ type JobGoodput struct {
 	// Optimal checkpoint interval in milliseconds, by the Young/Daly formula; 0 if not known.
 	BestIntervalMs uint64 `protobuf:"varint,10,opt,name=best_interval_ms,json=bestIntervalMs,proto3" json:"best_interval_ms,omitempty"`
 	// Advice, one message each.
-	Advice        []string `protobuf:"bytes,11,rep,name=advice,proto3" json:"advice,omitempty"`
+	Advice []string `protobuf:"bytes,11,rep,name=advice,proto3" json:"advice,omitempty"`
+	// Number of restarts that resumed from a local checkpoint.
+	LocalResumes uint32 `protobuf:"varint,12,opt,name=local_resumes,json=localResumes,proto3" json:"local_resumes,omitempty"`
+	// Number of restarts after which the job had another number of nodes.
+	Resizes uint32 `protobuf:"varint,13,opt,name=resizes,proto3" json:"resizes,omitempty"`
+	// Number of failed nodes that were replaced without a restart. They count as hardware failures too.
+	Replacements  uint32 `protobuf:"varint,14,opt,name=replacements,proto3" json:"replacements,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,6 +285,27 @@ func (x *JobGoodput) GetAdvice() []string {
 		return x.Advice
 	}
 	return nil
+}
+
+func (x *JobGoodput) GetLocalResumes() uint32 {
+	if x != nil {
+		return x.LocalResumes
+	}
+	return 0
+}
+
+func (x *JobGoodput) GetResizes() uint32 {
+	if x != nil {
+		return x.Resizes
+	}
+	return 0
+}
+
+func (x *JobGoodput) GetReplacements() uint32 {
+	if x != nil {
+		return x.Replacements
+	}
+	return 0
 }
 
 // GetGoodputRequest asks for the goodput of jobs.
@@ -406,7 +442,7 @@ var File_muster_api_v1_goodput_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_goodput_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/goodput.proto\x12\rmuster.api.v1\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\x89\x02\n" +
+	"\x1bmuster/api/v1/goodput.proto\x12\rmuster.api.v1\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xac\x02\n" +
 	"\tTimeSplit\x12\x1b\n" +
 	"\tqueued_ms\x18\x01 \x01(\x04R\bqueuedMs\x12!\n" +
 	"\fpreparing_ms\x18\x02 \x01(\x04R\vpreparingMs\x12\x1d\n" +
@@ -417,7 +453,8 @@ const file_muster_api_v1_goodput_proto_rawDesc = "" +
 	"\fdetecting_ms\x18\x06 \x01(\x04R\vdetectingMs\x12\x1f\n" +
 	"\vdeciding_ms\x18\a \x01(\x04R\n" +
 	"decidingMs\x12\x17\n" +
-	"\aidle_ms\x18\b \x01(\x04R\x06idleMs\"\x94\x03\n" +
+	"\aidle_ms\x18\b \x01(\x04R\x06idleMs\x12!\n" +
+	"\freplacing_ms\x18\t \x01(\x04R\vreplacingMs\"\xf7\x03\n" +
 	"\n" +
 	"JobGoodput\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12.\n" +
@@ -431,7 +468,10 @@ const file_muster_api_v1_goodput_proto_rawDesc = "" +
 	"\x06mttf_s\x18\t \x01(\x04R\x05mttfS\x12(\n" +
 	"\x10best_interval_ms\x18\n" +
 	" \x01(\x04R\x0ebestIntervalMs\x12\x16\n" +
-	"\x06advice\x18\v \x03(\tR\x06advice\"\x90\x01\n" +
+	"\x06advice\x18\v \x03(\tR\x06advice\x12#\n" +
+	"\rlocal_resumes\x18\f \x01(\rR\flocalResumes\x12\x18\n" +
+	"\aresizes\x18\r \x01(\rR\aresizes\x12\"\n" +
+	"\freplacements\x18\x0e \x01(\rR\freplacements\"\x90\x01\n" +
 	"\x11GetGoodputRequest\x120\n" +
 	"\x06filter\x18\x01 \x01(\v2\x18.muster.api.v1.JobFilterR\x06filter\x12.\n" +
 	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12\x19\n" +

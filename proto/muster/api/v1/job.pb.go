@@ -519,6 +519,8 @@ const (
 	NoticeCause_NOTICE_CAUSE_MAINTENANCE NoticeCause = 3
 	// An elastic job restarts at another size (feature level 9).
 	NoticeCause_NOTICE_CAUSE_RESIZE NoticeCause = 4
+	// The job restarts on a replacement for a node that was reported (feature level 9).
+	NoticeCause_NOTICE_CAUSE_REPLACEMENT NoticeCause = 5
 )
 
 // Enum value maps for NoticeCause.
@@ -529,6 +531,7 @@ var (
 		2: "NOTICE_CAUSE_DRAIN",
 		3: "NOTICE_CAUSE_MAINTENANCE",
 		4: "NOTICE_CAUSE_RESIZE",
+		5: "NOTICE_CAUSE_REPLACEMENT",
 	}
 	NoticeCause_value = map[string]int32{
 		"NOTICE_CAUSE_UNSPECIFIED": 0,
@@ -536,6 +539,7 @@ var (
 		"NOTICE_CAUSE_DRAIN":       2,
 		"NOTICE_CAUSE_MAINTENANCE": 3,
 		"NOTICE_CAUSE_RESIZE":      4,
+		"NOTICE_CAUSE_REPLACEMENT": 5,
 	}
 )
 
@@ -1331,6 +1335,10 @@ const (
 	NodeChange_CAUSE_RELEASED NodeChange_Cause = 1
 	// The node or one of its devices failed.
 	NodeChange_CAUSE_FAILED NodeChange_Cause = 2
+	// The node was drained.
+	NodeChange_CAUSE_DRAINED NodeChange_Cause = 3
+	// The job or an operator reported the node.
+	NodeChange_CAUSE_REPORTED NodeChange_Cause = 4
 )
 
 // Enum value maps for NodeChange_Cause.
@@ -1339,11 +1347,15 @@ var (
 		0: "CAUSE_UNSPECIFIED",
 		1: "CAUSE_RELEASED",
 		2: "CAUSE_FAILED",
+		3: "CAUSE_DRAINED",
+		4: "CAUSE_REPORTED",
 	}
 	NodeChange_Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED": 0,
 		"CAUSE_RELEASED":    1,
 		"CAUSE_FAILED":      2,
+		"CAUSE_DRAINED":     3,
+		"CAUSE_REPORTED":    4,
 	}
 )
 
@@ -1373,7 +1385,7 @@ func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeChange_Cause.Descriptor instead.
 func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -1512,7 +1524,10 @@ type RecoveryPolicy struct {
 	// Hang detection; unset means none.
 	Hang *HangDetection `protobuf:"bytes,5,opt,name=hang,proto3" json:"hang,omitempty"`
 	// Lets the job's size change between ResourceRequest.nodes_min and nodes_max; unset means that it keeps its size (feature level 9).
-	Elastic       *Elasticity `protobuf:"bytes,6,opt,name=elastic,proto3" json:"elastic,omitempty"`
+	Elastic *Elasticity `protobuf:"bytes,6,opt,name=elastic,proto3" json:"elastic,omitempty"`
+	// Divides the job's nodes, in rank order, into replica groups of this size. A failed node is then replaced in the running attempt, and
+	// only its steps end; see StepSpec.group. 0 means that the job restarts as a whole (feature level 9).
+	GroupSize     uint32 `protobuf:"varint,7,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1588,6 +1603,13 @@ func (x *RecoveryPolicy) GetElastic() *Elasticity {
 		return x.Elastic
 	}
 	return nil
+}
+
+func (x *RecoveryPolicy) GetGroupSize() uint32 {
+	if x != nil {
+		return x.GroupSize
+	}
+	return 0
 }
 
 // Elasticity is how a job changes its size. Each change is a restart in place, from a checkpoint.
@@ -3887,7 +3909,13 @@ type JobStatus struct {
 	// started, changes of the partition do not affect it (feature level 8).
 	PartitionContainer *Container `protobuf:"bytes,321,opt,name=partition_container,json=partitionContainer,proto3" json:"partition_container,omitempty"`
 	// The limit or reservation behind the reason; unset if there is none or it is not known (feature level 9).
-	Obstacle      *Obstacle `protobuf:"bytes,56,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	Obstacle *Obstacle `protobuf:"bytes,56,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// Number of failed nodes that were replaced without a restart of the job (feature level 9).
+	Replacements uint32 `protobuf:"varint,57,opt,name=replacements,proto3" json:"replacements,omitempty"`
+	// The latest change of the running attempt's nodes; unset if there was none (feature level 9).
+	NodeChange *NodeChange `protobuf:"bytes,58,opt,name=node_change,json=nodeChange,proto3" json:"node_change,omitempty"`
+	// Attempt.observations while the attempt runs (feature level 9).
+	Observations  *Observations `protobuf:"bytes,59,opt,name=observations,proto3" json:"observations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4255,6 +4283,27 @@ func (x *JobStatus) GetPartitionContainer() *Container {
 func (x *JobStatus) GetObstacle() *Obstacle {
 	if x != nil {
 		return x.Obstacle
+	}
+	return nil
+}
+
+func (x *JobStatus) GetReplacements() uint32 {
+	if x != nil {
+		return x.Replacements
+	}
+	return 0
+}
+
+func (x *JobStatus) GetNodeChange() *NodeChange {
+	if x != nil {
+		return x.NodeChange
+	}
+	return nil
+}
+
+func (x *JobStatus) GetObservations() *Observations {
+	if x != nil {
+		return x.Observations
 	}
 	return nil
 }
@@ -4987,7 +5036,9 @@ type Attempt struct {
 	// Local checkpoint from which the attempt resumed, because it is newer than resume; unset if none (feature level 9).
 	LocalResume *ResumePoint `protobuf:"bytes,35,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
 	// How its nodes have changed while it ran; unset if they have not (feature level 9).
-	Membership    *NodeMembership `protobuf:"bytes,36,opt,name=membership,proto3" json:"membership,omitempty"`
+	Membership *NodeMembership `protobuf:"bytes,36,opt,name=membership,proto3" json:"membership,omitempty"`
+	// What was last seen to waste its time; unset if nothing (feature level 9).
+	Observations  *Observations `protobuf:"bytes,37,opt,name=observations,proto3" json:"observations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5282,31 +5333,40 @@ func (x *Attempt) GetMembership() *NodeMembership {
 	return nil
 }
 
-// NodeMembership records the changes of a running attempt's nodes.
-type NodeMembership struct {
+func (x *Attempt) GetObservations() *Observations {
+	if x != nil {
+		return x.Observations
+	}
+	return nil
+}
+
+// Observations is what the leader has found by comparing the nodes of a running attempt.
+type Observations struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of changes so far.
-	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The last 100 changes, oldest first.
-	Changes       []*NodeChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	// When it was found.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The slowest 16 of the nodes that compute at least 5 % longer than the median node, slowest first.
+	Stragglers []*Straggler `protobuf:"bytes,2,rep,name=stragglers,proto3" json:"stragglers,omitempty"`
+	// Since when all of its GPUs are idle; unset unless that is longer than IdleGpuPolicy.flag_after_s.
+	GpusIdleSince *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=gpus_idle_since,json=gpusIdleSince,proto3" json:"gpus_idle_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *NodeMembership) Reset() {
-	*x = NodeMembership{}
+func (x *Observations) Reset() {
+	*x = Observations{}
 	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *NodeMembership) String() string {
+func (x *Observations) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*NodeMembership) ProtoMessage() {}
+func (*Observations) ProtoMessage() {}
 
-func (x *NodeMembership) ProtoReflect() protoreflect.Message {
+func (x *Observations) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
 	mi := &file_muster_api_v1_job_proto_msgTypes[32]
 	if x != nil {
@@ -5319,9 +5379,147 @@ func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
+// Deprecated: Use Observations.ProtoReflect.Descriptor instead.
+func (*Observations) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *Observations) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Observations) GetStragglers() []*Straggler {
+	if x != nil {
+		return x.Stragglers
+	}
+	return nil
+}
+
+func (x *Observations) GetGpusIdleSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GpusIdleSince
+	}
+	return nil
+}
+
+// Straggler is a node for which the others wait.
+type Straggler struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node name.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Its slowest rank.
+	Rank uint32 `protobuf:"varint,2,opt,name=rank,proto3" json:"rank,omitempty"`
+	// By how much that rank's compute time exceeds the median of all nodes.
+	ExcessPercent uint32 `protobuf:"varint,3,opt,name=excess_percent,json=excessPercent,proto3" json:"excess_percent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Straggler) Reset() {
+	*x = Straggler{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Straggler) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Straggler) ProtoMessage() {}
+
+func (x *Straggler) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
+func (*Straggler) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Straggler) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Straggler) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *Straggler) GetExcessPercent() uint32 {
+	if x != nil {
+		return x.ExcessPercent
+	}
+	return 0
+}
+
+// NodeMembership records the changes of a running attempt's nodes.
+type NodeMembership struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of changes so far.
+	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The last 100 changes, oldest first.
+	Changes []*NodeChange `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	// Numbers of the nodes that have left their slots. Each stays in Attempt.placement until another takes its place.
+	Vacant []uint32 `protobuf:"varint,3,rep,packed,name=vacant,proto3" json:"vacant,omitempty"`
+	// Nodes that have replaced others, until they confirm their cleanup.
+	Joined []*JoinedNode `protobuf:"bytes,4,rep,name=joined,proto3" json:"joined,omitempty"`
+	// Drained nodes that must leave by a time.
+	Drains []*DrainDeadline `protobuf:"bytes,5,rep,name=drains,proto3" json:"drains,omitempty"`
+	// Nodes that the job wants to have replaced, until they confirm their cleanup.
+	Reported []*ReportedNode `protobuf:"bytes,6,rep,name=reported,proto3" json:"reported,omitempty"`
+	// Time for which replica groups were stopped by changes that have a restart_time, summed over the groups.
+	StoppedGroupsMs uint64 `protobuf:"varint,7,opt,name=stopped_groups_ms,json=stoppedGroupsMs,proto3" json:"stopped_groups_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *NodeMembership) Reset() {
+	*x = NodeMembership{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeMembership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeMembership) ProtoMessage() {}
+
+func (x *NodeMembership) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
 // Deprecated: Use NodeMembership.ProtoReflect.Descriptor instead.
 func (*NodeMembership) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NodeMembership) GetGeneration() uint32 {
@@ -5338,6 +5536,218 @@ func (x *NodeMembership) GetChanges() []*NodeChange {
 	return nil
 }
 
+func (x *NodeMembership) GetVacant() []uint32 {
+	if x != nil {
+		return x.Vacant
+	}
+	return nil
+}
+
+func (x *NodeMembership) GetJoined() []*JoinedNode {
+	if x != nil {
+		return x.Joined
+	}
+	return nil
+}
+
+func (x *NodeMembership) GetDrains() []*DrainDeadline {
+	if x != nil {
+		return x.Drains
+	}
+	return nil
+}
+
+func (x *NodeMembership) GetReported() []*ReportedNode {
+	if x != nil {
+		return x.Reported
+	}
+	return nil
+}
+
+func (x *NodeMembership) GetStoppedGroupsMs() uint64 {
+	if x != nil {
+		return x.StoppedGroupsMs
+	}
+	return 0
+}
+
+// ReportedNode is a node that was named in a NodeReport.
+type ReportedNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node number.
+	Node uint32 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Who reported it and why, for people.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportedNode) Reset() {
+	*x = ReportedNode{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportedNode) ProtoMessage() {}
+
+func (x *ReportedNode) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportedNode.ProtoReflect.Descriptor instead.
+func (*ReportedNode) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ReportedNode) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *ReportedNode) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// JoinedNode is a node that has joined a running attempt.
+type JoinedNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node number.
+	Node uint32 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Fence.placement of its orders and reports. It is higher than any that the attempt has had before.
+	Placement uint32 `protobuf:"varint,2,opt,name=placement,proto3" json:"placement,omitempty"`
+	// Seconds from the attempt's start to the join.
+	AfterS        uint32 `protobuf:"varint,3,opt,name=after_s,json=afterS,proto3" json:"after_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinedNode) Reset() {
+	*x = JoinedNode{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinedNode) ProtoMessage() {}
+
+func (x *JoinedNode) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinedNode.ProtoReflect.Descriptor instead.
+func (*JoinedNode) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *JoinedNode) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *JoinedNode) GetPlacement() uint32 {
+	if x != nil {
+		return x.Placement
+	}
+	return 0
+}
+
+func (x *JoinedNode) GetAfterS() uint32 {
+	if x != nil {
+		return x.AfterS
+	}
+	return 0
+}
+
+// DrainDeadline is when a drained node leaves a job with replica groups at the latest.
+type DrainDeadline struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node number.
+	Node uint32 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The deadline.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainDeadline) Reset() {
+	*x = DrainDeadline{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainDeadline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainDeadline) ProtoMessage() {}
+
+func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainDeadline.ProtoReflect.Descriptor instead.
+func (*DrainDeadline) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *DrainDeadline) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *DrainDeadline) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 // NodeChange is a node leaving a running attempt.
 type NodeChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5350,14 +5760,22 @@ type NodeChange struct {
 	// Last sign of life of a failed node; unset if that is time.
 	FaultTime *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=fault_time,json=faultTime,proto3" json:"fault_time,omitempty"`
 	// Details for people.
-	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	// In a job with replica groups: the node's position in rank order, from 0.
+	Slot *uint32 `protobuf:"varint,6,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
+	// Name of the node that has taken the slot; empty while it is vacant.
+	Replacement string `protobuf:"bytes,7,opt,name=replacement,proto3" json:"replacement,omitempty"`
+	// When that node took the slot.
+	ReplaceTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=replace_time,json=replaceTime,proto3" json:"replace_time,omitempty"`
+	// When the slot's group next started a step.
+	RestartTime   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=restart_time,json=restartTime,proto3" json:"restart_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeChange) Reset() {
 	*x = NodeChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +5788,7 @@ func (*NodeChange) ProtoMessage() {}
 
 func (x *NodeChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[33]
+	mi := &file_muster_api_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +5801,7 @@ func (x *NodeChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
 func (*NodeChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NodeChange) GetCause() NodeChange_Cause {
@@ -5421,6 +5839,34 @@ func (x *NodeChange) GetMessage() string {
 	return ""
 }
 
+func (x *NodeChange) GetSlot() uint32 {
+	if x != nil && x.Slot != nil {
+		return *x.Slot
+	}
+	return 0
+}
+
+func (x *NodeChange) GetReplacement() string {
+	if x != nil {
+		return x.Replacement
+	}
+	return ""
+}
+
+func (x *NodeChange) GetReplaceTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ReplaceTime
+	}
+	return nil
+}
+
+func (x *NodeChange) GetRestartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RestartTime
+	}
+	return nil
+}
+
 // InfrastructureFault is evidence that the cluster has failed a running attempt. If the job's program fails soon afterwards, the
 // failure is not USER_CODE (feature level 9).
 type InfrastructureFault struct {
@@ -5441,7 +5887,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5454,7 +5900,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[34]
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5467,7 +5913,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -5522,7 +5968,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5981,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[35]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5994,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -5598,14 +6044,16 @@ type Leftover struct {
 	// Other generic resources still allocated.
 	Gres []*GresShare `protobuf:"bytes,7,rep,name=gres,proto3" json:"gres,omitempty"`
 	// The node left the attempt after its start, so tasks may still run there (feature level 9).
-	Started       bool `protobuf:"varint,8,opt,name=started,proto3" json:"started,omitempty"`
+	Started bool `protobuf:"varint,8,opt,name=started,proto3" json:"started,omitempty"`
+	// The slot that it had in a job with replica groups. No step starts on the slot's next node before this one's cleanup (feature level 9).
+	Slot          *uint32 `protobuf:"varint,9,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +6066,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[36]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +6079,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -5690,6 +6138,13 @@ func (x *Leftover) GetStarted() bool {
 	return false
 }
 
+func (x *Leftover) GetSlot() uint32 {
+	if x != nil && x.Slot != nil {
+		return *x.Slot
+	}
+	return 0
+}
+
 // SubmitJobsRequest submits jobs. Each job is accepted or refused separately.
 type SubmitJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5706,7 +6161,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5719,7 +6174,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[37]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5732,7 +6187,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -5785,7 +6240,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5798,7 +6253,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[38]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5811,7 +6266,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -5883,7 +6338,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5896,7 +6351,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5909,7 +6364,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -5944,7 +6399,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6412,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6425,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -6030,7 +6485,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6498,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6511,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -6137,7 +6592,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +6605,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +6618,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -6200,7 +6655,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6668,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6681,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -6274,7 +6729,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6742,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6755,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -6412,10 +6867,11 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_Edit
 	//	*UpdateJobRequest_StepTimeLimit
 	//	*UpdateJobRequest_Resize
+	//	*UpdateJobRequest_Replace
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold the job afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
-	// With requeue, when called from inside the job: the caller's attempt, so that a process of an old attempt is refused. Otherwise 0.
+	// With requeue or replace, when called from inside the job: the caller's attempt, so that a process of an old attempt is refused. Otherwise 0.
 	Attempt uint32 `protobuf:"varint,12,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Array elements to change, in addition to job_ids.
 	Elements      []*ArrayElements `protobuf:"bytes,22,rep,name=elements,proto3" json:"elements,omitempty"`
@@ -6425,7 +6881,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6438,7 +6894,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6451,7 +6907,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -6664,6 +7120,15 @@ func (x *UpdateJobRequest) GetResize() *JobResize {
 	return nil
 }
 
+func (x *UpdateJobRequest) GetReplace() *NodeReport {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Replace); ok {
+			return x.Replace
+		}
+	}
+	return nil
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -6794,6 +7259,11 @@ type UpdateJobRequest_Resize struct {
 	Resize *JobResize `protobuf:"bytes,24,opt,name=resize,proto3,oneof"`
 }
 
+type UpdateJobRequest_Replace struct {
+	// Replace suspect nodes of a running job (feature level 9).
+	Replace *NodeReport `protobuf:"bytes,25,opt,name=replace,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -6836,6 +7306,8 @@ func (*UpdateJobRequest_StepTimeLimit) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Resize) isUpdateJobRequest_Change() {}
 
+func (*UpdateJobRequest_Replace) isUpdateJobRequest_Change() {}
+
 // JobEdit sets fields of a job's specification.
 type JobEdit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6849,7 +7321,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7334,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7347,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -6908,7 +7380,7 @@ type JobResize struct {
 
 func (x *JobResize) Reset() {
 	*x = JobResize{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6921,7 +7393,7 @@ func (*JobResize) ProtoMessage() {}
 
 func (x *JobResize) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6934,7 +7406,7 @@ func (x *JobResize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
 func (*JobResize) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JobResize) GetNodes() uint32 {
@@ -6958,6 +7430,72 @@ func (x *JobResize) GetNodeList() []string {
 	return nil
 }
 
+// NodeReport names suspect nodes of a running job. The job excludes them from then on, and leaves them when it has replacements. They then
+// run their ON_FAILURE checks. A report never drains a node.
+type NodeReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node names.
+	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// What is wrong with them: one line of at most 500 bytes. Required.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Leave them at once, without waiting for replacements and without time to save.
+	Immediately   bool `protobuf:"varint,3,opt,name=immediately,proto3" json:"immediately,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeReport) Reset() {
+	*x = NodeReport{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeReport) ProtoMessage() {}
+
+func (x *NodeReport) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
+func (*NodeReport) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *NodeReport) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *NodeReport) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *NodeReport) GetImmediately() bool {
+	if x != nil {
+		return x.Immediately
+	}
+	return false
+}
+
 // StepTimeLimit changes the time limit of steps. The job's own limit still applies.
 type StepTimeLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6971,7 +7509,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6984,7 +7522,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6997,7 +7535,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -7027,7 +7565,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7040,7 +7578,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7053,7 +7591,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -7083,7 +7621,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7096,7 +7634,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7109,7 +7647,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -7139,7 +7677,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7152,7 +7690,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7165,7 +7703,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -7201,7 +7739,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7214,7 +7752,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7227,7 +7765,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -7297,7 +7835,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7310,7 +7848,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7323,7 +7861,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -7424,7 +7962,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7437,7 +7975,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7450,7 +7988,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -7512,7 +8050,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +8063,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +8076,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -7583,7 +8121,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7596,7 +8134,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7609,7 +8147,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -7646,7 +8184,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +8197,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +8210,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -7747,14 +8285,17 @@ type StepSpec struct {
 	// The step survives the loss of nodes.
 	NoKill bool `protobuf:"varint,16,opt,name=no_kill,json=noKill,proto3" json:"no_kill,omitempty"`
 	// Truncate output files also in a job that has restarted. Ignored with open_append. Needs feature level 8.
-	OpenTruncate  bool `protobuf:"varint,17,opt,name=open_truncate,json=openTruncate,proto3" json:"open_truncate,omitempty"`
+	OpenTruncate bool `protobuf:"varint,17,opt,name=open_truncate,json=openTruncate,proto3" json:"open_truncate,omitempty"`
+	// Restricts the step to the nodes of one replica group. The step ends as NODE_FAIL if one of them fails, and its creator then creates
+	// another. While the group waits for a node, that is refused with STEP_BUSY (feature level 9).
+	Group         *StepGroup `protobuf:"bytes,18,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7767,7 +8308,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7780,7 +8321,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StepSpec) GetName() string {
@@ -7902,6 +8443,69 @@ func (x *StepSpec) GetOpenTruncate() bool {
 	return false
 }
 
+func (x *StepSpec) GetGroup() *StepGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+// StepGroup names the replica group of a step.
+type StepGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Index of the group, from 0.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// Number of steps that the creator has made for the same program and group before.
+	Restarts      uint32 `protobuf:"varint,2,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepGroup) Reset() {
+	*x = StepGroup{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepGroup) ProtoMessage() {}
+
+func (x *StepGroup) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
+func (*StepGroup) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *StepGroup) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *StepGroup) GetRestarts() uint32 {
+	if x != nil {
+		return x.Restarts
+	}
+	return 0
+}
+
 // StepUsage is the resource usage of a step's tasks.
 type StepUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7925,7 +8529,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7938,7 +8542,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7951,7 +8555,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -8064,13 +8668,15 @@ type Step struct {
 	Containers []*Container `protobuf:"bytes,320,rep,name=containers,proto3" json:"containers,omitempty"`
 	// What the nodes are doing while the step prepares, if they fetch an image (feature level 8).
 	ProgressMessage string `protobuf:"bytes,321,opt,name=progress_message,json=progressMessage,proto3" json:"progress_message,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For the step of a replica group: the job's best checkpoint when it started; unset if there was none (feature level 9).
+	Resume        *ResumePoint `protobuf:"bytes,26,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8083,7 +8689,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8096,7 +8702,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -8295,6 +8901,13 @@ func (x *Step) GetProgressMessage() string {
 	return ""
 }
 
+func (x *Step) GetResume() *ResumePoint {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
 // CreateStepRequest creates a step in a running job.
 type CreateStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8316,7 +8929,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8329,7 +8942,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8342,7 +8955,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -8402,7 +9015,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8415,7 +9028,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8428,7 +9041,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -8477,7 +9090,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8490,7 +9103,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8503,7 +9116,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -8572,7 +9185,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8585,7 +9198,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8598,7 +9211,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -8647,7 +9260,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8660,7 +9273,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8673,7 +9286,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -8715,7 +9328,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8728,7 +9341,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8741,7 +9354,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -8768,7 +9381,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8781,7 +9394,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8794,7 +9407,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -8840,7 +9453,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8853,7 +9466,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8866,7 +9479,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -8908,7 +9521,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8921,7 +9534,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8934,7 +9547,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -8978,7 +9591,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8991,7 +9604,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9004,7 +9617,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -9036,7 +9649,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9049,7 +9662,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9062,7 +9675,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -9101,7 +9714,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9114,7 +9727,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9127,7 +9740,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -9162,14 +9775,16 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05tries\x18\x03 \x01(\rR\x05tries\"@\n" +
 	"\rHangDetection\x12\x1b\n" +
 	"\ttimeout_s\x18\x01 \x01(\rR\btimeoutS\x12\x12\n" +
-	"\x04file\x18\x02 \x01(\tR\x04file\"\x8c\x02\n" +
+	"\x04file\x18\x02 \x01(\tR\x04file\"\xab\x02\n" +
 	"\x0eRecoveryPolicy\x121\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1b.muster.api.v1.RecoveryRuleR\x05rules\x12#\n" +
 	"\rstalled_tries\x18\x02 \x01(\rR\fstalledTries\x12\x16\n" +
 	"\x06spares\x18\x03 \x01(\rR\x06spares\x12#\n" +
 	"\rspare_percent\x18\x04 \x01(\rR\fsparePercent\x120\n" +
 	"\x04hang\x18\x05 \x01(\v2\x1c.muster.api.v1.HangDetectionR\x04hang\x123\n" +
-	"\aelastic\x18\x06 \x01(\v2\x19.muster.api.v1.ElasticityR\aelastic\"4\n" +
+	"\aelastic\x18\x06 \x01(\v2\x19.muster.api.v1.ElasticityR\aelastic\x12\x1d\n" +
+	"\n" +
+	"group_size\x18\a \x01(\rR\tgroupSize\"4\n" +
 	"\n" +
 	"Elasticity\x12&\n" +
 	"\x0fgrow_interval_s\x18\x01 \x01(\rR\rgrowIntervalS\"\xe2\x02\n" +
@@ -9413,7 +10028,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xa8\x10\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xc9\x11\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -9477,7 +10092,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x17restore_warning_message\x18\xa4\x03 \x01(\tR\x15restoreWarningMessage\x123\n" +
 	"\x06images\x18\xc0\x02 \x03(\v2\x1a.muster.api.v1.PinnedImageR\x06images\x12J\n" +
 	"\x13partition_container\x18\xc1\x02 \x01(\v2\x18.muster.api.v1.ContainerR\x12partitionContainer\x123\n" +
-	"\bobstacle\x188 \x01(\v2\x17.muster.api.v1.ObstacleR\bobstacle\"\xef\x03\n" +
+	"\bobstacle\x188 \x01(\v2\x17.muster.api.v1.ObstacleR\bobstacle\x12\"\n" +
+	"\freplacements\x189 \x01(\rR\freplacements\x12:\n" +
+	"\vnode_change\x18: \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
+	"nodeChange\x12?\n" +
+	"\fobservations\x18; \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -9543,7 +10162,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
-	"\x05_step\"\xbe\x0e\n" +
+	"\x05_step\"\xff\x0e\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -9595,12 +10214,39 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\flocal_resume\x18# \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x12=\n" +
 	"\n" +
 	"membership\x18$ \x01(\v2\x1d.muster.api.v1.NodeMembershipR\n" +
-	"membership\"e\n" +
+	"membership\x12?\n" +
+	"\fobservations\x18% \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\"\xbc\x01\n" +
+	"\fObservations\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
+	"\n" +
+	"stragglers\x18\x02 \x03(\v2\x18.muster.api.v1.StragglerR\n" +
+	"stragglers\x12B\n" +
+	"\x0fgpus_idle_since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\rgpusIdleSince\"Z\n" +
+	"\tStraggler\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04rank\x18\x02 \x01(\rR\x04rank\x12%\n" +
+	"\x0eexcess_percent\x18\x03 \x01(\rR\rexcessPercent\"\xcb\x02\n" +
 	"\x0eNodeMembership\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
 	"generation\x123\n" +
-	"\achanges\x18\x02 \x03(\v2\x19.muster.api.v1.NodeChangeR\achanges\"\xa2\x02\n" +
+	"\achanges\x18\x02 \x03(\v2\x19.muster.api.v1.NodeChangeR\achanges\x12\x16\n" +
+	"\x06vacant\x18\x03 \x03(\rR\x06vacant\x121\n" +
+	"\x06joined\x18\x04 \x03(\v2\x19.muster.api.v1.JoinedNodeR\x06joined\x124\n" +
+	"\x06drains\x18\x05 \x03(\v2\x1c.muster.api.v1.DrainDeadlineR\x06drains\x127\n" +
+	"\breported\x18\x06 \x03(\v2\x1b.muster.api.v1.ReportedNodeR\breported\x12*\n" +
+	"\x11stopped_groups_ms\x18\a \x01(\x04R\x0fstoppedGroupsMs\"<\n" +
+	"\fReportedNode\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\rR\x04node\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"W\n" +
+	"\n" +
+	"JoinedNode\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
+	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x17\n" +
+	"\aafter_s\x18\x03 \x01(\rR\x06afterS\"S\n" +
+	"\rDrainDeadline\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\rR\x04node\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x8b\x04\n" +
 	"\n" +
 	"NodeChange\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.muster.api.v1.NodeChange.CauseR\x05cause\x12\x12\n" +
@@ -9608,11 +10254,18 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x129\n" +
 	"\n" +
 	"fault_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tfaultTime\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"D\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\x12\x17\n" +
+	"\x04slot\x18\x06 \x01(\rH\x00R\x04slot\x88\x01\x01\x12 \n" +
+	"\vreplacement\x18\a \x01(\tR\vreplacement\x12=\n" +
+	"\freplace_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vreplaceTime\x12=\n" +
+	"\frestart_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\"k\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCAUSE_RELEASED\x10\x01\x12\x10\n" +
-	"\fCAUSE_FAILED\x10\x02\"\xd9\x01\n" +
+	"\fCAUSE_FAILED\x10\x02\x12\x11\n" +
+	"\rCAUSE_DRAINED\x10\x03\x12\x12\n" +
+	"\x0eCAUSE_REPORTED\x10\x04B\a\n" +
+	"\x05_slot\"\xd9\x01\n" +
 	"\x13InfrastructureFault\x12:\n" +
 	"\x04kind\x18\x01 \x01(\x0e2&.muster.api.v1.InfrastructureFaultKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
@@ -9625,7 +10278,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x1a\n" +
 	"\bsentence\x18\x03 \x01(\tR\bsentence\x12\x18\n" +
-	"\astorage\x18\x04 \x01(\bR\astorage\"\xed\x01\n" +
+	"\astorage\x18\x04 \x01(\bR\astorage\"\x8f\x02\n" +
 	"\bLeftover\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x1c\n" +
 	"\tplacement\x18\x02 \x01(\rR\tplacement\x12\x14\n" +
@@ -9634,7 +10287,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bgpu_mask\x18\x05 \x03(\x04R\agpuMask\x12\x1b\n" +
 	"\tmemory_mb\x18\x06 \x01(\x04R\bmemoryMb\x12,\n" +
 	"\x04gres\x18\a \x03(\v2\x18.muster.api.v1.GresShareR\x04gres\x12\x18\n" +
-	"\astarted\x18\b \x01(\bR\astarted\"\x89\x01\n" +
+	"\astarted\x18\b \x01(\bR\astarted\x12\x17\n" +
+	"\x04slot\x18\t \x01(\rH\x00R\x04slot\x88\x01\x01B\a\n" +
+	"\x05_slot\"\x89\x01\n" +
 	"\x11SubmitJobsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x120\n" +
@@ -9699,7 +10354,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xfa\a\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xb1\b\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -9729,7 +10384,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\asuspend\x18\x17 \x01(\bH\x00R\asuspend\x12-\n" +
 	"\x04edit\x18\xe8\x02 \x01(\v2\x16.muster.api.v1.JobEditH\x00R\x04edit\x12G\n" +
 	"\x0fstep_time_limit\x18\xe9\x02 \x01(\v2\x1c.muster.api.v1.StepTimeLimitH\x00R\rstepTimeLimit\x122\n" +
-	"\x06resize\x18\x18 \x01(\v2\x18.muster.api.v1.JobResizeH\x00R\x06resize\x12!\n" +
+	"\x06resize\x18\x18 \x01(\v2\x18.muster.api.v1.JobResizeH\x00R\x06resize\x125\n" +
+	"\areplace\x18\x19 \x01(\v2\x19.muster.api.v1.NodeReportH\x00R\areplace\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belementsB\b\n" +
@@ -9740,7 +10396,12 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\tJobResize\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1b\n" +
 	"\tnodes_min\x18\x02 \x01(\rR\bnodesMin\x12\x1b\n" +
-	"\tnode_list\x18\x03 \x03(\tR\bnodeList\"[\n" +
+	"\tnode_list\x18\x03 \x03(\tR\bnodeList\"\\\n" +
+	"\n" +
+	"NodeReport\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12 \n" +
+	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"[\n" +
 	"\rStepTimeLimit\x12\x1c\n" +
 	"\astep_id\x18\x01 \x01(\rH\x00R\x06stepId\x88\x01\x01\x12 \n" +
 	"\ftime_limit_s\x18\x02 \x01(\rR\n" +
@@ -9799,7 +10460,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05steps\x18\x02 \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x18\n" +
 	"\aremoved\x18\x03 \x03(\rR\aremoved\x123\n" +
 	"\brevision\x18\x04 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x16\n" +
-	"\x06relist\x18\x05 \x01(\bR\x06relist\"\xf9\x04\n" +
+	"\x06relist\x18\x05 \x01(\bR\x06relist\"\xa9\x05\n" +
 	"\bStepSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12)\n" +
@@ -9825,7 +10486,11 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vwarn_signal\x18\x0f \x01(\v2\x19.muster.api.v1.WarnSignalR\n" +
 	"warnSignal\x12\x17\n" +
 	"\ano_kill\x18\x10 \x01(\bR\x06noKill\x12#\n" +
-	"\ropen_truncate\x18\x11 \x01(\bR\fopenTruncate\"\xdb\x01\n" +
+	"\ropen_truncate\x18\x11 \x01(\bR\fopenTruncate\x12.\n" +
+	"\x05group\x18\x12 \x01(\v2\x18.muster.api.v1.StepGroupR\x05group\"=\n" +
+	"\tStepGroup\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
+	"\brestarts\x18\x02 \x01(\rR\brestarts\"\xdb\x01\n" +
 	"\tStepUsage\x12\x14\n" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x17\n" +
 	"\auser_ms\x18\x02 \x01(\x04R\x06userMs\x12\x1b\n" +
@@ -9837,7 +10502,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\xeb\t\n" +
+	"totalRssKb\"\x9f\n" +
+	"\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -9876,7 +10542,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"containers\x18\xc0\x02 \x03(\v2\x18.muster.api.v1.ContainerR\n" +
 	"containers\x12*\n" +
-	"\x10progress_message\x18\xc1\x02 \x01(\tR\x0fprogressMessage\"\xd1\x01\n" +
+	"\x10progress_message\x18\xc1\x02 \x01(\tR\x0fprogressMessage\x122\n" +
+	"\x06resume\x18\x1a \x01(\v2\x1a.muster.api.v1.ResumePointR\x06resume\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -10019,13 +10686,14 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14RECOVERY_ACTION_HOLD\x10\x02\x12\x1b\n" +
 	"\x17RECOVERY_ACTION_REQUEUE\x10\x03\x12!\n" +
 	"\x1dRECOVERY_ACTION_REQUEUE_FRONT\x10\x04\x12\x1c\n" +
-	"\x18RECOVERY_ACTION_IN_PLACE\x10\x05*\x97\x01\n" +
+	"\x18RECOVERY_ACTION_IN_PLACE\x10\x05*\xb5\x01\n" +
 	"\vNoticeCause\x12\x1c\n" +
 	"\x18NOTICE_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17NOTICE_CAUSE_PREEMPTION\x10\x01\x12\x16\n" +
 	"\x12NOTICE_CAUSE_DRAIN\x10\x02\x12\x1c\n" +
 	"\x18NOTICE_CAUSE_MAINTENANCE\x10\x03\x12\x17\n" +
-	"\x13NOTICE_CAUSE_RESIZE\x10\x04*\x97\x01\n" +
+	"\x13NOTICE_CAUSE_RESIZE\x10\x04\x12\x1c\n" +
+	"\x18NOTICE_CAUSE_REPLACEMENT\x10\x05*\x97\x01\n" +
 	"\x11ContainerNameMode\x12#\n" +
 	"\x1fCONTAINER_NAME_MODE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aCONTAINER_NAME_MODE_CREATE\x10\x01\x12\x1c\n" +
@@ -10120,7 +10788,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 18)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -10172,59 +10840,66 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*PreparedNode)(nil),           // 47: muster.api.v1.PreparedNode
 	(*SignalOrder)(nil),            // 48: muster.api.v1.SignalOrder
 	(*Attempt)(nil),                // 49: muster.api.v1.Attempt
-	(*NodeMembership)(nil),         // 50: muster.api.v1.NodeMembership
-	(*NodeChange)(nil),             // 51: muster.api.v1.NodeChange
-	(*InfrastructureFault)(nil),    // 52: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 53: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 54: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 55: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 56: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 57: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 58: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 59: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 60: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 61: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 62: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 63: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 64: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 65: muster.api.v1.JobResize
-	(*StepTimeLimit)(nil),          // 66: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 67: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 68: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 69: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 70: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 71: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 72: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 73: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 74: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 75: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 76: muster.api.v1.StepSpec
-	(*StepUsage)(nil),              // 77: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 78: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 79: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 80: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 81: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 82: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 83: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 84: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 85: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 86: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 87: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 88: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 89: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 90: muster.api.v1.PreemptionTimes
-	nil,                            // 91: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 92: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 93: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 94: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 95: muster.api.v1.Revision
-	(*Fence)(nil),                  // 96: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 97: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 98: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 99: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 100: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 101: muster.api.v1.Page
-	(*TaskExit)(nil),               // 102: muster.api.v1.TaskExit
+	(*Observations)(nil),           // 50: muster.api.v1.Observations
+	(*Straggler)(nil),              // 51: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 52: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 53: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 54: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 55: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 56: muster.api.v1.NodeChange
+	(*InfrastructureFault)(nil),    // 57: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 58: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 59: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 60: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 61: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 62: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 63: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 64: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 65: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 66: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 67: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 68: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 69: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 70: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 71: muster.api.v1.NodeReport
+	(*StepTimeLimit)(nil),          // 72: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 73: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 74: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 75: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 76: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 77: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 78: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 79: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 80: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 81: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 82: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 83: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 84: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 85: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 86: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 87: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 88: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 89: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 90: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 91: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 92: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 93: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 94: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 95: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 96: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 97: muster.api.v1.PreemptionTimes
+	nil,                            // 98: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 99: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 100: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 101: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 102: muster.api.v1.Revision
+	(*Fence)(nil),                  // 103: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 104: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 105: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 106: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 107: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 108: muster.api.v1.Page
+	(*TaskExit)(nil),               // 109: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -10233,12 +10908,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	19,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	21,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	93,  // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	93,  // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	100, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	100, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	93,  // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	93,  // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	93,  // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	100, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	100, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	100, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	28,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	27,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	26,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
@@ -10252,178 +10927,193 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	26,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	29,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	93,  // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	100, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	35,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	20,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	94,  // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	101, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	37,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	93,  // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	100, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	30,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	93,  // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	93,  // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	93,  // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	93,  // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	93,  // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	100, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	100, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	100, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	100, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	100, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	23,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	41,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	87,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	95,  // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	88,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	89,  // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	90,  // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	94,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	102, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	95,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	96,  // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	97,  // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	14,  // 48: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
 	32,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
 	30,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
 	40,  // 51: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	15,  // 52: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	16,  // 53: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	95,  // 54: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	36,  // 55: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	38,  // 56: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	39,  // 57: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	43,  // 58: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	45,  // 59: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	44,  // 60: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	95,  // 61: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	96,  // 62: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	11,  // 63: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	46,  // 64: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	47,  // 65: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	93,  // 66: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	93,  // 67: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	93,  // 68: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 69: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	48,  // 70: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 71: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	54,  // 72: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	53,  // 73: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	54,  // 74: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	93,  // 75: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	97,  // 76: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 77: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	93,  // 78: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	22,  // 79: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	24,  // 80: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	93,  // 81: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	87,  // 82: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	95,  // 83: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	52,  // 84: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	97,  // 85: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	50,  // 86: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	51,  // 87: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	17,  // 88: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	93,  // 89: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	93,  // 90: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	12,  // 91: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	93,  // 92: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	45,  // 93: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	56,  // 94: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	36,  // 95: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	91,  // 96: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	58,  // 97: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	95,  // 98: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	98,  // 99: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	62,  // 100: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	98,  // 101: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	95,  // 102: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 103: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	93,  // 104: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	93,  // 105: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	61,  // 106: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	67,  // 107: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	93,  // 108: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 109: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	26,  // 110: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	64,  // 111: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	66,  // 112: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	65,  // 113: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	61,  // 114: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	36,  // 115: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	37,  // 116: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	98,  // 117: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	95,  // 118: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	99,  // 119: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	42,  // 120: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	49,  // 121: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	78,  // 122: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	100, // 123: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	71,  // 124: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	92,  // 125: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	62,  // 126: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	101, // 127: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	99,  // 128: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	42,  // 129: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	78,  // 130: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	100, // 131: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	62,  // 132: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	95,  // 133: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	42,  // 134: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	78,  // 135: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	95,  // 136: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	26,  // 137: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	29,  // 138: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	76,  // 139: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	35,  // 140: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	95,  // 141: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	76,  // 142: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 143: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	46,  // 144: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	102, // 145: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	93,  // 146: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	93,  // 147: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	93,  // 148: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	47,  // 149: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 150: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	77,  // 151: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	93,  // 152: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	93,  // 153: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	25,  // 154: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	43,  // 155: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	30,  // 156: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	76,  // 157: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	78,  // 158: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	71,  // 159: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	95,  // 160: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	99,  // 161: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	78,  // 162: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	71,  // 163: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	100, // 164: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	95,  // 165: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	99,  // 166: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	100, // 167: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	93,  // 168: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	93,  // 169: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	93,  // 170: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	93,  // 171: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	55,  // 172: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	59,  // 173: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	63,  // 174: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	69,  // 175: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	72,  // 176: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	74,  // 177: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	79,  // 178: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	81,  // 179: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	83,  // 180: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	85,  // 181: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	57,  // 182: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	60,  // 183: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	68,  // 184: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	70,  // 185: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	73,  // 186: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	75,  // 187: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	80,  // 188: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	82,  // 189: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	84,  // 190: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	86,  // 191: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	182, // [182:192] is the sub-list for method output_type
-	172, // [172:182] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	56,  // 52: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	50,  // 53: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	15,  // 54: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	16,  // 55: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	102, // 56: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	36,  // 57: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	38,  // 58: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	39,  // 59: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	43,  // 60: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	45,  // 61: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	44,  // 62: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	102, // 63: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	103, // 64: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	11,  // 65: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	46,  // 66: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	47,  // 67: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	100, // 68: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	100, // 69: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	100, // 70: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 71: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	48,  // 72: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 73: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	59,  // 74: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	58,  // 75: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	59,  // 76: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	100, // 77: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	104, // 78: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 79: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	100, // 80: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	22,  // 81: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	24,  // 82: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	100, // 83: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	94,  // 84: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	102, // 85: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	57,  // 86: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	104, // 87: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	52,  // 88: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	50,  // 89: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	100, // 90: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	51,  // 91: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	100, // 92: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	56,  // 93: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	54,  // 94: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	55,  // 95: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	53,  // 96: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	100, // 97: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	17,  // 98: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	100, // 99: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	100, // 100: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	100, // 101: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	100, // 102: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	12,  // 103: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	100, // 104: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	45,  // 105: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	61,  // 106: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	36,  // 107: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	98,  // 108: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	63,  // 109: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	102, // 110: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	105, // 111: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	67,  // 112: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	105, // 113: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	102, // 114: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 115: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	100, // 116: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	100, // 117: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	66,  // 118: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	73,  // 119: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	100, // 120: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	100, // 121: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	26,  // 122: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	69,  // 123: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	72,  // 124: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	70,  // 125: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	71,  // 126: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	66,  // 127: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	36,  // 128: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	37,  // 129: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	105, // 130: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	102, // 131: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	106, // 132: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	42,  // 133: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	49,  // 134: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	85,  // 135: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	107, // 136: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	77,  // 137: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	99,  // 138: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	67,  // 139: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	108, // 140: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	106, // 141: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	42,  // 142: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	85,  // 143: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	107, // 144: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	67,  // 145: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	102, // 146: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	42,  // 147: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	85,  // 148: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	102, // 149: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	26,  // 150: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	29,  // 151: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	82,  // 152: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	35,  // 153: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	83,  // 154: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	102, // 155: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	82,  // 156: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 157: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	46,  // 158: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	109, // 159: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	100, // 160: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	100, // 161: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	100, // 162: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	47,  // 163: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 164: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	84,  // 165: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	100, // 166: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	100, // 167: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	25,  // 168: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	43,  // 169: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	30,  // 170: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	104, // 171: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	82,  // 172: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	85,  // 173: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	77,  // 174: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	102, // 175: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	106, // 176: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	85,  // 177: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	77,  // 178: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	107, // 179: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	102, // 180: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	106, // 181: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	107, // 182: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	100, // 183: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	100, // 184: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	100, // 185: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	100, // 186: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	60,  // 187: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	64,  // 188: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	68,  // 189: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	75,  // 190: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	78,  // 191: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	80,  // 192: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	86,  // 193: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	88,  // 194: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	90,  // 195: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	92,  // 196: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	62,  // 197: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	65,  // 198: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	74,  // 199: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	76,  // 200: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	79,  // 201: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	81,  // 202: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	87,  // 203: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	89,  // 204: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	91,  // 205: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	93,  // 206: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	197, // [197:207] is the sub-list for method output_type
+	187, // [187:197] is the sub-list for method input_type
+	187, // [187:187] is the sub-list for extension type_name
+	187, // [187:187] is the sub-list for extension extendee
+	0,   // [0:187] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -10439,10 +11129,12 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[34].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[39].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[41].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[45].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[43].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[46].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[50].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -10464,17 +11156,18 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Edit)(nil),
 		(*UpdateJobRequest_StepTimeLimit)(nil),
 		(*UpdateJobRequest_Resize)(nil),
+		(*UpdateJobRequest_Replace)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[48].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[63].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[67].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[54].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[70].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[74].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      18,
-			NumMessages:   75,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -472,7 +472,11 @@ type WebhookJob struct {
 	// For arrays: the elements that the event is about, such as "4" or "5-99".
 	ArrayIndexes string `protobuf:"bytes,15,opt,name=array_indexes,json=arrayIndexes,proto3" json:"array_indexes,omitempty"`
 	// Why the job ended, was requeued or is held, for people.
-	Message       string `protobuf:"bytes,16,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,16,opt,name=message,proto3" json:"message,omitempty"`
+	// As in JobStatus.
+	NodeChange *NodeChange `protobuf:"bytes,17,opt,name=node_change,json=nodeChange,proto3" json:"node_change,omitempty"`
+	// As in JobStatus.
+	Observations  *Observations `protobuf:"bytes,18,opt,name=observations,proto3" json:"observations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +622,20 @@ func (x *WebhookJob) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *WebhookJob) GetNodeChange() *NodeChange {
+	if x != nil {
+		return x.NodeChange
+	}
+	return nil
+}
+
+func (x *WebhookJob) GetObservations() *Observations {
+	if x != nil {
+		return x.Observations
+	}
+	return nil
 }
 
 // WebhookNode is what an event says about a node.
@@ -1119,7 +1137,7 @@ var File_muster_api_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/webhook.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xa0\x01\n" +
+	"\x1bmuster/api/v1/webhook.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\"\xa0\x01\n" +
 	"\aWebhook\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1f\n" +
@@ -1152,7 +1170,7 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
 	"\x03job\x18\x04 \x01(\v2\x19.muster.api.v1.WebhookJobR\x03job\x12.\n" +
 	"\x04node\x18\x05 \x01(\v2\x1a.muster.api.v1.WebhookNodeR\x04node\x12\x18\n" +
-	"\adropped\x18\x06 \x01(\x04R\adropped\"\xd0\x03\n" +
+	"\adropped\x18\x06 \x01(\x04R\adropped\"\xcd\x04\n" +
 	"\n" +
 	"WebhookJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -1173,7 +1191,10 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\farray_job_id\x18\x0e \x01(\rR\n" +
 	"arrayJobId\x12#\n" +
 	"\rarray_indexes\x18\x0f \x01(\tR\farrayIndexes\x12\x18\n" +
-	"\amessage\x18\x10 \x01(\tR\amessageB\f\n" +
+	"\amessage\x18\x10 \x01(\tR\amessage\x12:\n" +
+	"\vnode_change\x18\x11 \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
+	"nodeChange\x12?\n" +
+	"\fobservations\x18\x12 \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservationsB\f\n" +
 	"\n" +
 	"_exit_code\"g\n" +
 	"\vWebhookNode\x12\x12\n" +
@@ -1242,8 +1263,10 @@ var file_muster_api_v1_webhook_proto_goTypes = []any{
 	(*TestWebhookResponse)(nil),   // 14: muster.api.v1.TestWebhookResponse
 	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 	(*Revision)(nil),              // 16: muster.api.v1.Revision
-	(*ReadOptions)(nil),           // 17: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 18: muster.api.v1.ReadInfo
+	(*NodeChange)(nil),            // 17: muster.api.v1.NodeChange
+	(*Observations)(nil),          // 18: muster.api.v1.Observations
+	(*ReadOptions)(nil),           // 19: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 20: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_webhook_proto_depIdxs = []int32{
 	15, // 0: muster.api.v1.WebhookStatus.drop_time:type_name -> google.protobuf.Timestamp
@@ -1256,25 +1279,27 @@ var file_muster_api_v1_webhook_proto_depIdxs = []int32{
 	16, // 7: muster.api.v1.WebhookEventData.revision:type_name -> muster.api.v1.Revision
 	5,  // 8: muster.api.v1.WebhookEventData.job:type_name -> muster.api.v1.WebhookJob
 	6,  // 9: muster.api.v1.WebhookEventData.node:type_name -> muster.api.v1.WebhookNode
-	0,  // 10: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
-	16, // 11: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	16, // 12: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 13: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
-	2,  // 14: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
-	18, // 15: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
-	7,  // 16: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
-	9,  // 17: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
-	11, // 18: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
-	13, // 19: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
-	8,  // 20: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
-	10, // 21: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
-	12, // 22: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
-	14, // 23: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
-	20, // [20:24] is the sub-list for method output_type
-	16, // [16:20] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	17, // 10: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
+	18, // 11: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
+	0,  // 12: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
+	16, // 13: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	16, // 14: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	19, // 15: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
+	2,  // 16: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
+	20, // 17: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
+	7,  // 18: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
+	9,  // 19: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
+	11, // 20: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
+	13, // 21: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
+	8,  // 22: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
+	10, // 23: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
+	12, // 24: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
+	14, // 25: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_webhook_proto_init) }
@@ -1283,6 +1308,7 @@ func file_muster_api_v1_webhook_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
+	file_muster_api_v1_job_proto_init()
 	file_muster_api_v1_webhook_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

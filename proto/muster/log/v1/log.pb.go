@@ -143,6 +143,8 @@ type Command struct {
 	//	*Command_ChangePower
 	//	*Command_AssignWitnesses
 	//	*Command_ChangeSpares
+	//	*Command_ReplaceNodes
+	//	*Command_ObserveAttempt
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -682,6 +684,24 @@ func (x *Command) GetChangeSpares() *ChangeSpares {
 	return nil
 }
 
+func (x *Command) GetReplaceNodes() *ReplaceNodes {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReplaceNodes); ok {
+			return x.ReplaceNodes
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetObserveAttempt() *ObserveAttempt {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ObserveAttempt); ok {
+			return x.ObserveAttempt
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -931,6 +951,16 @@ type Command_ChangeSpares struct {
 	ChangeSpares *ChangeSpares `protobuf:"bytes,48,opt,name=change_spares,json=changeSpares,proto3,oneof"`
 }
 
+type Command_ReplaceNodes struct {
+	// Replace nodes of a running attempt with replica groups (feature level 9).
+	ReplaceNodes *ReplaceNodes `protobuf:"bytes,49,opt,name=replace_nodes,json=replaceNodes,proto3,oneof"`
+}
+
+type Command_ObserveAttempt struct {
+	// Record the stragglers and idle GPUs of a running attempt (feature level 9).
+	ObserveAttempt *ObserveAttempt `protobuf:"bytes,50,opt,name=observe_attempt,json=observeAttempt,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1029,6 +1059,165 @@ func (*Command_AssignWitnesses) isCommand_Op() {}
 
 func (*Command_ChangeSpares) isCommand_Op() {}
 
+func (*Command_ReplaceNodes) isCommand_Op() {}
+
+func (*Command_ObserveAttempt) isCommand_Op() {}
+
+// ObserveAttempt replaces the observations of a running attempt.
+type ObserveAttempt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job id.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Fencing token of the attempt.
+	Fence *v1.Fence `protobuf:"bytes,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	// The stragglers.
+	Stragglers []*v1.Straggler `protobuf:"bytes,3,rep,name=stragglers,proto3" json:"stragglers,omitempty"`
+	// For how long all of its GPUs have been idle. Settings.idle_gpus says what follows.
+	GpusIdleS     uint32 `protobuf:"varint,4,opt,name=gpus_idle_s,json=gpusIdleS,proto3" json:"gpus_idle_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObserveAttempt) Reset() {
+	*x = ObserveAttempt{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObserveAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObserveAttempt) ProtoMessage() {}
+
+func (x *ObserveAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObserveAttempt.ProtoReflect.Descriptor instead.
+func (*ObserveAttempt) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ObserveAttempt) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *ObserveAttempt) GetFence() *v1.Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+func (x *ObserveAttempt) GetStragglers() []*v1.Straggler {
+	if x != nil {
+		return x.Stragglers
+	}
+	return nil
+}
+
+func (x *ObserveAttempt) GetGpusIdleS() uint32 {
+	if x != nil {
+		return x.GpusIdleS
+	}
+	return 0
+}
+
+// ReplaceNodes gives slots of a running attempt other nodes.
+type ReplaceNodes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job id.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Fencing token of the attempt.
+	Fence *v1.Fence `protobuf:"bytes,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	// NodeMembership.generation as the leader saw it.
+	Generation uint32 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Numbers of nodes whose slots are vacant, or that are drained or reported.
+	Leaving []uint32 `protobuf:"varint,4,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`
+	// Replacements for the first of those, in the same order: spares of the attempt, or free nodes. The other slots stay vacant.
+	Joining       *v1.Placement `protobuf:"bytes,5,opt,name=joining,proto3" json:"joining,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceNodes) Reset() {
+	*x = ReplaceNodes{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceNodes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceNodes) ProtoMessage() {}
+
+func (x *ReplaceNodes) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceNodes.ProtoReflect.Descriptor instead.
+func (*ReplaceNodes) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReplaceNodes) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *ReplaceNodes) GetFence() *v1.Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+func (x *ReplaceNodes) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *ReplaceNodes) GetLeaving() []uint32 {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
+}
+
+func (x *ReplaceNodes) GetJoining() *v1.Placement {
+	if x != nil {
+		return x.Joining
+	}
+	return nil
+}
+
 // ChangeSpares changes the spare nodes of a running attempt. That is how a job gets the nodes to grow on, or to move to, before it is stopped.
 type ChangeSpares struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1046,7 +1235,7 @@ type ChangeSpares struct {
 
 func (x *ChangeSpares) Reset() {
 	*x = ChangeSpares{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	mi := &file_muster_log_v1_log_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1247,7 @@ func (x *ChangeSpares) String() string {
 func (*ChangeSpares) ProtoMessage() {}
 
 func (x *ChangeSpares) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	mi := &file_muster_log_v1_log_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1260,7 @@ func (x *ChangeSpares) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSpares.ProtoReflect.Descriptor instead.
 func (*ChangeSpares) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{2}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChangeSpares) GetJobId() uint32 {
@@ -1133,7 +1322,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	mi := &file_muster_log_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1334,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	mi := &file_muster_log_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1347,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Result) GetRefusal() *v1.ErrorDetail {
@@ -1259,7 +1448,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[4]
+	mi := &file_muster_log_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1460,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[4]
+	mi := &file_muster_log_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1473,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Bootstrap) GetConfiguration() *v1.Configuration {
@@ -1345,7 +1534,7 @@ type TermStart struct {
 
 func (x *TermStart) Reset() {
 	*x = TermStart{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[5]
+	mi := &file_muster_log_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1546,7 @@ func (x *TermStart) String() string {
 func (*TermStart) ProtoMessage() {}
 
 func (x *TermStart) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[5]
+	mi := &file_muster_log_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1559,7 @@ func (x *TermStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TermStart.ProtoReflect.Descriptor instead.
 func (*TermStart) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TermStart) GetTerm() uint64 {
@@ -1415,7 +1604,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	mi := &file_muster_log_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1616,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	mi := &file_muster_log_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1629,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Position) GetClusterId() string {
@@ -1506,7 +1695,7 @@ type Rollback struct {
 
 func (x *Rollback) Reset() {
 	*x = Rollback{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	mi := &file_muster_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +1707,7 @@ func (x *Rollback) String() string {
 func (*Rollback) ProtoMessage() {}
 
 func (x *Rollback) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	mi := &file_muster_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +1720,7 @@ func (x *Rollback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollback.ProtoReflect.Descriptor instead.
 func (*Rollback) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Rollback) GetTime() *timestamppb.Timestamp {
@@ -1593,7 +1782,7 @@ type SubmitJobs struct {
 
 func (x *SubmitJobs) Reset() {
 	*x = SubmitJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	mi := &file_muster_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1794,7 @@ func (x *SubmitJobs) String() string {
 func (*SubmitJobs) ProtoMessage() {}
 
 func (x *SubmitJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	mi := &file_muster_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1807,7 @@ func (x *SubmitJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobs.ProtoReflect.Descriptor instead.
 func (*SubmitJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SubmitJobs) GetSpecs() []*v1.JobSpec {
@@ -1662,7 +1851,7 @@ type BlobContent struct {
 
 func (x *BlobContent) Reset() {
 	*x = BlobContent{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	mi := &file_muster_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1863,7 @@ func (x *BlobContent) String() string {
 func (*BlobContent) ProtoMessage() {}
 
 func (x *BlobContent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	mi := &file_muster_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1876,7 @@ func (x *BlobContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobContent.ProtoReflect.Descriptor instead.
 func (*BlobContent) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BlobContent) GetSha256() string {
@@ -1733,7 +1922,7 @@ type CancelJobs struct {
 
 func (x *CancelJobs) Reset() {
 	*x = CancelJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[10]
+	mi := &file_muster_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1934,7 @@ func (x *CancelJobs) String() string {
 func (*CancelJobs) ProtoMessage() {}
 
 func (x *CancelJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[10]
+	mi := &file_muster_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1947,7 @@ func (x *CancelJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobs.ProtoReflect.Descriptor instead.
 func (*CancelJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelJobs) GetJobIds() []uint32 {
@@ -1844,7 +2033,7 @@ type UpdateJobs struct {
 
 func (x *UpdateJobs) Reset() {
 	*x = UpdateJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[11]
+	mi := &file_muster_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2045,7 @@ func (x *UpdateJobs) String() string {
 func (*UpdateJobs) ProtoMessage() {}
 
 func (x *UpdateJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[11]
+	mi := &file_muster_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2058,7 @@ func (x *UpdateJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobs.ProtoReflect.Descriptor instead.
 func (*UpdateJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UpdateJobs) GetRequest() *v1.UpdateJobRequest {
@@ -1920,7 +2109,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[12]
+	mi := &file_muster_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2121,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[12]
+	mi := &file_muster_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2134,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Place) GetJobId() uint32 {
@@ -2053,7 +2242,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[13]
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2254,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[13]
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2267,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StartAttempt) GetJobId() uint32 {
@@ -2140,7 +2329,7 @@ type ResumeCheck struct {
 
 func (x *ResumeCheck) Reset() {
 	*x = ResumeCheck{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[14]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2152,7 +2341,7 @@ func (x *ResumeCheck) String() string {
 func (*ResumeCheck) ProtoMessage() {}
 
 func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[14]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2165,7 +2354,7 @@ func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeCheck.ProtoReflect.Descriptor instead.
 func (*ResumeCheck) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ResumeCheck) GetPath() string {
@@ -2221,7 +2410,7 @@ type EndAttempt struct {
 
 func (x *EndAttempt) Reset() {
 	*x = EndAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2422,7 @@ func (x *EndAttempt) String() string {
 func (*EndAttempt) ProtoMessage() {}
 
 func (x *EndAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2435,7 @@ func (x *EndAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAttempt.ProtoReflect.Descriptor instead.
 func (*EndAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EndAttempt) GetJobId() uint32 {
@@ -2324,7 +2513,7 @@ type CreateStep struct {
 
 func (x *CreateStep) Reset() {
 	*x = CreateStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2525,7 @@ func (x *CreateStep) String() string {
 func (*CreateStep) ProtoMessage() {}
 
 func (x *CreateStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2538,7 @@ func (x *CreateStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStep.ProtoReflect.Descriptor instead.
 func (*CreateStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateStep) GetJobId() uint32 {
@@ -2404,7 +2593,7 @@ type StartStep struct {
 
 func (x *StartStep) Reset() {
 	*x = StartStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2605,7 @@ func (x *StartStep) String() string {
 func (*StartStep) ProtoMessage() {}
 
 func (x *StartStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2618,7 @@ func (x *StartStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStep.ProtoReflect.Descriptor instead.
 func (*StartStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StartStep) GetJobId() uint32 {
@@ -2481,7 +2670,7 @@ type EndStep struct {
 
 func (x *EndStep) Reset() {
 	*x = EndStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2493,7 +2682,7 @@ func (x *EndStep) String() string {
 func (*EndStep) ProtoMessage() {}
 
 func (x *EndStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2506,7 +2695,7 @@ func (x *EndStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStep.ProtoReflect.Descriptor instead.
 func (*EndStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndStep) GetJobId() uint32 {
@@ -2579,7 +2768,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2780,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2793,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskReport) GetJournalId() uint64 {
@@ -2778,7 +2967,7 @@ type CheckpointSeen struct {
 
 func (x *CheckpointSeen) Reset() {
 	*x = CheckpointSeen{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +2979,7 @@ func (x *CheckpointSeen) String() string {
 func (*CheckpointSeen) ProtoMessage() {}
 
 func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +2992,7 @@ func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointSeen.ProtoReflect.Descriptor instead.
 func (*CheckpointSeen) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
@@ -2828,7 +3017,7 @@ type Hung struct {
 
 func (x *Hung) Reset() {
 	*x = Hung{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2840,7 +3029,7 @@ func (x *Hung) String() string {
 func (*Hung) ProtoMessage() {}
 
 func (x *Hung) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2853,7 +3042,7 @@ func (x *Hung) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hung.ProtoReflect.Descriptor instead.
 func (*Hung) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Hung) GetSilentS() uint32 {
@@ -2888,7 +3077,7 @@ type Progressed struct {
 
 func (x *Progressed) Reset() {
 	*x = Progressed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +3089,7 @@ func (x *Progressed) String() string {
 func (*Progressed) ProtoMessage() {}
 
 func (x *Progressed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +3102,7 @@ func (x *Progressed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progressed.ProtoReflect.Descriptor instead.
 func (*Progressed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Progressed) GetStep() uint64 {
@@ -2958,7 +3147,7 @@ type StepEnded struct {
 
 func (x *StepEnded) Reset() {
 	*x = StepEnded{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3159,7 @@ func (x *StepEnded) String() string {
 func (*StepEnded) ProtoMessage() {}
 
 func (x *StepEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3172,7 @@ func (x *StepEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEnded.ProtoReflect.Descriptor instead.
 func (*StepEnded) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StepEnded) GetStepId() uint32 {
@@ -3086,7 +3275,7 @@ type AttemptReaped struct {
 
 func (x *AttemptReaped) Reset() {
 	*x = AttemptReaped{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3287,7 @@ func (x *AttemptReaped) String() string {
 func (*AttemptReaped) ProtoMessage() {}
 
 func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3300,7 @@ func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptReaped.ProtoReflect.Descriptor instead.
 func (*AttemptReaped) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 // PrepareFailed reports that a node could not prepare.
@@ -3131,7 +3320,7 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3332,7 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3345,7 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -3204,7 +3393,7 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3405,7 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3418,7 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -3279,7 +3468,7 @@ type ReportHealth struct {
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3480,7 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3493,7 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -3365,7 +3554,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3566,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3579,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -3459,7 +3648,7 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +3660,7 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +3673,7 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -3535,7 +3724,7 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3736,7 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3749,7 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -3613,7 +3802,7 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3814,7 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3827,7 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -3673,7 +3862,7 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3685,7 +3874,7 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3698,7 +3887,7 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -3723,7 +3912,7 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3735,7 +3924,7 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3748,7 +3937,7 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -3785,7 +3974,7 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3797,7 +3986,7 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3810,7 +3999,7 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -3840,7 +4029,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3852,7 +4041,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3865,7 +4054,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -3893,7 +4082,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4094,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4107,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -3941,7 +4130,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4142,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4155,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -4008,7 +4197,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +4209,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +4222,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -4103,7 +4292,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4304,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4317,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -4156,7 +4345,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4357,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4370,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -4276,7 +4465,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4288,7 +4477,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4301,7 +4490,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -4343,7 +4532,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4355,7 +4544,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4368,7 +4557,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -4391,7 +4580,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4592,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4605,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -4444,7 +4633,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4645,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4658,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -4494,7 +4683,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4506,7 +4695,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4519,7 +4708,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -4556,7 +4745,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +4757,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +4770,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -4615,7 +4804,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4816,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4829,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -4688,7 +4877,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4700,7 +4889,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4713,7 +4902,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -4759,7 +4948,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4771,7 +4960,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4784,7 +4973,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -4819,7 +5008,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5020,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5033,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -4869,7 +5058,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4881,7 +5070,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4894,7 +5083,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -4935,7 +5124,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5136,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5149,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -5007,7 +5196,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5019,7 +5208,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5032,7 +5221,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -5091,7 +5280,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5103,7 +5292,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5116,7 +5305,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -5144,7 +5333,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5345,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5358,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -5221,7 +5410,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5233,7 +5422,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5246,7 +5435,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Entry) GetKey() string {
@@ -5677,7 +5866,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5878,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5891,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -5763,7 +5952,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5775,7 +5964,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5788,7 +5977,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -5877,7 +6066,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +6078,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +6091,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -6030,7 +6219,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6231,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6244,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -6293,7 +6482,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6305,7 +6494,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6318,7 +6507,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -6357,7 +6546,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6369,7 +6558,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6382,7 +6571,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -6423,7 +6612,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6624,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6637,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6490,7 +6679,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6502,7 +6691,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6515,7 +6704,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -6531,7 +6720,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x93\x1c\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xa1\x1d\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -6602,8 +6791,25 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"reportMail\x12@\n" +
 	"\fchange_power\x18\xae\x03 \x01(\v2\x1a.muster.log.v1.ChangePowerH\x00R\vchangePower\x12K\n" +
 	"\x10assign_witnesses\x18/ \x01(\v2\x1e.muster.log.v1.AssignWitnessesH\x00R\x0fassignWitnesses\x12B\n" +
-	"\rchange_spares\x180 \x01(\v2\x1b.muster.log.v1.ChangeSparesH\x00R\fchangeSparesB\x04\n" +
-	"\x02op\"\x97\x01\n" +
+	"\rchange_spares\x180 \x01(\v2\x1b.muster.log.v1.ChangeSparesH\x00R\fchangeSpares\x12B\n" +
+	"\rreplace_nodes\x181 \x01(\v2\x1b.muster.log.v1.ReplaceNodesH\x00R\freplaceNodes\x12H\n" +
+	"\x0fobserve_attempt\x182 \x01(\v2\x1d.muster.log.v1.ObserveAttemptH\x00R\x0eobserveAttemptB\x04\n" +
+	"\x02op\"\xad\x01\n" +
+	"\x0eObserveAttempt\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
+	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x128\n" +
+	"\n" +
+	"stragglers\x18\x03 \x03(\v2\x18.muster.api.v1.StragglerR\n" +
+	"stragglers\x12\x1e\n" +
+	"\vgpus_idle_s\x18\x04 \x01(\rR\tgpusIdleS\"\xbf\x01\n" +
+	"\fReplaceNodes\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
+	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\rR\n" +
+	"generation\x12\x18\n" +
+	"\aleaving\x18\x04 \x03(\rR\aleaving\x122\n" +
+	"\ajoining\x18\x05 \x01(\v2\x18.muster.api.v1.PlacementR\ajoining\"\x97\x01\n" +
 	"\fChangeSpares\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12*\n" +
@@ -7047,368 +7253,377 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
-	(*ChangeSpares)(nil),                // 2: muster.log.v1.ChangeSpares
-	(*Result)(nil),                      // 3: muster.log.v1.Result
-	(*Bootstrap)(nil),                   // 4: muster.log.v1.Bootstrap
-	(*TermStart)(nil),                   // 5: muster.log.v1.TermStart
-	(*Position)(nil),                    // 6: muster.log.v1.Position
-	(*Rollback)(nil),                    // 7: muster.log.v1.Rollback
-	(*SubmitJobs)(nil),                  // 8: muster.log.v1.SubmitJobs
-	(*BlobContent)(nil),                 // 9: muster.log.v1.BlobContent
-	(*CancelJobs)(nil),                  // 10: muster.log.v1.CancelJobs
-	(*UpdateJobs)(nil),                  // 11: muster.log.v1.UpdateJobs
-	(*Place)(nil),                       // 12: muster.log.v1.Place
-	(*StartAttempt)(nil),                // 13: muster.log.v1.StartAttempt
-	(*ResumeCheck)(nil),                 // 14: muster.log.v1.ResumeCheck
-	(*EndAttempt)(nil),                  // 15: muster.log.v1.EndAttempt
-	(*CreateStep)(nil),                  // 16: muster.log.v1.CreateStep
-	(*StartStep)(nil),                   // 17: muster.log.v1.StartStep
-	(*EndStep)(nil),                     // 18: muster.log.v1.EndStep
-	(*TaskReport)(nil),                  // 19: muster.log.v1.TaskReport
-	(*CheckpointSeen)(nil),              // 20: muster.log.v1.CheckpointSeen
-	(*Hung)(nil),                        // 21: muster.log.v1.Hung
-	(*Progressed)(nil),                  // 22: muster.log.v1.Progressed
-	(*StepEnded)(nil),                   // 23: muster.log.v1.StepEnded
-	(*AttemptReaped)(nil),               // 24: muster.log.v1.AttemptReaped
-	(*PrepareFailed)(nil),               // 25: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 26: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 27: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 28: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 29: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 30: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 31: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 32: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 33: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 34: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 35: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 36: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 37: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 38: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 39: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 40: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 41: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 42: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 43: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 44: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 45: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 46: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 47: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 48: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 49: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 50: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 51: muster.log.v1.ChangeReservation
-	(*PublishOutputs)(nil),              // 52: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 53: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 54: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 55: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 56: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 57: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 58: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 59: muster.log.v1.Cluster
-	(*Record)(nil),                      // 60: muster.log.v1.Record
-	(*Ledger)(nil),                      // 61: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 62: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 63: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 64: muster.log.v1.SnapshotTrailer
-	(*timestamppb.Timestamp)(nil),       // 65: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 66: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 67: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 68: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 69: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 70: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 71: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 72: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 73: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 74: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 75: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 76: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 77: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 78: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 79: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 80: muster.api.v1.Fence
-	(*v1.Placement)(nil),                // 81: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 82: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 83: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 84: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 85: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 86: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 87: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 88: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 89: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 90: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 91: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 92: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 93: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 94: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 95: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 96: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 97: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 98: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 99: muster.api.v1.InfrastructureFault
-	(*v1.Checkpoint)(nil),               // 100: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 101: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 102: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 103: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 104: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 105: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 106: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 107: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 108: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 109: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 110: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 111: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 112: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 113: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 114: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 115: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 116: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 117: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 118: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 119: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 120: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 121: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 122: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 123: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 124: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 125: muster.api.v1.Account
-	(*v1.User)(nil),                     // 126: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 127: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 128: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 129: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 130: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 131: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 132: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 133: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 134: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 135: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 136: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 137: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 138: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 139: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 140: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 141: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 142: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 143: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 144: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 145: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 146: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 147: muster.api.v1.PoolStatus
-	(*v1.Job)(nil),                      // 148: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 149: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 150: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 151: muster.api.v1.Node
+	(*ObserveAttempt)(nil),              // 2: muster.log.v1.ObserveAttempt
+	(*ReplaceNodes)(nil),                // 3: muster.log.v1.ReplaceNodes
+	(*ChangeSpares)(nil),                // 4: muster.log.v1.ChangeSpares
+	(*Result)(nil),                      // 5: muster.log.v1.Result
+	(*Bootstrap)(nil),                   // 6: muster.log.v1.Bootstrap
+	(*TermStart)(nil),                   // 7: muster.log.v1.TermStart
+	(*Position)(nil),                    // 8: muster.log.v1.Position
+	(*Rollback)(nil),                    // 9: muster.log.v1.Rollback
+	(*SubmitJobs)(nil),                  // 10: muster.log.v1.SubmitJobs
+	(*BlobContent)(nil),                 // 11: muster.log.v1.BlobContent
+	(*CancelJobs)(nil),                  // 12: muster.log.v1.CancelJobs
+	(*UpdateJobs)(nil),                  // 13: muster.log.v1.UpdateJobs
+	(*Place)(nil),                       // 14: muster.log.v1.Place
+	(*StartAttempt)(nil),                // 15: muster.log.v1.StartAttempt
+	(*ResumeCheck)(nil),                 // 16: muster.log.v1.ResumeCheck
+	(*EndAttempt)(nil),                  // 17: muster.log.v1.EndAttempt
+	(*CreateStep)(nil),                  // 18: muster.log.v1.CreateStep
+	(*StartStep)(nil),                   // 19: muster.log.v1.StartStep
+	(*EndStep)(nil),                     // 20: muster.log.v1.EndStep
+	(*TaskReport)(nil),                  // 21: muster.log.v1.TaskReport
+	(*CheckpointSeen)(nil),              // 22: muster.log.v1.CheckpointSeen
+	(*Hung)(nil),                        // 23: muster.log.v1.Hung
+	(*Progressed)(nil),                  // 24: muster.log.v1.Progressed
+	(*StepEnded)(nil),                   // 25: muster.log.v1.StepEnded
+	(*AttemptReaped)(nil),               // 26: muster.log.v1.AttemptReaped
+	(*PrepareFailed)(nil),               // 27: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 28: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 29: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 30: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 31: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 32: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 33: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 34: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 35: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 36: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 37: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 38: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 39: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 40: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 41: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 42: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 43: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 44: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 45: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 46: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 47: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 48: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 49: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 50: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 51: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 52: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 53: muster.log.v1.ChangeReservation
+	(*PublishOutputs)(nil),              // 54: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 55: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 56: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 57: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 58: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 59: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 60: muster.log.v1.BlobRecord
+	(*Cluster)(nil),                     // 61: muster.log.v1.Cluster
+	(*Record)(nil),                      // 62: muster.log.v1.Record
+	(*Ledger)(nil),                      // 63: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 64: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 65: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 66: muster.log.v1.SnapshotTrailer
+	(*timestamppb.Timestamp)(nil),       // 67: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 68: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 69: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 70: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 71: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 72: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 73: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 74: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 75: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 76: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 77: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 78: muster.log.v1.AcknowledgeWebhook
+	(*RecordAudit)(nil),                 // 79: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 80: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 81: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 82: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 83: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 84: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 85: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 86: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 87: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 88: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 89: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 90: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 91: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 92: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 93: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 94: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 95: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 96: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 97: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 98: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 99: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 100: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 101: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 102: muster.api.v1.InfrastructureFault
+	(*v1.Checkpoint)(nil),               // 103: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 104: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 105: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 106: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 107: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 108: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 109: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 110: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 111: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 112: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 113: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 114: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 115: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 116: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 117: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 118: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 119: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 120: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 121: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 122: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 123: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 124: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 125: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 126: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 127: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 128: muster.api.v1.Account
+	(*v1.User)(nil),                     // 129: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 130: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 131: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 132: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 133: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 134: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 135: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 136: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 137: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 138: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 139: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 140: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 141: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 142: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 143: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 144: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 145: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 146: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 147: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 148: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 149: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 150: muster.api.v1.PoolStatus
+	(*v1.Job)(nil),                      // 151: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 152: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 153: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 154: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	65,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	66,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	67,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
-	8,   // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
-	10,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
-	11,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
-	12,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
-	13,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
-	15,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
-	16,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
-	17,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
-	18,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	26,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	28,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	29,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	30,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	39,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	41,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	42,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	43,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	44,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	45,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	46,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	49,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
-	4,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	27,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	31,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	35,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	36,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	37,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	38,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	50,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	51,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	52,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	68,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	69,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	40,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	53,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	54,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	55,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	70,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	71,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	72,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	73,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	74,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	75,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	76,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	77,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	78,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	79,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	32,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
-	2,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
-	80,  // 53: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	81,  // 54: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	82,  // 55: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	83,  // 56: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	84,  // 57: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	82,  // 58: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	85,  // 59: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	7,   // 60: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	65,  // 61: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	83,  // 62: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	5,   // 63: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	65,  // 64: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	6,   // 65: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	6,   // 66: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	86,  // 67: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	87,  // 68: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	9,   // 69: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	88,  // 70: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	89,  // 71: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	90,  // 72: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	91,  // 73: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	83,  // 74: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	81,  // 75: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	81,  // 76: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	80,  // 77: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	92,  // 78: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	14,  // 79: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	93,  // 80: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	94,  // 81: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	80,  // 82: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	95,  // 83: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	65,  // 84: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	96,  // 85: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	9,   // 86: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	88,  // 87: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	80,  // 88: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	92,  // 89: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	80,  // 90: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	97,  // 91: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	80,  // 92: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	23,  // 93: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	24,  // 94: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	25,  // 95: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	20,  // 96: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	21,  // 97: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	22,  // 98: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	98,  // 99: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	99,  // 100: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	100, // 101: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	101, // 102: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	65,  // 103: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	102, // 104: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	103, // 105: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	104, // 106: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	83,  // 107: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	104, // 108: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	105, // 109: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	19,  // 110: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	105, // 111: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	106, // 112: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	107, // 113: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	105, // 114: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	33,  // 115: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	83,  // 116: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	108, // 117: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	65,  // 118: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	65,  // 119: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	100, // 120: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	109, // 121: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	80,  // 122: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	110, // 123: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	111, // 124: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	112, // 125: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	113, // 126: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	114, // 127: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	115, // 128: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	85,  // 129: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	83,  // 130: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	116, // 131: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	117, // 132: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	118, // 133: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	48,  // 134: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	47,  // 135: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	80,  // 136: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	119, // 137: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	120, // 138: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	65,  // 139: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	116, // 140: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	121, // 141: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	83,  // 142: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	122, // 143: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	123, // 144: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	124, // 145: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	83,  // 146: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	125, // 147: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	126, // 148: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	127, // 149: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	128, // 150: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	129, // 151: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	130, // 152: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	131, // 153: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	123, // 154: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	132, // 155: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	133, // 156: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	134, // 157: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	135, // 158: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	136, // 159: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	137, // 160: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	138, // 161: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	139, // 162: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	140, // 163: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	141, // 164: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	142, // 165: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	143, // 166: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	144, // 167: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	145, // 168: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	146, // 169: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	147, // 170: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	66,  // 171: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	3,   // 172: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	65,  // 173: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	65,  // 174: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	83,  // 175: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	85,  // 176: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	83,  // 177: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	65,  // 178: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	83,  // 179: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	65,  // 180: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	5,   // 181: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	7,   // 182: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	34,  // 183: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	63,  // 184: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	59,  // 185: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	148, // 186: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	149, // 187: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	150, // 188: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	151, // 189: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	118, // 190: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	58,  // 191: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	57,  // 192: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	64,  // 193: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	62,  // 194: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	61,  // 195: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	56,  // 196: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	83,  // 197: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	100, // 198: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	83,  // 199: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	83,  // 200: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	201, // [201:201] is the sub-list for method output_type
-	201, // [201:201] is the sub-list for method input_type
-	201, // [201:201] is the sub-list for extension type_name
-	201, // [201:201] is the sub-list for extension extendee
-	0,   // [0:201] is the sub-list for field type_name
+	67,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	68,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	69,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
+	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
+	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
+	14,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
+	15,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
+	17,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
+	18,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
+	19,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
+	20,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
+	28,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	30,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	31,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	32,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	41,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	43,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	44,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	45,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	46,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	47,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	48,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	51,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	6,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
+	29,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	33,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	37,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	38,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	39,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	40,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	52,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	53,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	54,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	70,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	71,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	42,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	55,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	56,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	57,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	72,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	73,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	74,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	75,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	76,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	77,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	78,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	79,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	80,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	81,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	34,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	4,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
+	3,   // 53: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
+	2,   // 54: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
+	82,  // 55: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	83,  // 56: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	82,  // 57: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	84,  // 58: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	82,  // 59: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	84,  // 60: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	85,  // 61: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	86,  // 62: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	87,  // 63: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	85,  // 64: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	88,  // 65: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 66: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	67,  // 67: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	86,  // 68: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 69: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	67,  // 70: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 71: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 72: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	89,  // 73: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	90,  // 74: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 75: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	91,  // 76: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	92,  // 77: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	93,  // 78: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	94,  // 79: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	86,  // 80: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	84,  // 81: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	84,  // 82: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	82,  // 83: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	95,  // 84: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	16,  // 85: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	96,  // 86: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	97,  // 87: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	82,  // 88: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	98,  // 89: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	67,  // 90: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	99,  // 91: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 92: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	91,  // 93: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	82,  // 94: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	95,  // 95: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	82,  // 96: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	100, // 97: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	82,  // 98: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	25,  // 99: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	26,  // 100: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	27,  // 101: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	22,  // 102: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	23,  // 103: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	24,  // 104: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	101, // 105: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	102, // 106: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	103, // 107: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	104, // 108: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	67,  // 109: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	105, // 110: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	106, // 111: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	107, // 112: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	86,  // 113: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	107, // 114: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	108, // 115: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 116: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	108, // 117: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	109, // 118: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	110, // 119: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	108, // 120: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	35,  // 121: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	86,  // 122: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	111, // 123: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	67,  // 124: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	67,  // 125: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	103, // 126: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	112, // 127: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	82,  // 128: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	113, // 129: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	114, // 130: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	115, // 131: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	116, // 132: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	117, // 133: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	118, // 134: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	88,  // 135: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	86,  // 136: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	119, // 137: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	120, // 138: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	121, // 139: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	50,  // 140: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	49,  // 141: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	82,  // 142: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	122, // 143: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	123, // 144: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	67,  // 145: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	119, // 146: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	124, // 147: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	86,  // 148: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	125, // 149: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	126, // 150: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	127, // 151: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	86,  // 152: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	128, // 153: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	129, // 154: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	130, // 155: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	131, // 156: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	132, // 157: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	133, // 158: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	134, // 159: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	126, // 160: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	135, // 161: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	136, // 162: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	137, // 163: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	138, // 164: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	139, // 165: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	140, // 166: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	141, // 167: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	142, // 168: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	143, // 169: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	144, // 170: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	145, // 171: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	146, // 172: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	147, // 173: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	148, // 174: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	149, // 175: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	150, // 176: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	68,  // 177: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 178: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	67,  // 179: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	67,  // 180: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	86,  // 181: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	88,  // 182: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	86,  // 183: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	67,  // 184: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	86,  // 185: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	67,  // 186: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 187: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 188: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	36,  // 189: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	65,  // 190: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	61,  // 191: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	151, // 192: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	152, // 193: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	153, // 194: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	154, // 195: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	121, // 196: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	60,  // 197: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	59,  // 198: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	66,  // 199: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	64,  // 200: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	63,  // 201: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	58,  // 202: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	86,  // 203: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	103, // 204: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	86,  // 205: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	86,  // 206: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	207, // [207:207] is the sub-list for method output_type
+	207, // [207:207] is the sub-list for method input_type
+	207, // [207:207] is the sub-list for extension type_name
+	207, // [207:207] is the sub-list for extension extendee
+	0,   // [0:207] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -7477,10 +7692,12 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ChangePower)(nil),
 		(*Command_AssignWitnesses)(nil),
 		(*Command_ChangeSpares)(nil),
+		(*Command_ReplaceNodes)(nil),
+		(*Command_ObserveAttempt)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[10].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[19].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[21].OneofWrappers = []any{
 		(*TaskReport_StepEnded)(nil),
 		(*TaskReport_AttemptReaped)(nil),
 		(*TaskReport_PrepareFailed)(nil),
@@ -7490,20 +7707,20 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_ImageResolved)(nil),
 		(*TaskReport_InfrastructureFault)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[21].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[40].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[42].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[53].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[55].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[56].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[58].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -7529,7 +7746,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_MailTimer)(nil),
 		(*Entry_PoolStatus)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[60].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -7550,7 +7767,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1107,7 +1107,9 @@ type SyncRequest struct {
 	// The agent can be woken, so the controller may answer as soon as it has the grant; see SyncResponse.rest_ms (feature level 9).
 	MayRest bool `protobuf:"varint,18,opt,name=may_rest,json=mayRest,proto3" json:"may_rest,omitempty"`
 	// Jobs that have a local directory here but no attempt (feature level 9).
-	LocalDirJobs  []uint32 `protobuf:"varint,19,rep,packed,name=local_dir_jobs,json=localDirJobs,proto3" json:"local_dir_jobs,omitempty"`
+	LocalDirJobs []uint32 `protobuf:"varint,19,rep,packed,name=local_dir_jobs,json=localDirJobs,proto3" json:"local_dir_jobs,omitempty"`
+	// The running attempts that report compute times or have idle GPUs; from feature level 9.
+	Activities    []*Activity `protobuf:"bytes,20,rep,name=activities,proto3" json:"activities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1303,6 +1305,95 @@ func (x *SyncRequest) GetLocalDirJobs() []uint32 {
 	return nil
 }
 
+func (x *SyncRequest) GetActivities() []*Activity {
+	if x != nil {
+		return x.Activities
+	}
+	return nil
+}
+
+// Activity is how busy an attempt is on one node.
+type Activity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Attempt.
+	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Median compute time of a training step of the slowest rank; 0 if unknown.
+	BusyUs uint64 `protobuf:"varint,3,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
+	// That rank.
+	Rank uint32 `protobuf:"varint,4,opt,name=rank,proto3" json:"rank,omitempty"`
+	// For how long all of its GPUs here have been idle.
+	GpusIdleS     uint32 `protobuf:"varint,5,opt,name=gpus_idle_s,json=gpusIdleS,proto3" json:"gpus_idle_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity) Reset() {
+	*x = Activity{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity) ProtoMessage() {}
+
+func (x *Activity) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity.ProtoReflect.Descriptor instead.
+func (*Activity) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Activity) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *Activity) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Activity) GetBusyUs() uint64 {
+	if x != nil {
+		return x.BusyUs
+	}
+	return 0
+}
+
+func (x *Activity) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *Activity) GetGpusIdleS() uint32 {
+	if x != nil {
+		return x.GpusIdleS
+	}
+	return 0
+}
+
 // Grant extends the lease.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1318,7 +1409,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	mi := &file_muster_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1421,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	mi := &file_muster_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1434,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Grant) GetSequence() uint64 {
@@ -1392,7 +1483,7 @@ type DesiredStep struct {
 
 func (x *DesiredStep) Reset() {
 	*x = DesiredStep{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[12]
+	mi := &file_muster_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1495,7 @@ func (x *DesiredStep) String() string {
 func (*DesiredStep) ProtoMessage() {}
 
 func (x *DesiredStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[12]
+	mi := &file_muster_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1508,7 @@ func (x *DesiredStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredStep.ProtoReflect.Descriptor instead.
 func (*DesiredStep) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DesiredStep) GetStep() *v1.Step {
@@ -1493,7 +1584,7 @@ type DesiredComponent struct {
 
 func (x *DesiredComponent) Reset() {
 	*x = DesiredComponent{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[13]
+	mi := &file_muster_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1596,7 @@ func (x *DesiredComponent) String() string {
 func (*DesiredComponent) ProtoMessage() {}
 
 func (x *DesiredComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[13]
+	mi := &file_muster_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1609,7 @@ func (x *DesiredComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredComponent.ProtoReflect.Descriptor instead.
 func (*DesiredComponent) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DesiredComponent) GetNodeList() string {
@@ -1631,13 +1722,21 @@ type DesiredAttempt struct {
 	LocalResume *v1.ResumePoint `protobuf:"bytes,36,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
 	// Address of its first node's agent; only for a job with a local directory.
 	FirstAgentAddress string `protobuf:"bytes,37,opt,name=first_agent_address,json=firstAgentAddress,proto3" json:"first_agent_address,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Seconds that the attempt had run when this node joined it. time_limit_s is the rest.
+	JoinedAfterS uint32 `protobuf:"varint,38,opt,name=joined_after_s,json=joinedAfterS,proto3" json:"joined_after_s,omitempty"`
+	// NodeMembership.generation of the attempt.
+	Generation uint32 `protobuf:"varint,39,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Positions in node_list whose nodes have left.
+	VacantSlots []uint32 `protobuf:"varint,40,rep,packed,name=vacant_slots,json=vacantSlots,proto3" json:"vacant_slots,omitempty"`
+	// The last change of its nodes, without its times and message.
+	LastChange    *v1.NodeChange `protobuf:"bytes,41,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DesiredAttempt) Reset() {
 	*x = DesiredAttempt{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[14]
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1748,7 @@ func (x *DesiredAttempt) String() string {
 func (*DesiredAttempt) ProtoMessage() {}
 
 func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[14]
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1761,7 @@ func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredAttempt.ProtoReflect.Descriptor instead.
 func (*DesiredAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DesiredAttempt) GetJob() *v1.Job {
@@ -1931,6 +2030,34 @@ func (x *DesiredAttempt) GetFirstAgentAddress() string {
 	return ""
 }
 
+func (x *DesiredAttempt) GetJoinedAfterS() uint32 {
+	if x != nil {
+		return x.JoinedAfterS
+	}
+	return 0
+}
+
+func (x *DesiredAttempt) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *DesiredAttempt) GetVacantSlots() []uint32 {
+	if x != nil {
+		return x.VacantSlots
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetLastChange() *v1.NodeChange {
+	if x != nil {
+		return x.LastChange
+	}
+	return nil
+}
+
 // DesiredRetention is what an attempt's first node is told about retention.
 type DesiredRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1945,7 +2072,7 @@ type DesiredRetention struct {
 
 func (x *DesiredRetention) Reset() {
 	*x = DesiredRetention{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2084,7 @@ func (x *DesiredRetention) String() string {
 func (*DesiredRetention) ProtoMessage() {}
 
 func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2097,7 @@ func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredRetention.ProtoReflect.Descriptor instead.
 func (*DesiredRetention) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DesiredRetention) GetPrunable() []*v1.Checkpoint {
@@ -2044,7 +2171,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2183,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2196,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SyncResponse) GetRevision() *v1.Revision {
@@ -2261,7 +2388,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2400,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2413,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadOutputRequest) GetJobId() uint32 {
@@ -2367,7 +2494,7 @@ type OutputOffset struct {
 
 func (x *OutputOffset) Reset() {
 	*x = OutputOffset{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2379,7 +2506,7 @@ func (x *OutputOffset) String() string {
 func (*OutputOffset) ProtoMessage() {}
 
 func (x *OutputOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2392,7 +2519,7 @@ func (x *OutputOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputOffset.ProtoReflect.Descriptor instead.
 func (*OutputOffset) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OutputOffset) GetRank() uint32 {
@@ -2442,7 +2569,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2581,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2594,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadOutputResponse) GetRank() uint32 {
@@ -2547,7 +2674,7 @@ type WriteInputRequest struct {
 
 func (x *WriteInputRequest) Reset() {
 	*x = WriteInputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2686,7 @@ func (x *WriteInputRequest) String() string {
 func (*WriteInputRequest) ProtoMessage() {}
 
 func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2699,7 @@ func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputRequest.ProtoReflect.Descriptor instead.
 func (*WriteInputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WriteInputRequest) GetJobId() uint32 {
@@ -2628,7 +2755,7 @@ type WriteInputResponse struct {
 
 func (x *WriteInputResponse) Reset() {
 	*x = WriteInputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2767,7 @@ func (x *WriteInputResponse) String() string {
 func (*WriteInputResponse) ProtoMessage() {}
 
 func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2780,7 @@ func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputResponse.ProtoReflect.Descriptor instead.
 func (*WriteInputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WriteInputResponse) GetOffset() uint64 {
@@ -2672,7 +2799,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2811,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2824,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 // StatusResponse is what an agent knows of itself.
@@ -2721,7 +2848,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2733,7 +2860,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2746,7 +2873,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -2810,7 +2937,7 @@ type ResizeTerminalRequest struct {
 
 func (x *ResizeTerminalRequest) Reset() {
 	*x = ResizeTerminalRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2949,7 @@ func (x *ResizeTerminalRequest) String() string {
 func (*ResizeTerminalRequest) ProtoMessage() {}
 
 func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2962,7 @@ func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalRequest.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResizeTerminalRequest) GetJobId() uint32 {
@@ -2882,7 +3009,7 @@ type ResizeTerminalResponse struct {
 
 func (x *ResizeTerminalResponse) Reset() {
 	*x = ResizeTerminalResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3021,7 @@ func (x *ResizeTerminalResponse) String() string {
 func (*ResizeTerminalResponse) ProtoMessage() {}
 
 func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3034,7 @@ func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalResponse.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 // PutFileRequest is a piece of a file that a user sends to the nodes of a job (sbcast). It is written as the job's user to a hidden name
@@ -2944,7 +3071,7 @@ type PutFileRequest struct {
 
 func (x *PutFileRequest) Reset() {
 	*x = PutFileRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2956,7 +3083,7 @@ func (x *PutFileRequest) String() string {
 func (*PutFileRequest) ProtoMessage() {}
 
 func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2969,7 +3096,7 @@ func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileRequest.ProtoReflect.Descriptor instead.
 func (*PutFileRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PutFileRequest) GetJobId() uint32 {
@@ -3067,7 +3194,7 @@ type PutFileResponse struct {
 
 func (x *PutFileResponse) Reset() {
 	*x = PutFileResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3206,7 @@ func (x *PutFileResponse) String() string {
 func (*PutFileResponse) ProtoMessage() {}
 
 func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3219,7 @@ func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileResponse.ProtoReflect.Descriptor instead.
 func (*PutFileResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PutFileResponse) GetOffset() uint64 {
@@ -3115,7 +3242,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3254,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3267,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetUsageRequest) GetJobId() uint32 {
@@ -3190,7 +3317,7 @@ type TaskUsage struct {
 
 func (x *TaskUsage) Reset() {
 	*x = TaskUsage{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3329,7 @@ func (x *TaskUsage) String() string {
 func (*TaskUsage) ProtoMessage() {}
 
 func (x *TaskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3342,7 @@ func (x *TaskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskUsage.ProtoReflect.Descriptor instead.
 func (*TaskUsage) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TaskUsage) GetStepId() uint32 {
@@ -3315,7 +3442,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3327,7 +3454,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3340,7 +3467,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetUsageResponse) GetTasks() []*TaskUsage {
@@ -3366,7 +3493,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3505,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3518,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 // LeaseResponse says it.
@@ -3407,7 +3534,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3546,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3432,7 +3559,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LeaseResponse) GetLeftMs() uint64 {
@@ -3462,13 +3589,15 @@ type HeartbeatRequest struct {
 	Step uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
 	// The caller has made no progress: it gives up because no controller answered. The agent reports that as an InfrastructureFault.
 	NoControllerAnswered bool `protobuf:"varint,420,opt,name=no_controller_answered,json=noControllerAnswered,proto3" json:"no_controller_answered,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// For how long the rank computed in this training step, without waiting for others; 0 if not told.
+	BusyUs        uint64 `protobuf:"varint,5,opt,name=busy_us,json=busyUs,proto3" json:"busy_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3609,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +3622,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HeartbeatRequest) GetJobId() uint32 {
@@ -3531,6 +3660,13 @@ func (x *HeartbeatRequest) GetNoControllerAnswered() bool {
 	return false
 }
 
+func (x *HeartbeatRequest) GetBusyUs() uint64 {
+	if x != nil {
+		return x.BusyUs
+	}
+	return 0
+}
+
 // HeartbeatResponse says that it was heard.
 type HeartbeatResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3542,7 +3678,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3554,7 +3690,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3567,7 +3703,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HeartbeatResponse) GetNotice() *v1.Notice {
@@ -3586,7 +3722,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3734,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3747,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 // VouchResponse is all a client needs to talk to the cluster.
@@ -3639,7 +3775,7 @@ type VouchResponse struct {
 
 func (x *VouchResponse) Reset() {
 	*x = VouchResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3787,7 @@ func (x *VouchResponse) String() string {
 func (*VouchResponse) ProtoMessage() {}
 
 func (x *VouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3800,7 @@ func (x *VouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchResponse.ProtoReflect.Descriptor instead.
 func (*VouchResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *VouchResponse) GetToken() string {
@@ -3748,7 +3884,7 @@ type UserToken struct {
 
 func (x *UserToken) Reset() {
 	*x = UserToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3896,7 @@ func (x *UserToken) String() string {
 func (*UserToken) ProtoMessage() {}
 
 func (x *UserToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +3909,7 @@ func (x *UserToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserToken.ProtoReflect.Descriptor instead.
 func (*UserToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UserToken) GetUid() uint32 {
@@ -3847,7 +3983,7 @@ type SignedToken struct {
 
 func (x *SignedToken) Reset() {
 	*x = SignedToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3859,7 +3995,7 @@ func (x *SignedToken) String() string {
 func (*SignedToken) ProtoMessage() {}
 
 func (x *SignedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3872,7 +4008,7 @@ func (x *SignedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedToken.ProtoReflect.Descriptor instead.
 func (*SignedToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SignedToken) GetToken() []byte {
@@ -3907,7 +4043,7 @@ type SyncsRequest struct {
 
 func (x *SyncsRequest) Reset() {
 	*x = SyncsRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4055,7 @@ func (x *SyncsRequest) String() string {
 func (*SyncsRequest) ProtoMessage() {}
 
 func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4068,7 @@ func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsRequest.ProtoReflect.Descriptor instead.
 func (*SyncsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SyncsRequest) GetSync() *SyncRequest {
@@ -3955,7 +4091,7 @@ type SyncsResponse struct {
 
 func (x *SyncsResponse) Reset() {
 	*x = SyncsResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4103,7 @@ func (x *SyncsResponse) String() string {
 func (*SyncsResponse) ProtoMessage() {}
 
 func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4116,7 @@ func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsResponse.ProtoReflect.Descriptor instead.
 func (*SyncsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SyncsResponse) GetSync() *SyncResponse {
@@ -4071,7 +4207,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xb5\a\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xef\a\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -4101,7 +4237,16 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"image_jobs\x18\xc0\x02 \x03(\rR\timageJobs\x12;\n" +
 	"\twitnesses\x18\x11 \x01(\v2\x1d.muster.node.v1.WitnessReportR\twitnesses\x12\x19\n" +
 	"\bmay_rest\x18\x12 \x01(\bR\amayRest\x12$\n" +
-	"\x0elocal_dir_jobs\x18\x13 \x03(\rR\flocalDirJobs\"f\n" +
+	"\x0elocal_dir_jobs\x18\x13 \x03(\rR\flocalDirJobs\x128\n" +
+	"\n" +
+	"activities\x18\x14 \x03(\v2\x18.muster.node.v1.ActivityR\n" +
+	"activities\"\x88\x01\n" +
+	"\bActivity\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
+	"\abusy_us\x18\x03 \x01(\x04R\x06busyUs\x12\x12\n" +
+	"\x04rank\x18\x04 \x01(\rR\x04rank\x12\x1e\n" +
+	"\vgpus_idle_s\x18\x05 \x01(\rR\tgpusIdleS\"f\n" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
@@ -4121,7 +4266,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
 	"\rcpus_per_node\x18\x02 \x01(\tR\vcpusPerNode\x12$\n" +
 	"\x0etasks_per_node\x18\x03 \x01(\tR\ftasksPerNode\x12\x1b\n" +
-	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xda\r\n" +
+	"\tnum_tasks\x18\x04 \x01(\rR\bnumTasks\"\xff\x0e\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -4168,7 +4313,14 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\tcommitted\x18# \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\x12:\n" +
 	"\rwatched_peers\x18\xa4\x03 \x03(\v2\x14.muster.node.v1.PeerR\fwatchedPeers\x12=\n" +
 	"\flocal_resume\x18$ \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x12.\n" +
-	"\x13first_agent_address\x18% \x01(\tR\x11firstAgentAddress\"y\n" +
+	"\x13first_agent_address\x18% \x01(\tR\x11firstAgentAddress\x12$\n" +
+	"\x0ejoined_after_s\x18& \x01(\rR\fjoinedAfterS\x12\x1e\n" +
+	"\n" +
+	"generation\x18' \x01(\rR\n" +
+	"generation\x12!\n" +
+	"\fvacant_slots\x18( \x03(\rR\vvacantSlots\x12:\n" +
+	"\vlast_change\x18) \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
+	"lastChange\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
 	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xb4\b\n" +
@@ -4295,13 +4447,14 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\fLeaseRequest\"<\n" +
 	"\rLeaseResponse\x12\x17\n" +
 	"\aleft_ms\x18\x01 \x01(\x04R\x06leftMs\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"\xb0\x01\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"\xc9\x01\n" +
 	"\x10HeartbeatRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
 	"\x04rank\x18\x03 \x01(\rH\x00R\x04rank\x88\x01\x01\x12\x12\n" +
 	"\x04step\x18\x04 \x01(\x04R\x04step\x125\n" +
-	"\x16no_controller_answered\x18\xa4\x03 \x01(\bR\x14noControllerAnsweredB\a\n" +
+	"\x16no_controller_answered\x18\xa4\x03 \x01(\bR\x14noControllerAnswered\x12\x17\n" +
+	"\abusy_us\x18\x05 \x01(\x04R\x06busyUsB\a\n" +
 	"\x05_rank\"B\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x06notice\x18\x01 \x01(\v2\x15.muster.api.v1.NoticeR\x06notice\"\x0e\n" +
@@ -4382,7 +4535,7 @@ func file_muster_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_muster_node_v1_node_proto_goTypes = []any{
 	(WorkState)(0),                 // 0: muster.node.v1.WorkState
 	(OutputStream)(0),              // 1: muster.node.v1.OutputStream
@@ -4398,181 +4551,185 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*PeerBook)(nil),               // 11: muster.node.v1.PeerBook
 	(*Peer)(nil),                   // 12: muster.node.v1.Peer
 	(*SyncRequest)(nil),            // 13: muster.node.v1.SyncRequest
-	(*Grant)(nil),                  // 14: muster.node.v1.Grant
-	(*DesiredStep)(nil),            // 15: muster.node.v1.DesiredStep
-	(*DesiredComponent)(nil),       // 16: muster.node.v1.DesiredComponent
-	(*DesiredAttempt)(nil),         // 17: muster.node.v1.DesiredAttempt
-	(*DesiredRetention)(nil),       // 18: muster.node.v1.DesiredRetention
-	(*SyncResponse)(nil),           // 19: muster.node.v1.SyncResponse
-	(*ReadOutputRequest)(nil),      // 20: muster.node.v1.ReadOutputRequest
-	(*OutputOffset)(nil),           // 21: muster.node.v1.OutputOffset
-	(*ReadOutputResponse)(nil),     // 22: muster.node.v1.ReadOutputResponse
-	(*WriteInputRequest)(nil),      // 23: muster.node.v1.WriteInputRequest
-	(*WriteInputResponse)(nil),     // 24: muster.node.v1.WriteInputResponse
-	(*StatusRequest)(nil),          // 25: muster.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 26: muster.node.v1.StatusResponse
-	(*ResizeTerminalRequest)(nil),  // 27: muster.node.v1.ResizeTerminalRequest
-	(*ResizeTerminalResponse)(nil), // 28: muster.node.v1.ResizeTerminalResponse
-	(*PutFileRequest)(nil),         // 29: muster.node.v1.PutFileRequest
-	(*PutFileResponse)(nil),        // 30: muster.node.v1.PutFileResponse
-	(*GetUsageRequest)(nil),        // 31: muster.node.v1.GetUsageRequest
-	(*TaskUsage)(nil),              // 32: muster.node.v1.TaskUsage
-	(*GetUsageResponse)(nil),       // 33: muster.node.v1.GetUsageResponse
-	(*LeaseRequest)(nil),           // 34: muster.node.v1.LeaseRequest
-	(*LeaseResponse)(nil),          // 35: muster.node.v1.LeaseResponse
-	(*HeartbeatRequest)(nil),       // 36: muster.node.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 37: muster.node.v1.HeartbeatResponse
-	(*VouchRequest)(nil),           // 38: muster.node.v1.VouchRequest
-	(*VouchResponse)(nil),          // 39: muster.node.v1.VouchResponse
-	(*UserToken)(nil),              // 40: muster.node.v1.UserToken
-	(*SignedToken)(nil),            // 41: muster.node.v1.SignedToken
-	(*SyncsRequest)(nil),           // 42: muster.node.v1.SyncsRequest
-	(*SyncsResponse)(nil),          // 43: muster.node.v1.SyncsResponse
-	(*v1.NodeSpec)(nil),            // 44: muster.api.v1.NodeSpec
-	(*v1.Instance)(nil),            // 45: muster.api.v1.Instance
-	(*v11.Position)(nil),           // 46: muster.log.v1.Position
-	(*v1.Settings)(nil),            // 47: muster.api.v1.Settings
-	(*v1.Revision)(nil),            // 48: muster.api.v1.Revision
-	(*v1.Member)(nil),              // 49: muster.api.v1.Member
-	(*v1.Fence)(nil),               // 50: muster.api.v1.Fence
-	(*v11.ResumeCheck)(nil),        // 51: muster.log.v1.ResumeCheck
-	(*v1.JobStorage)(nil),          // 52: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),         // 53: muster.api.v1.ResumePoint
-	(*v11.TaskReport)(nil),         // 54: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 55: muster.api.v1.Condition
-	(*v11.Inventory)(nil),          // 56: muster.log.v1.Inventory
-	(*v1.NodeLoad)(nil),            // 57: muster.api.v1.NodeLoad
-	(*WitnessReport)(nil),          // 58: muster.node.v1.WitnessReport
-	(*v1.Step)(nil),                // 59: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 60: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 61: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 62: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 63: muster.api.v1.Checkpoint
-	(*v1.Notice)(nil),              // 64: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 65: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 66: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 67: muster.api.v1.Suspension
-	(*timestamppb.Timestamp)(nil),  // 68: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 69: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 70: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 71: muster.node.v1.WitnessList
-	(*v1.TaskExit)(nil),            // 72: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 73: muster.api.v1.CredentialOrigin
+	(*Activity)(nil),               // 14: muster.node.v1.Activity
+	(*Grant)(nil),                  // 15: muster.node.v1.Grant
+	(*DesiredStep)(nil),            // 16: muster.node.v1.DesiredStep
+	(*DesiredComponent)(nil),       // 17: muster.node.v1.DesiredComponent
+	(*DesiredAttempt)(nil),         // 18: muster.node.v1.DesiredAttempt
+	(*DesiredRetention)(nil),       // 19: muster.node.v1.DesiredRetention
+	(*SyncResponse)(nil),           // 20: muster.node.v1.SyncResponse
+	(*ReadOutputRequest)(nil),      // 21: muster.node.v1.ReadOutputRequest
+	(*OutputOffset)(nil),           // 22: muster.node.v1.OutputOffset
+	(*ReadOutputResponse)(nil),     // 23: muster.node.v1.ReadOutputResponse
+	(*WriteInputRequest)(nil),      // 24: muster.node.v1.WriteInputRequest
+	(*WriteInputResponse)(nil),     // 25: muster.node.v1.WriteInputResponse
+	(*StatusRequest)(nil),          // 26: muster.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 27: muster.node.v1.StatusResponse
+	(*ResizeTerminalRequest)(nil),  // 28: muster.node.v1.ResizeTerminalRequest
+	(*ResizeTerminalResponse)(nil), // 29: muster.node.v1.ResizeTerminalResponse
+	(*PutFileRequest)(nil),         // 30: muster.node.v1.PutFileRequest
+	(*PutFileResponse)(nil),        // 31: muster.node.v1.PutFileResponse
+	(*GetUsageRequest)(nil),        // 32: muster.node.v1.GetUsageRequest
+	(*TaskUsage)(nil),              // 33: muster.node.v1.TaskUsage
+	(*GetUsageResponse)(nil),       // 34: muster.node.v1.GetUsageResponse
+	(*LeaseRequest)(nil),           // 35: muster.node.v1.LeaseRequest
+	(*LeaseResponse)(nil),          // 36: muster.node.v1.LeaseResponse
+	(*HeartbeatRequest)(nil),       // 37: muster.node.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 38: muster.node.v1.HeartbeatResponse
+	(*VouchRequest)(nil),           // 39: muster.node.v1.VouchRequest
+	(*VouchResponse)(nil),          // 40: muster.node.v1.VouchResponse
+	(*UserToken)(nil),              // 41: muster.node.v1.UserToken
+	(*SignedToken)(nil),            // 42: muster.node.v1.SignedToken
+	(*SyncsRequest)(nil),           // 43: muster.node.v1.SyncsRequest
+	(*SyncsResponse)(nil),          // 44: muster.node.v1.SyncsResponse
+	(*v1.NodeSpec)(nil),            // 45: muster.api.v1.NodeSpec
+	(*v1.Instance)(nil),            // 46: muster.api.v1.Instance
+	(*v11.Position)(nil),           // 47: muster.log.v1.Position
+	(*v1.Settings)(nil),            // 48: muster.api.v1.Settings
+	(*v1.Revision)(nil),            // 49: muster.api.v1.Revision
+	(*v1.Member)(nil),              // 50: muster.api.v1.Member
+	(*v1.Fence)(nil),               // 51: muster.api.v1.Fence
+	(*v11.ResumeCheck)(nil),        // 52: muster.log.v1.ResumeCheck
+	(*v1.JobStorage)(nil),          // 53: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),         // 54: muster.api.v1.ResumePoint
+	(*v11.TaskReport)(nil),         // 55: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 56: muster.api.v1.Condition
+	(*v11.Inventory)(nil),          // 57: muster.log.v1.Inventory
+	(*v1.NodeLoad)(nil),            // 58: muster.api.v1.NodeLoad
+	(*WitnessReport)(nil),          // 59: muster.node.v1.WitnessReport
+	(*v1.Step)(nil),                // 60: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 61: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 62: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 63: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 64: muster.api.v1.Checkpoint
+	(*v1.Notice)(nil),              // 65: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 66: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 67: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 68: muster.api.v1.Suspension
+	(*v1.NodeChange)(nil),          // 69: muster.api.v1.NodeChange
+	(*timestamppb.Timestamp)(nil),  // 70: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 71: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 72: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 73: muster.node.v1.WitnessList
+	(*v1.TaskExit)(nil),            // 74: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 75: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	44, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	45, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	46, // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
+	45, // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	46, // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	47, // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
 	4,  // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
-	47, // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	48, // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	49, // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
-	46, // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
+	48, // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	49, // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	50, // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	47, // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
 	0,  // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
 	7,  // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	50, // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	51, // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
 	0,  // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
 	6,  // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	51, // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	52, // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	53, // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	50, // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	50, // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	52, // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	53, // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
+	54, // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	51, // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	51, // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
 	12, // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	45, // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	48, // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	48, // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	46, // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	49, // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	49, // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
 	8,  // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	54, // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	55, // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	55, // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	56, // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
 	10, // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	46, // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	56, // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
-	57, // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	58, // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
-	59, // 30: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,  // 31: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	60, // 32: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	50, // 33: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,  // 34: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	15, // 35: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	61, // 36: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	62, // 37: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	63, // 38: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	53, // 39: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	64, // 40: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	65, // 41: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	63, // 42: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	66, // 43: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	16, // 44: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	67, // 45: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	65, // 46: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	18, // 47: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	48, // 48: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	63, // 49: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	12, // 50: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
-	53, // 51: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	63, // 52: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	48, // 53: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	17, // 54: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	14, // 55: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	49, // 56: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	47, // 57: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	68, // 58: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,  // 59: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11, // 60: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	46, // 61: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	69, // 62: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	70, // 63: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	71, // 64: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	68, // 65: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	1,  // 66: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	21, // 67: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,  // 68: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,  // 69: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	72, // 70: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	72, // 71: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,  // 72: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	45, // 73: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	68, // 74: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	32, // 75: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	64, // 76: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	68, // 77: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	68, // 78: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	68, // 79: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,  // 80: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	73, // 81: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13, // 82: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	19, // 83: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,  // 84: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13, // 85: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	42, // 86: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	34, // 87: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	36, // 88: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	20, // 89: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	23, // 90: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	25, // 91: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	27, // 92: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	29, // 93: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	31, // 94: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	38, // 95: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,  // 96: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	19, // 97: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	43, // 98: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	35, // 99: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	37, // 100: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	22, // 101: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	24, // 102: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	26, // 103: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	28, // 104: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	30, // 105: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	33, // 106: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	39, // 107: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	96, // [96:108] is the sub-list for method output_type
-	84, // [84:96] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	47, // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	57, // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	58, // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
+	59, // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	14, // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
+	60, // 31: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,  // 32: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	61, // 33: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	51, // 34: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,  // 35: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	16, // 36: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	62, // 37: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	63, // 38: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	64, // 39: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	54, // 40: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	65, // 41: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	66, // 42: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	64, // 43: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	67, // 44: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	17, // 45: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	68, // 46: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	66, // 47: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	19, // 48: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	49, // 49: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	64, // 50: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	12, // 51: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
+	54, // 52: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	69, // 53: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
+	64, // 54: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	49, // 55: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	18, // 56: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	15, // 57: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	50, // 58: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	48, // 59: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	70, // 60: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	9,  // 61: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	11, // 62: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	47, // 63: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	71, // 64: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	72, // 65: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	73, // 66: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	70, // 67: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	1,  // 68: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	22, // 69: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,  // 70: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,  // 71: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	74, // 72: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	74, // 73: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	8,  // 74: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	46, // 75: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	70, // 76: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	33, // 77: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	65, // 78: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	70, // 79: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	70, // 80: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	70, // 81: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,  // 82: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	75, // 83: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	13, // 84: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	20, // 85: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	3,  // 86: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	13, // 87: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	43, // 88: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	35, // 89: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	37, // 90: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	21, // 91: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	24, // 92: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	26, // 93: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	28, // 94: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	30, // 95: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	32, // 96: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	39, // 97: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	5,  // 98: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	20, // 99: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	44, // 100: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	36, // 101: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	38, // 102: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	23, // 103: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	25, // 104: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	27, // 105: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	29, // 106: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	31, // 107: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	34, // 108: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	40, // 109: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	98, // [98:110] is the sub-list for method output_type
+	86, // [86:98] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -4582,15 +4739,15 @@ func file_muster_node_v1_node_proto_init() {
 	}
 	file_muster_node_v1_witness_proto_init()
 	file_muster_node_v1_node_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[28].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[33].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[29].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_node_proto_rawDesc), len(file_muster_node_v1_node_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

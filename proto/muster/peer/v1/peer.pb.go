@@ -221,7 +221,9 @@ type Beat struct {
 	// Its latest sample of load and free memory.
 	Load *v11.NodeLoad `protobuf:"bytes,360,opt,name=load,proto3" json:"load,omitempty"`
 	// The witnesses that it has; unset if its agent knows of none.
-	Witnesses     *v12.WitnessReport `protobuf:"bytes,8,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
+	Witnesses *v12.WitnessReport `protobuf:"bytes,8,opt,name=witnesses,proto3" json:"witnesses,omitempty"`
+	// How busy its attempts are.
+	Activities    []*v12.Activity `protobuf:"bytes,9,rep,name=activities,proto3" json:"activities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -315,6 +317,13 @@ func (x *Beat) GetLoad() *v11.NodeLoad {
 func (x *Beat) GetWitnesses() *v12.WitnessReport {
 	if x != nil {
 		return x.Witnesses
+	}
+	return nil
+}
+
+func (x *Beat) GetActivities() []*v12.Activity {
+	if x != nil {
+		return x.Activities
 	}
 	return nil
 }
@@ -1441,7 +1450,7 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x15.muster.log.v1.ResultR\aresults\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xfb\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xb5\x03\n" +
 	"\x04Beat\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x123\n" +
@@ -1452,7 +1461,10 @@ const file_muster_peer_v1_peer_proto_rawDesc = "" +
 	"\x06actual\x18\x06 \x03(\v2\x1d.muster.node.v1.ActualAttemptR\x06actual\x127\n" +
 	"\bfindings\x18\a \x03(\v2\x1b.muster.node.v1.PeerFindingR\bfindings\x12,\n" +
 	"\x04load\x18\xe8\x02 \x01(\v2\x17.muster.api.v1.NodeLoadR\x04load\x12;\n" +
-	"\twitnesses\x18\b \x01(\v2\x1d.muster.node.v1.WitnessReportR\twitnesses\"C\n" +
+	"\twitnesses\x18\b \x01(\v2\x1d.muster.node.v1.WitnessReportR\twitnesses\x128\n" +
+	"\n" +
+	"activities\x18\t \x03(\v2\x18.muster.node.v1.ActivityR\n" +
+	"activities\"C\n" +
 	"\x15ReportLivenessRequest\x12*\n" +
 	"\x05beats\x18\x01 \x03(\v2\x14.muster.peer.v1.BeatR\x05beats\"\\\n" +
 	"\x16ReportLivenessResponse\x12\x14\n" +
@@ -1578,25 +1590,26 @@ var file_muster_peer_v1_peer_proto_goTypes = []any{
 	(*v12.PeerFinding)(nil),          // 25: muster.node.v1.PeerFinding
 	(*v11.NodeLoad)(nil),             // 26: muster.api.v1.NodeLoad
 	(*v12.WitnessReport)(nil),        // 27: muster.node.v1.WitnessReport
-	(*v12.JoinRequest)(nil),          // 28: muster.node.v1.JoinRequest
-	(*v12.JoinResponse)(nil),         // 29: muster.node.v1.JoinResponse
-	(*v1.Position)(nil),              // 30: muster.log.v1.Position
-	(*v11.ChangeMemberRequest)(nil),  // 31: muster.api.v1.ChangeMemberRequest
-	(*v11.ChangeMemberResponse)(nil), // 32: muster.api.v1.ChangeMemberResponse
-	(*v11.Member)(nil),               // 33: muster.api.v1.Member
-	(*v11.SchedulerStatus)(nil),      // 34: muster.api.v1.SchedulerStatus
-	(*v11.Revision)(nil),             // 35: muster.api.v1.Revision
-	(*v11.SilentNode)(nil),           // 36: muster.api.v1.SilentNode
-	(*v11.CallStatistics)(nil),       // 37: muster.api.v1.CallStatistics
-	(*v11.Principal)(nil),            // 38: muster.api.v1.Principal
-	(*v11.ListStartsRequest)(nil),    // 39: muster.api.v1.ListStartsRequest
-	(*v11.ExplainJobRequest)(nil),    // 40: muster.api.v1.ExplainJobRequest
-	(*v11.TryJobRequest)(nil),        // 41: muster.api.v1.TryJobRequest
-	(*v11.PlanDrainRequest)(nil),     // 42: muster.api.v1.PlanDrainRequest
-	(*v11.ListStartsResponse)(nil),   // 43: muster.api.v1.ListStartsResponse
-	(*v11.ExplainJobResponse)(nil),   // 44: muster.api.v1.ExplainJobResponse
-	(*v11.TryJobResponse)(nil),       // 45: muster.api.v1.TryJobResponse
-	(*v11.PlanDrainResponse)(nil),    // 46: muster.api.v1.PlanDrainResponse
+	(*v12.Activity)(nil),             // 28: muster.node.v1.Activity
+	(*v12.JoinRequest)(nil),          // 29: muster.node.v1.JoinRequest
+	(*v12.JoinResponse)(nil),         // 30: muster.node.v1.JoinResponse
+	(*v1.Position)(nil),              // 31: muster.log.v1.Position
+	(*v11.ChangeMemberRequest)(nil),  // 32: muster.api.v1.ChangeMemberRequest
+	(*v11.ChangeMemberResponse)(nil), // 33: muster.api.v1.ChangeMemberResponse
+	(*v11.Member)(nil),               // 34: muster.api.v1.Member
+	(*v11.SchedulerStatus)(nil),      // 35: muster.api.v1.SchedulerStatus
+	(*v11.Revision)(nil),             // 36: muster.api.v1.Revision
+	(*v11.SilentNode)(nil),           // 37: muster.api.v1.SilentNode
+	(*v11.CallStatistics)(nil),       // 38: muster.api.v1.CallStatistics
+	(*v11.Principal)(nil),            // 39: muster.api.v1.Principal
+	(*v11.ListStartsRequest)(nil),    // 40: muster.api.v1.ListStartsRequest
+	(*v11.ExplainJobRequest)(nil),    // 41: muster.api.v1.ExplainJobRequest
+	(*v11.TryJobRequest)(nil),        // 42: muster.api.v1.TryJobRequest
+	(*v11.PlanDrainRequest)(nil),     // 43: muster.api.v1.PlanDrainRequest
+	(*v11.ListStartsResponse)(nil),   // 44: muster.api.v1.ListStartsResponse
+	(*v11.ExplainJobResponse)(nil),   // 45: muster.api.v1.ExplainJobResponse
+	(*v11.TryJobResponse)(nil),       // 46: muster.api.v1.TryJobResponse
+	(*v11.PlanDrainResponse)(nil),    // 47: muster.api.v1.PlanDrainResponse
 }
 var file_muster_peer_v1_peer_proto_depIdxs = []int32{
 	21, // 0: muster.peer.v1.ProposeRequest.commands:type_name -> muster.log.v1.Command
@@ -1606,53 +1619,54 @@ var file_muster_peer_v1_peer_proto_depIdxs = []int32{
 	25, // 4: muster.peer.v1.Beat.findings:type_name -> muster.node.v1.PeerFinding
 	26, // 5: muster.peer.v1.Beat.load:type_name -> muster.api.v1.NodeLoad
 	27, // 6: muster.peer.v1.Beat.witnesses:type_name -> muster.node.v1.WitnessReport
-	4,  // 7: muster.peer.v1.ReportLivenessRequest.beats:type_name -> muster.peer.v1.Beat
-	28, // 8: muster.peer.v1.JoinNodeRequest.join:type_name -> muster.node.v1.JoinRequest
-	29, // 9: muster.peer.v1.JoinNodeResponse.join:type_name -> muster.node.v1.JoinResponse
-	30, // 10: muster.peer.v1.CheckHistoryRequest.seen:type_name -> muster.log.v1.Position
-	31, // 11: muster.peer.v1.ChangeMemberRequest.change:type_name -> muster.api.v1.ChangeMemberRequest
-	32, // 12: muster.peer.v1.ChangeMemberResponse.change:type_name -> muster.api.v1.ChangeMemberResponse
-	33, // 13: muster.peer.v1.StatusRequest.caller:type_name -> muster.api.v1.Member
-	33, // 14: muster.peer.v1.StatusResponse.member:type_name -> muster.api.v1.Member
-	34, // 15: muster.peer.v1.StatusResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	35, // 16: muster.peer.v1.StatusResponse.revision:type_name -> muster.api.v1.Revision
-	36, // 17: muster.peer.v1.StatusResponse.silent:type_name -> muster.api.v1.SilentNode
-	26, // 18: muster.peer.v1.StatusResponse.loads:type_name -> muster.api.v1.NodeLoad
-	37, // 19: muster.peer.v1.StatusResponse.calls:type_name -> muster.api.v1.CallStatistics
-	38, // 20: muster.peer.v1.AskPlanRequest.principal:type_name -> muster.api.v1.Principal
-	39, // 21: muster.peer.v1.AskPlanRequest.starts:type_name -> muster.api.v1.ListStartsRequest
-	40, // 22: muster.peer.v1.AskPlanRequest.explain:type_name -> muster.api.v1.ExplainJobRequest
-	41, // 23: muster.peer.v1.AskPlanRequest.try:type_name -> muster.api.v1.TryJobRequest
-	42, // 24: muster.peer.v1.AskPlanRequest.drain:type_name -> muster.api.v1.PlanDrainRequest
-	43, // 25: muster.peer.v1.AskPlanResponse.starts:type_name -> muster.api.v1.ListStartsResponse
-	44, // 26: muster.peer.v1.AskPlanResponse.explain:type_name -> muster.api.v1.ExplainJobResponse
-	45, // 27: muster.peer.v1.AskPlanResponse.try:type_name -> muster.api.v1.TryJobResponse
-	46, // 28: muster.peer.v1.AskPlanResponse.drain:type_name -> muster.api.v1.PlanDrainResponse
-	0,  // 29: muster.peer.v1.PeerService.Propose:input_type -> muster.peer.v1.ProposeRequest
-	2,  // 30: muster.peer.v1.PeerService.ReadIndex:input_type -> muster.peer.v1.ReadIndexRequest
-	5,  // 31: muster.peer.v1.PeerService.ReportLiveness:input_type -> muster.peer.v1.ReportLivenessRequest
-	7,  // 32: muster.peer.v1.PeerService.JoinNode:input_type -> muster.peer.v1.JoinNodeRequest
-	11, // 33: muster.peer.v1.PeerService.Digest:input_type -> muster.peer.v1.DigestRequest
-	13, // 34: muster.peer.v1.PeerService.Quarantine:input_type -> muster.peer.v1.QuarantineRequest
-	15, // 35: muster.peer.v1.PeerService.ChangeMember:input_type -> muster.peer.v1.ChangeMemberRequest
-	19, // 36: muster.peer.v1.PeerService.AskPlan:input_type -> muster.peer.v1.AskPlanRequest
-	17, // 37: muster.peer.v1.PeerService.Status:input_type -> muster.peer.v1.StatusRequest
-	9,  // 38: muster.peer.v1.HistoryService.CheckHistory:input_type -> muster.peer.v1.CheckHistoryRequest
-	1,  // 39: muster.peer.v1.PeerService.Propose:output_type -> muster.peer.v1.ProposeResponse
-	3,  // 40: muster.peer.v1.PeerService.ReadIndex:output_type -> muster.peer.v1.ReadIndexResponse
-	6,  // 41: muster.peer.v1.PeerService.ReportLiveness:output_type -> muster.peer.v1.ReportLivenessResponse
-	8,  // 42: muster.peer.v1.PeerService.JoinNode:output_type -> muster.peer.v1.JoinNodeResponse
-	12, // 43: muster.peer.v1.PeerService.Digest:output_type -> muster.peer.v1.DigestResponse
-	14, // 44: muster.peer.v1.PeerService.Quarantine:output_type -> muster.peer.v1.QuarantineResponse
-	16, // 45: muster.peer.v1.PeerService.ChangeMember:output_type -> muster.peer.v1.ChangeMemberResponse
-	20, // 46: muster.peer.v1.PeerService.AskPlan:output_type -> muster.peer.v1.AskPlanResponse
-	18, // 47: muster.peer.v1.PeerService.Status:output_type -> muster.peer.v1.StatusResponse
-	10, // 48: muster.peer.v1.HistoryService.CheckHistory:output_type -> muster.peer.v1.CheckHistoryResponse
-	39, // [39:49] is the sub-list for method output_type
-	29, // [29:39] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	28, // 7: muster.peer.v1.Beat.activities:type_name -> muster.node.v1.Activity
+	4,  // 8: muster.peer.v1.ReportLivenessRequest.beats:type_name -> muster.peer.v1.Beat
+	29, // 9: muster.peer.v1.JoinNodeRequest.join:type_name -> muster.node.v1.JoinRequest
+	30, // 10: muster.peer.v1.JoinNodeResponse.join:type_name -> muster.node.v1.JoinResponse
+	31, // 11: muster.peer.v1.CheckHistoryRequest.seen:type_name -> muster.log.v1.Position
+	32, // 12: muster.peer.v1.ChangeMemberRequest.change:type_name -> muster.api.v1.ChangeMemberRequest
+	33, // 13: muster.peer.v1.ChangeMemberResponse.change:type_name -> muster.api.v1.ChangeMemberResponse
+	34, // 14: muster.peer.v1.StatusRequest.caller:type_name -> muster.api.v1.Member
+	34, // 15: muster.peer.v1.StatusResponse.member:type_name -> muster.api.v1.Member
+	35, // 16: muster.peer.v1.StatusResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	36, // 17: muster.peer.v1.StatusResponse.revision:type_name -> muster.api.v1.Revision
+	37, // 18: muster.peer.v1.StatusResponse.silent:type_name -> muster.api.v1.SilentNode
+	26, // 19: muster.peer.v1.StatusResponse.loads:type_name -> muster.api.v1.NodeLoad
+	38, // 20: muster.peer.v1.StatusResponse.calls:type_name -> muster.api.v1.CallStatistics
+	39, // 21: muster.peer.v1.AskPlanRequest.principal:type_name -> muster.api.v1.Principal
+	40, // 22: muster.peer.v1.AskPlanRequest.starts:type_name -> muster.api.v1.ListStartsRequest
+	41, // 23: muster.peer.v1.AskPlanRequest.explain:type_name -> muster.api.v1.ExplainJobRequest
+	42, // 24: muster.peer.v1.AskPlanRequest.try:type_name -> muster.api.v1.TryJobRequest
+	43, // 25: muster.peer.v1.AskPlanRequest.drain:type_name -> muster.api.v1.PlanDrainRequest
+	44, // 26: muster.peer.v1.AskPlanResponse.starts:type_name -> muster.api.v1.ListStartsResponse
+	45, // 27: muster.peer.v1.AskPlanResponse.explain:type_name -> muster.api.v1.ExplainJobResponse
+	46, // 28: muster.peer.v1.AskPlanResponse.try:type_name -> muster.api.v1.TryJobResponse
+	47, // 29: muster.peer.v1.AskPlanResponse.drain:type_name -> muster.api.v1.PlanDrainResponse
+	0,  // 30: muster.peer.v1.PeerService.Propose:input_type -> muster.peer.v1.ProposeRequest
+	2,  // 31: muster.peer.v1.PeerService.ReadIndex:input_type -> muster.peer.v1.ReadIndexRequest
+	5,  // 32: muster.peer.v1.PeerService.ReportLiveness:input_type -> muster.peer.v1.ReportLivenessRequest
+	7,  // 33: muster.peer.v1.PeerService.JoinNode:input_type -> muster.peer.v1.JoinNodeRequest
+	11, // 34: muster.peer.v1.PeerService.Digest:input_type -> muster.peer.v1.DigestRequest
+	13, // 35: muster.peer.v1.PeerService.Quarantine:input_type -> muster.peer.v1.QuarantineRequest
+	15, // 36: muster.peer.v1.PeerService.ChangeMember:input_type -> muster.peer.v1.ChangeMemberRequest
+	19, // 37: muster.peer.v1.PeerService.AskPlan:input_type -> muster.peer.v1.AskPlanRequest
+	17, // 38: muster.peer.v1.PeerService.Status:input_type -> muster.peer.v1.StatusRequest
+	9,  // 39: muster.peer.v1.HistoryService.CheckHistory:input_type -> muster.peer.v1.CheckHistoryRequest
+	1,  // 40: muster.peer.v1.PeerService.Propose:output_type -> muster.peer.v1.ProposeResponse
+	3,  // 41: muster.peer.v1.PeerService.ReadIndex:output_type -> muster.peer.v1.ReadIndexResponse
+	6,  // 42: muster.peer.v1.PeerService.ReportLiveness:output_type -> muster.peer.v1.ReportLivenessResponse
+	8,  // 43: muster.peer.v1.PeerService.JoinNode:output_type -> muster.peer.v1.JoinNodeResponse
+	12, // 44: muster.peer.v1.PeerService.Digest:output_type -> muster.peer.v1.DigestResponse
+	14, // 45: muster.peer.v1.PeerService.Quarantine:output_type -> muster.peer.v1.QuarantineResponse
+	16, // 46: muster.peer.v1.PeerService.ChangeMember:output_type -> muster.peer.v1.ChangeMemberResponse
+	20, // 47: muster.peer.v1.PeerService.AskPlan:output_type -> muster.peer.v1.AskPlanResponse
+	18, // 48: muster.peer.v1.PeerService.Status:output_type -> muster.peer.v1.StatusResponse
+	10, // 49: muster.peer.v1.HistoryService.CheckHistory:output_type -> muster.peer.v1.CheckHistoryResponse
+	40, // [40:50] is the sub-list for method output_type
+	30, // [30:40] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_muster_peer_v1_peer_proto_init() }

@@ -49,7 +49,8 @@ type queuedBeat struct {
 // add queues the beat of a Sync.
 func (b *livenessBatcher) add(request *nodev1.SyncRequest, session *session) {
 	beat := &peerv1.Beat{Node: request.Node, Epoch: request.Epoch, Instance: request.Instance, Sequence: request.Sequence,
-		LastGrant: request.LastGrant, Actual: preparing(request.Actual), Findings: request.Findings, Load: request.Load, Witnesses: request.Witnesses}
+		LastGrant: request.LastGrant, Actual: preparing(request.Actual), Findings: request.Findings, Load: request.Load, Witnesses: request.Witnesses,
+		Activities: request.Activities}
 	urgent := beat.LastGrant == 0 || len(beat.Findings) > 0 // A gang stands still while its nodes say whom they don't reach.
 	for _, attempt := range beat.Actual {
 		urgent = urgent || attempt.State == nodev1.WorkState_WORK_STATE_PREPARED

@@ -33,6 +33,7 @@ type desiredView interface {
 	Ledger(job uint32) []*apiv1.Checkpoint
 	Settings() *apiv1.Settings
 	Level() uint32
+	StateTime() time.Time
 }
 
 // Attempts returns everything that a node shall do: one order for each attempt that is not accounted for there. It is a
@@ -54,7 +55,7 @@ func desired(view desiredView, number uint32, known *Gangs) []*nodev1.DesiredAtt
 				orders = append(orders, leftover(view, job, attempt, left))
 			}
 		}
-		if spot, ok := find(attempt.Placement, number); ok && slices.Contains(attempt.Unaccounted, number) {
+		if spot, ok := find(attempt.Placement, number); ok && slices.Contains(attempt.Unaccounted, number) && !isVacant(attempt, number) {
 			orders = append(orders, order(view, job, attempt, number, spot, known))
 		}
 	}
@@ -63,7 +64,10 @@ func desired(view desiredView, number uint32, known *Gangs) []*nodev1.DesiredAtt
 
 // leftover is the order for a node that was taken out of an attempt: end what the old placement left there.
 func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *apiv1.Leftover) *nodev1.DesiredAttempt {
-	why := "this node was replaced in the job's allocation"
+	why, graceS := "this node was replaced in the job's allocation", grace(view, job)
+	if left.Slot != nil { // Its group waits for it.
+		graceS = min(graceS, view.Settings().GetRecoveryGraceS())
+	}
 	if left.Started {
 		why = "this node has left the job's allocation"
 	}
@@ -81,7 +85,7 @@ func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *ap
 		Gres:        left.Gres,
 		StopsItself: job.Spec.GetAutomaticRecovery(),
 		TimeLimitS:  attempt.TimeLimitS,
-		KillGraceS:  grace(view, job),
+		KillGraceS:  graceS,
 		EndSentence: why,
 	}
 }
@@ -91,7 +95,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	gang := known.of(view, attempt.Placement)
 	d := &nodev1.DesiredAttempt{
 		Job:          job,
-		Fence:        attempt.Fence,
+		Fence:        fsm.FenceOn(attempt, number),
 		Want:         wantAttempt(attempt.State),
 		ImexChannel:  attempt.ImexChannel,
 		NodeList:     gang.nodeList,
@@ -143,6 +147,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		if s := orderStep(view, step, number, known); s != nil {
 			d.Steps = append(d.Steps, s)
 		}
+	}
+	if attempt.Membership != nil {
+		orderMembership(view, d, attempt, number)
 	}
 	return d
 }
@@ -279,6 +286,7 @@ func slim(step *apiv1.Step, number uint32, awaited bool) *apiv1.Step {
 		PartRanks:   step.PartRanks,
 		Trace:       step.Trace,
 		Containers:  step.Containers,
+		Resume:      step.Resume,
 		Placement:   &apiv1.Placement{},
 	}
 	for _, p := range shape.Portions(step, number) {

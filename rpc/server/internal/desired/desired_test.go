@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -320,3 +321,5 @@ func TestTasksOfAFailedAttemptThatBeginsAgainHaveLessTime(t *testing.T) {
 		}
 	}
 }
+
+func (*fakeView) StateTime() time.Time { return time.Time{} }

@@ -29,6 +29,9 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt) {
 	if len(prunable) > 0 && hasAllJobs { // looking at the other jobs is worth its cost only now
 		prunable = checkpoint.Removed(checkpoint.Plan(fsm.AttributedLedger(state, d.Job), policy))
 	}
+	if d.Job.Spec.Recovery.GetGroupSize() > 0 {
+		prunable = withoutGroupsResumePoints(view, d, prunable)
+	}
 	d.Retention.Prunable = prunable
 	unchecked := slices.DeleteFunc(slices.Clone(prunable), mayBeBestModel)
 	d.Prunable = unchecked[:min(len(unchecked), maxCandidates)]

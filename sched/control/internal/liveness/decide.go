@@ -141,7 +141,7 @@ func (p *pass) probesOf(n *absentNode, a *apiv1.Attempt) probeResult {
 	result := undecided
 	for _, group := range a.Placement.GetGroups() {
 		for _, number := range group.Nodes {
-			if number == n.Number || p.silent[number] {
+			if number == n.Number || p.silent[number] || slices.Contains(a.Membership.GetVacant(), number) {
 				continue
 			}
 			switch reached, known := p.tracker.records[number].findingAbout(n.Node, a); {

@@ -71,7 +71,7 @@ func IsLive(a *apiv1.Attempt) bool {
 
 // IsLiveOn reports whether an attempt has not ended and has a node in its present placement.
 func IsLiveOn(a *apiv1.Attempt, node uint32) bool {
-	return IsLive(a) && slices.ContainsFunc(a.Placement.GetGroups(), func(g *apiv1.NodeGroup) bool { return slices.Contains(g.Nodes, node) })
+	return IsLive(a) && !slices.Contains(a.Membership.GetVacant(), node) && slices.ContainsFunc(a.Placement.GetGroups(), func(g *apiv1.NodeGroup) bool { return slices.Contains(g.Nodes, node) })
 }
 
 // RunsOn reports whether an attempt has started on a node and has not ended. One that only prepares loses nothing in a power-off.

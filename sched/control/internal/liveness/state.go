@@ -53,10 +53,11 @@ type record struct {
 	nextRecent int
 
 	// These are from the newest beat. actual has the attempts that prepare, by job. witnesses is nil for an agent that knows of none.
-	actual    map[uint32]*nodev1.ActualAttempt
-	findings  []*nodev1.PeerFinding
-	load      *apiv1.NodeLoad
-	witnesses *nodev1.WitnessReport
+	actual     map[uint32]*nodev1.ActualAttempt
+	findings   []*nodev1.PeerFinding
+	load       *apiv1.NodeLoad
+	activities []*nodev1.Activity
+	witnesses  *nodev1.WitnessReport
 	// olderAgentSince is when the beats began to lack a report of witnesses.
 	olderAgentSince time.Time
 
@@ -88,6 +89,7 @@ func (r *record) takeBeat(b *peerv1.Beat, at time.Time) {
 		r.olderAgentSince = at
 	}
 	r.sequence, r.heard, r.findings, r.load, r.witnesses = b.Sequence, at, b.Findings, b.Load, b.Witnesses
+	r.activities = b.Activities
 	for _, recent := range r.recent {
 		if recent.sequence != 0 && recent.sequence == b.LastGrant {
 			r.confirmed, r.echoed = later(r.confirmed, recent.at), later(r.echoed, recent.at)

@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -168,7 +169,7 @@ func selfFences(v *fsm.View, a *apiv1.Attempt) bool {
 
 // isLiveOn is IsLiveOn with the survey's cache.
 func (p *pass) isLiveOn(a *apiv1.Attempt, node uint32) bool {
-	if !IsLive(a) {
+	if !IsLive(a) || slices.Contains(a.Membership.GetVacant(), node) {
 		return false
 	}
 	if p.gangs[a] == nil {

@@ -230,6 +230,19 @@ func (t *Tracker) Reported(node, job uint32, fence *apiv1.Fence) *nodev1.ActualA
 	return r.actual[job]
 }
 
+// Activities returns what each node that is not silent has last said of its attempts. The lists must not be changed.
+func (t *Tracker) Activities() map[uint32][]*nodev1.Activity {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	byNode := map[uint32][]*nodev1.Activity{}
+	for number, r := range t.records {
+		if len(r.activities) > 0 && !t.silent[number] {
+			byNode[number] = r.activities
+		}
+	}
+	return byNode
+}
+
 // Loads returns the latest sample of each node that sends them.
 func (t *Tracker) Loads() []*apiv1.NodeLoad {
 	t.mu.Lock()

@@ -1,0 +1,251 @@
+package srun
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/cmd/internal/job/launch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc"
+)
+
+const (
+	// endPoll is how long one question about the end of a group's step waits.
+	endPoll = 20 * time.Second
+	// signalBacklog bounds the signals that a group has not handled yet. Further ones are dropped, as the kernel does.
+	signalBacklog = 8
+)
+
+// groupSet runs a program on the replica groups of a job. Each group has a step of its own, and gets a new one when a node of it fails.
+type groupSet struct {
+	run     *run
+	cluster session.Cluster
+	// spec is the step of one group.
+	spec  *apiv1.StepSpec
+	count uint32
+	// restartsOnError is the job's rule for user-code, if that restarts; else nil.
+	restartsOnError *apiv1.RecoveryRule
+	// A group gives up after stalledTries restarts in a row of which none ran for progressAfter.
+	stalledTries  uint32
+	progressAfter time.Duration
+
+	// stopped is closed when no group is to run any more.
+	stopped chan struct{}
+	stop    func()
+	// signalled is closed when srun has been told to end. Each group's step then gets the signal.
+	signalled chan struct{}
+
+	mu sync.Mutex
+	// errorRestarts counts the restarts under restartsOnError. causeCode is the exit code of the group that has stopped the others.
+	errorRestarts uint32
+	causeCode     int
+}
+
+// spansGroups reports whether srun is to start replica groups: it is called by the script of a job that has them, for all of its nodes.
+func (r *run) spansGroups(spec *apiv1.StepSpec) bool {
+	ask := spec.GetResources()
+	isInScript := r.s.Get("MUSTER_GROUP_SIZE") != "" && r.s.Get("SLURM_STEP_ID") == "" && r.attempt != 0
+	choosesNodes := len(ask.GetNodeList())+len(ask.GetExclude())+len(ask.GetTaskNodes()) > 0 || ask.GetRelative() > 0
+	hasAllNodes := int(ask.GetNodesMin()) == count(r.s.Get("SLURM_JOB_NUM_NODES")) && !choosesNodes
+	return isInScript && hasAllNodes && len(r.parts) == 0 && r.terminal == nil && !r.options.Has("no-replace")
+}
+
+// runGroups returns srun's exit code: that of the group that has stopped the others, or else the highest.
+func (r *run) runGroups(ctx context.Context, cluster session.Cluster, spec *apiv1.StepSpec) int {
+	set, err := r.newGroupSet(ctx, cluster, spec)
+	if err != nil {
+		submit.Explain(r.s, fmt.Sprintf("Unable to create step for job %d", r.job), err)
+		return request.ErrorCode(r.s)
+	}
+	codes, signals := make([]int, set.count), make([]chan os.Signal, set.count)
+	var groups sync.WaitGroup
+	for index := range set.count {
+		signals[index] = make(chan os.Signal, signalBacklog)
+		groups.Go(func() { codes[index] = set.keepRunning(ctx, index, signals[index]) })
+	}
+	done := make(chan struct{})
+	var forwarder sync.WaitGroup
+	forwarder.Go(func() { set.forwardSignals(signals, done) })
+	groups.Wait()
+	close(done)
+	forwarder.Wait()
+	r.runProgram(ctx, "epilog", r.epilog, &apiv1.Step{JobId: r.job})
+	return cmp.Or(set.causeCode, slices.Max(codes))
+}
+
+func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *apiv1.StepSpec) (*groupSet, error) {
+	answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.job})
+	if err != nil {
+		return nil, err
+	}
+	known, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
+	if err != nil {
+		return nil, err
+	}
+	policy, settings := answer.GetJob().GetSpec().GetRecovery(), known.GetEffectiveSettings()
+	size := max(1, policy.GetGroupSize())
+	set := &groupSet{
+		run: r, cluster: cluster, spec: proto.CloneOf(whole), count: max(1, answer.GetJob().GetStatus().GetNumNodes()/size),
+		stalledTries: cmp.Or(policy.GetStalledTries(), settings.GetStalledTries()), progressAfter: time.Duration(settings.GetProgressAfterS()) * time.Second,
+		stopped: make(chan struct{}), signalled: make(chan struct{}),
+	}
+	set.stop = sync.OnceFunc(func() { close(set.stopped) })
+	for _, rule := range policy.GetRules() {
+		if rule.Failure == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && rule.Action >= apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE {
+			set.restartsOnError = rule
+		}
+	}
+	ask := set.spec.Resources
+	asked := max(1, ask.NodesMin/size) // The job may have shrunk since.
+	if ask.Ntasks%asked != 0 || ask.GpusTotal%asked != 0 || r.multiProg != "" {
+		return nil, fmt.Errorf("the job's %d groups must have the same tasks and GPUs; ask for a multiple of that number, or run one step with --no-replace", asked)
+	}
+	ask.NodesMin, ask.NodesMax, ask.Ntasks, ask.GpusTotal = size, size, ask.Ntasks/asked, ask.GpusTotal/asked
+	set.spec.OpenAppend, set.spec.OpenTruncate, set.spec.NoKill = true, false, false // No group may truncate the output of another.
+	r.spec.OpenAppend = true
+	return set, nil
+}
+
+func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
+	noteEnd := sync.OnceFunc(func() { close(g.signalled) })
+	for {
+		select {
+		case <-done:
+			return
+		case heard := <-g.run.heard:
+			if ends(heard) {
+				noteEnd()
+			}
+			for _, group := range to {
+				select {
+				case group <- heard:
+				default:
+				}
+			}
+		}
+	}
+}
+
+// keepRunning runs one group until its program has ended for good, and returns the exit code.
+func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan os.Signal) int {
+	for restarts, stalled := uint32(0), uint32(0); ; restarts++ {
+		step, code := g.runOnce(ctx, &apiv1.StepGroup{Index: index, Restarts: restarts}, signals)
+		if stalled++; time.Duration(step.GetElapsedMs())*time.Millisecond >= g.progressAfter {
+			stalled = 0
+		}
+		isLost := step.GetState() == apiv1.StepState_STEP_STATE_NODE_FAIL
+		hasFailed := step.GetState() == apiv1.StepState_STEP_STATE_FAILED || step.GetState() == apiv1.StepState_STEP_STATE_OUT_OF_MEMORY
+		switch {
+		case isClosed(g.stopped) || isClosed(g.signalled) || step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED:
+			return code
+		case !isLost && !hasFailed && g.wasReleased(ctx, index):
+			return 0
+		case (isLost || hasFailed && g.restartsOnError != nil) && stalled > g.stalledTries:
+			g.run.s.Line("error: group %d has restarted %d times in a row without running for %v; ending all groups", index, g.stalledTries, g.progressAfter)
+		case isLost || hasFailed && g.takeErrorRestart():
+			g.run.s.Line("group %d restarts: %s", index, cmp.Or(step.GetEndSentence(), fmt.Sprintf("its tasks have failed with exit code %d", code)))
+			continue
+		case hasFailed && !g.spec.GetTaskOptions().GetKillOnBadExit():
+			return code
+		}
+		return g.stopAll(max(1, code))
+	}
+}
+
+// runOnce creates a group's step and follows it to its end. The step is nil if there was none, or if its end is unknown.
+func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals <-chan os.Signal) (*apiv1.Step, int) {
+	parent, spec := g.run, proto.CloneOf(g.spec)
+	spec.Group = group
+	tasks := spec.Resources.Ntasks
+	r := &run{
+		s: parent.s, table: parent.table, options: parent.options, spec: parent.spec, env: parent.env, streams: parent.streams, heard: signals,
+		wait: parent.wait, job: parent.job, attempt: parent.attempt,
+		group: &groupRun{stopped: g.stopped, ranks: launch.Group{FirstRank: group.Index * tasks, AllTasks: g.count * tasks}},
+	}
+	if group.Restarts == 0 {
+		r.immediate = parent.immediate
+	}
+	answer, code := r.create(ctx, g.cluster, spec)
+	if answer == nil {
+		return nil, code
+	}
+	outcome, err := r.follow(ctx, g.cluster, answer.GetStep(), answer.GetShares(), false)
+	if err != nil {
+		return nil, r.lost(err)
+	}
+	if outcome.ExitCode == 0 && outcome.Step.GetState() != apiv1.StepState_STEP_STATE_NODE_FAIL {
+		return &apiv1.Step{State: apiv1.StepState_STEP_STATE_COMPLETED}, 0 // That needs no controller.
+	}
+	return g.awaitEnd(ctx, answer.GetStep()), outcome.ExitCode
+}
+
+// awaitEnd returns a step's final record. Only the controllers know whether its tasks have failed because of a node.
+func (g *groupSet) awaitEnd(ctx context.Context, step *apiv1.Step) *apiv1.Step {
+	question := &apiv1.GetStepRequest{JobId: step.JobId, Attempt: step.Attempt, StepId: step.Id, WaitEndMs: uint32(endPoll.Milliseconds())}
+	for !isClosed(g.signalled) && !isClosed(g.stopped) {
+		answer, err := g.cluster.Jobs().GetStep(ctx, question)
+		switch {
+		case answer.GetStep().GetState() > apiv1.StepState_STEP_STATE_RUNNING:
+			return answer.GetStep()
+		case over[rpc.Reason(err)] || err != nil && !wake.Sleep(ctx, time.Second):
+			return nil
+		}
+	}
+	return nil
+}
+
+// wasReleased reports whether the job has shrunk so that it no longer has a group.
+func (g *groupSet) wasReleased(ctx context.Context, index uint32) bool {
+	answer, err := g.cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: g.run.job})
+	return err == nil && answer.GetJob().GetStatus().GetNumNodes() <= index*g.spec.Resources.NodesMin
+}
+
+// takeErrorRestart reports whether a group may restart after an error of its program, and counts that.
+func (g *groupSet) takeErrorRestart() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.errorRestarts++
+	return g.restartsOnError != nil && (g.restartsOnError.Tries == 0 || g.errorRestarts <= g.restartsOnError.Tries)
+}
+
+func (g *groupSet) stopAll(code int) int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.causeCode = cmp.Or(g.causeCode, code)
+	g.stop()
+	return code
+}
+
+// groupRun is what the run of one group's step knows of the others.
+type groupRun struct {
+	stopped <-chan struct{}
+	ranks   launch.Group
+}
+
+// stopSignal returns a channel that is closed when the step is to end with the other groups; nil for a step that is no group's.
+func (g *groupRun) stopSignal() <-chan struct{} {
+	if g == nil {
+		return nil
+	}
+	return g.stopped
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,34 @@
+package environ
+
+import nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+
+// groupVariables describe replica groups. A job that is submitted from one with groups must not inherit them.
+var groupVariables = []string{
+	"MUSTER_GROUP_SIZE", "MUSTER_GROUPS", "MUSTER_MEMBERS_FILE", "MUSTER_GROUP", "MUSTER_GROUP_RANK", "MUSTER_GROUP_RESTARTS", "MUSTER_GENERATION",
+}
+
+func (r Request) groups(v *vars) {
+	for _, name := range groupVariables {
+		v.unset(name)
+	}
+	size := uint64(r.Order.GetJob().GetSpec().GetRecovery().GetGroupSize())
+	if size == 0 {
+		return
+	}
+	v.setNumber("MUSTER_GROUP_SIZE", size)
+	v.setNumber("MUSTER_GROUPS", CountNodes(r.Order.GetNodeList())/size)
+	v.setIf("MUSTER_MEMBERS_FILE", r.NoticeFile+MembersSuffix)
+	v.setNumber("MUSTER_GENERATION", uint64(r.Order.GetGeneration()))
+	if group := r.Step.GetStep().GetSpec().GetGroup(); group != nil {
+		v.setNumber("MUSTER_GROUP", uint64(group.Index))
+		v.setNumber("MUSTER_GROUP_RANK", uint64(r.Step.GetNodeIndex()))
+		v.setNumber("MUSTER_GROUP_RESTARTS", uint64(group.Restarts))
+		v.unset("MUSTER_CHECKPOINT_PATH") // Late has a newer one than the script.
+		v.unset("MUSTER_CHECKPOINT_STEP")
+	}
+}
+
+// MembersSuffix makes the path of the members file from that of the notice file.
+const MembersSuffix = ".members"
+
+func isGroupStep(step *nodev1.DesiredStep) bool { return step.GetStep().GetSpec().GetGroup() != nil }

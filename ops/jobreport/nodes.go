@@ -1,0 +1,57 @@
+package jobreport
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// Outcome names why an attempt ended: its failure class, or "resize" or "replacement" if it restarted for its own sake. It is empty if
+// the attempt did not fail.
+func Outcome(attempt *apiv1.Attempt) string {
+	cause := attempt.Notice.GetCause()
+	isOwnRestart := cause == apiv1.NoticeCause_NOTICE_CAUSE_RESIZE || cause == apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT
+	if attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && isOwnRestart {
+		return optionWord(cause.String(), "NOTICE_CAUSE_")
+	}
+	return className(attempt.Failure)
+}
+
+// NodeChange says why a node left a running attempt, and what followed.
+func NodeChange(c *apiv1.NodeChange) string {
+	switch {
+	case c.Slot == nil && c.Cause == apiv1.NodeChange_CAUSE_FAILED:
+		return c.Message + "; the job continues without it"
+	case c.Slot == nil:
+		return c.Message
+	case c.Replacement == "":
+		return c.Message + "; no replacement yet"
+	case c.RestartTime == nil:
+		return c.Message + "; replaced by " + c.Replacement
+	}
+	stopped := c.RestartTime.AsTime().Sub(cmp.Or(c.FaultTime, c.Time).AsTime())
+	return fmt.Sprintf("%s; replaced by %s, and its group restarted after %v", c.Message, c.Replacement, stopped.Round(time.Second))
+}
+
+// Warnings returns what slows an attempt, or did when it ended.
+func Warnings(attempt *apiv1.Attempt) (warnings []string) {
+	var slow []string
+	for _, s := range attempt.Observations.GetStragglers() {
+		slow = append(slow, fmt.Sprintf("%s (rank %d) by %d %%", s.Node, s.Rank, s.ExcessPercent))
+	}
+	if len(slow) > 0 {
+		warnings = append(warnings, "stragglers compute longer than the median node: "+strings.Join(slow, ", "))
+	}
+	if since := attempt.Observations.GetGpusIdleSince(); since != nil {
+		warnings = append(warnings, "all GPUs have been idle since "+since.AsTime().Format("2006-01-02 15:04 UTC"))
+	}
+	for _, report := range attempt.Membership.GetReported() {
+		if attempt.EndTime == nil {
+			warnings = append(warnings, report.Message+"; the job has not left it yet")
+		}
+	}
+	return warnings
+}
