@@ -23,12 +23,7 @@ const (
 
 // nodeTest is the test of one node.
 type nodeTest struct {
-	*run
-	nodeName string
-	node     *apiv1.Node
-	// mayHaveJob is also set if the outcome of the submission, and so jobID, is unknown.
-	mayHaveJob bool
-	jobID      uint32
+	testJob
 	// nodeDir is the node's part of the scratch directory; empty until the storage check has made it.
 	nodeDir string
 	// gpus is nil until the GPU check has read it.

@@ -2,6 +2,7 @@
 //
 // Each idle node gets one batch job that only sleeps. A check is a step of that job: a shell script whose output is read from the
 // agent's spool and judged here. So a verdict needs no shared storage, and a node may have another architecture or version.
+// A pair check (pairs.go) is such a job on two nodes, whose step is a site's program.
 //
 // Invariants:
 //   - Every node has a finding for every check, unless its job did not launch. A check passes only on evidence from a task.

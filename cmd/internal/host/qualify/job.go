@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -41,6 +42,25 @@ const (
 // errNotPlaced is no fault of the node.
 var errNotPlaced = errors.New("the job did not get the node")
 
+// testJob is a job that sleeps on a node, or on a pair of nodes, while steps test them.
+type testJob struct {
+	*run
+	nodeName string
+	node     *apiv1.Node
+	// partner is the second node of a pair, and else nil.
+	partner *apiv1.Node
+	// mayHaveJob is also set if the outcome of the submission, and so jobID, is unknown.
+	mayHaveJob bool
+	jobID      uint32
+}
+
+func (t *testJob) nodeNames() []string {
+	if t.partner == nil {
+		return []string{t.nodeName}
+	}
+	return []string{t.nodeName, t.partner.Spec.Name}
+}
+
 // poll calls isDone until it returns true or an error.
 func poll(ctx context.Context, isDone func() (bool, error)) error {
 	for {
@@ -54,27 +74,38 @@ func poll(ctx context.Context, isDone func() (bool, error)) error {
 }
 
 // readNode updates t.node, and returns why the node must not get the job; "" if it may.
-func (t *nodeTest) readNode(ctx context.Context) (obstacle string, _ error) {
-	list, err := t.api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: []string{t.nodeName}})
-	if err != nil || len(list.Nodes) == 0 {
+func (t *testJob) readNode(ctx context.Context) (obstacle string, _ error) {
+	list, err := t.api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: t.nodeNames()})
+	if err != nil || len(list.Nodes) < len(t.nodeNames()) {
 		return "the node was removed", err
 	}
-	t.node = list.Nodes[0]
-	isOtherJob := func(owner uint64) bool { return uint32(owner>>32) != t.jobID }
-	switch status := nodestatus.Of(t.node, len(list.Silent) > 0); status {
+	for _, node := range list.Nodes {
+		if node.Spec.Name == t.nodeName {
+			t.node = node
+		}
+		obstacle = cmp.Or(obstacle, findObstacle(node, list.Silent, t.jobID))
+	}
+	return obstacle, nil
+}
+
+// findObstacle returns why a node is not free for a job; "" if it is.
+func findObstacle(node *apiv1.Node, silent []*apiv1.SilentNode, job uint32) string {
+	isSilent := slices.ContainsFunc(silent, func(s *apiv1.SilentNode) bool { return s.Node == node.Number })
+	isOtherJob := func(owner uint64) bool { return uint32(owner>>32) != job }
+	switch status := nodestatus.Of(node, isSilent); status {
 	case queryv1.NodeStatus_NODE_STATUS_IDLE, queryv1.NodeStatus_NODE_STATUS_DEGRADED,
 		queryv1.NodeStatus_NODE_STATUS_MIXED, queryv1.NodeStatus_NODE_STATUS_ALLOCATED:
-		if slices.ContainsFunc(t.node.Owners, isOtherJob) {
-			return "the node is busy", nil
+		if slices.ContainsFunc(node.Owners, isOtherJob) {
+			return "the node is busy"
 		}
-		return "", nil
+		return ""
 	default:
-		return "the node is " + strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(status.String(), "NODE_STATUS_"), "_", " ")), nil
+		return "the node is " + strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(status.String(), "NODE_STATUS_"), "_", " "))
 	}
 }
 
 // submit tries the node's partitions in turn.
-func (t *nodeTest) submit(ctx context.Context) error {
+func (t *testJob) submit(ctx context.Context) error {
 	refusal := "it is in no selected partition that is up"
 	for _, partition := range t.partitions[t.nodeName] {
 		job := &apiv1.JobSubmission{Spec: t.jobSpec(partition), Environment: []byte(environment)}
@@ -94,9 +125,9 @@ func (t *nodeTest) submit(ctx context.Context) error {
 	return fmt.Errorf("%w: %s", errNotPlaced, refusal)
 }
 
-func (t *nodeTest) jobName() string { return t.name + "-" + t.nodeName }
+func (t *testJob) jobName() string { return t.name + "-" + t.nodeName }
 
-func (t *nodeTest) jobSpec(partition *apiv1.Partition) *apiv1.JobSpec {
+func (t *testJob) jobSpec(partition *apiv1.Partition) *apiv1.JobSpec {
 	limitS := uint32(t.Timeout/time.Second) + 1
 	spec := &apiv1.JobSpec{
 		Name: t.jobName(), Partitions: []string{partition.Name}, Account: t.Account, Qos: t.QOS, Reservation: t.Reservation,
@@ -116,14 +147,18 @@ func (t *nodeTest) jobSpec(partition *apiv1.Partition) *apiv1.JobSpec {
 	if partition.ContainerImage != "" {
 		spec.TaskOptions = &apiv1.TaskOptions{Container: &apiv1.Container{None: true}}
 	}
-	if hasUsableGPU(t.node) {
+	switch {
+	case t.partner != nil:
+		memoryMB := min(t.node.Spec.MemoryMb, t.partner.Spec.MemoryMb)
+		spec.Resources = &apiv1.ResourceRequest{NodeList: t.nodeNames(), NodesMin: 2, Exclusive: true, MemoryPerNodeMb: memoryMB}
+	case hasUsableGPU(t.node):
 		spec.Resources.GpusPerNode = 1
 	}
 	return spec
 }
 
 // awaitAttempt waits until an attempt runs. It gives up at the first launch failure, because three would drain the node.
-func (t *nodeTest) awaitAttempt(ctx context.Context, number uint32) error {
+func (t *testJob) awaitAttempt(ctx context.Context, number uint32) error {
 	giveUp := time.Now().Add(min(queueTimeout, t.Timeout/2))
 	giveUpOnQuota := time.Now().Add(t.Timeout / 2) // The run's other jobs may be using the quota.
 	return poll(ctx, func() (bool, error) {
@@ -162,7 +197,7 @@ func (t *nodeTest) awaitAttempt(ctx context.Context, number uint32) error {
 }
 
 // signalJob signals the batch script; 0 cancels the job.
-func (t *nodeTest) signalJob(ctx context.Context, signal uint32) error {
+func (t *testJob) signalJob(ctx context.Context, signal uint32) error {
 	filter := &apiv1.JobFilter{JobIds: []uint32{t.jobID}}
 	if t.jobID == 0 { // The answer to the submission was lost.
 		filter = &apiv1.JobFilter{Names: []string{t.jobName()}}
@@ -174,7 +209,7 @@ func (t *nodeTest) signalJob(ctx context.Context, signal uint32) error {
 }
 
 // endJob cancels the job, and waits until the node has confirmed the cleanup.
-func (t *nodeTest) endJob(ctx context.Context) doctor.Report {
+func (t *testJob) endJob(ctx context.Context) doctor.Report {
 	if !t.mayHaveJob {
 		return nil
 	}
@@ -206,15 +241,16 @@ func shellStep(name, script string, args ...string) *apiv1.StepSpec {
 
 // stepResult is what a step had and did.
 type stepResult struct {
-	share  *apiv1.NodeShare
-	state  apiv1.StepState
-	output string
+	share   *apiv1.NodeShare
+	state   apiv1.StepState
+	output  string
+	elapsed time.Duration
 }
 
 // runStep returns an error unless the step completes. The result is filled in as far as it is known.
-func (t *nodeTest) runStep(ctx context.Context, spec *apiv1.StepSpec) (result stepResult, _ error) {
+func (t *testJob) runStep(ctx context.Context, spec *apiv1.StepSpec) (result stepResult, _ error) {
 	created, err := t.api.Jobs().CreateStep(ctx,
-		&apiv1.CreateStepRequest{RequestId: client.NewRequestID(), JobId: t.jobID, Spec: spec, Environment: []byte(environment)})
+		&apiv1.CreateStepRequest{RequestId: client.NewRequestID(), JobId: t.jobID, Spec: spec, Environment: t.stepEnvironment()})
 	if err != nil {
 		return result, err
 	}
@@ -229,6 +265,7 @@ func (t *nodeTest) runStep(ctx context.Context, spec *apiv1.StepSpec) (result st
 	}
 	log, err := t.api.Logs().ReadLog(ctx, &apiv1.ReadLogRequest{JobId: t.jobID, StepId: &step.Id, Attempt: step.Attempt})
 	result = stepResult{share: created.Shares[0], state: step.State, output: strings.TrimSpace(log.GetText())}
+	result.elapsed = time.Duration(step.ElapsedMs) * time.Millisecond
 	if step.State != apiv1.StepState_STEP_STATE_COMPLETED {
 		task := step.FirstFailure
 		exit := fmt.Sprintf("exit code %d, signal %d", task.GetCode(), task.GetSignal())
@@ -238,8 +275,16 @@ func (t *nodeTest) runStep(ctx context.Context, spec *apiv1.StepSpec) (result st
 	return result, err
 }
 
+// stepEnvironment gives a site's program the caller's variables, which name its libraries.
+func (t *testJob) stepEnvironment() []byte {
+	if t.partner == nil {
+		return []byte(environment)
+	}
+	return []byte(strings.Join(os.Environ(), "\x00") + "\x00")
+}
+
 // expectOutput runs a step that must complete, and print want. A task prolog may print other lines.
-func (t *nodeTest) expectOutput(ctx context.Context, spec *apiv1.StepSpec, want string) error {
+func (t *testJob) expectOutput(ctx context.Context, spec *apiv1.StepSpec, want string) error {
 	result, err := t.runStep(ctx, spec)
 	if err == nil && !strings.Contains(result.output, want) {
 		return fmt.Errorf("the task printed %.200q instead of %q", result.output, want)

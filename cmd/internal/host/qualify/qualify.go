@@ -31,7 +31,7 @@ const (
 )
 
 // checkOrder is the order of the report.
-var checkOrder = []string{"launch", "cpus", "memory", "gpu", "gpu-denial", "storage", "container", "restart", "cleanup", "run"}
+var checkOrder = []string{"launch", "cpus", "memory", "gpu", "gpu-denial", "storage", "container", "restart", "pair", "cleanup", "run"}
 
 // Options select the nodes and say how jobs are submitted. Only Timeout and Progress are required.
 type Options struct {
@@ -41,6 +41,12 @@ type Options struct {
 	Dir string
 	// Image is as in Container.image; empty means an empty directory.
 	Image string
+
+	// PairCommand is a site's shell command that tests two nodes. If it is set, it runs in place of the other checks.
+	PairCommand string
+	// TolerancePercent is by how much a pair may be slower than the median pair. DrainsSlow drains the nodes that are blamed.
+	TolerancePercent uint32
+	DrainsSlow       bool
 
 	Partition, Account, QOS, Reservation string
 	// Timeout bounds the checks of one node.
@@ -67,6 +73,9 @@ func Run(ctx context.Context, api *client.Client, options Options) (doctor.Repor
 	nodes, err := r.selectNodes(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if r.PairCommand != "" {
+		return r.testPairs(ctx, nodes)
 	}
 	if r.scratchErr = r.makeScratch(ctx); r.scratchErr != nil && r.Dir != "" {
 		return nil, fmt.Errorf("%w; give --dir a shared directory in which you can write", r.scratchErr)
@@ -170,7 +179,7 @@ func (r *run) testNodes(ctx context.Context, nodes []string) doctor.Report {
 	group.SetLimit(parallelNodes)
 	for i, name := range nodes {
 		group.Go(func() error {
-			test := &nodeTest{run: r, nodeName: name}
+			test := &nodeTest{testJob: testJob{run: r, nodeName: name}}
 			reports[i] = test.examine(ctx)
 			mu.Lock()
 			defer mu.Unlock()

@@ -41,7 +41,10 @@ func DoctorCommand(a *cli.App) *cobra.Command {
 "muster join" it checks whether the host is ready. The exit code is 1 if a check fails.
 
 With --deep it instead runs one job, as you, on each idle node, and tests launch, CPU and memory limits, GPU visibility and isolation,
-shared storage, a container, and a restart from a checkpoint. --timeout is then the time for one node (default 10m).`,
+shared storage, a container, and a restart from a checkpoint. --timeout is then the time for one node (default 10m).
+
+With --deep --pairs it runs your command on pairs of idle nodes, tests each node of a slow pair again with a good one, and names the
+nodes that are slow twice.`,
 		ValidArgs: []string{"host", "cluster"},
 		RunE: func(c *cobra.Command, args []string) error {
 			var deepFlag string
@@ -51,6 +54,10 @@ shared storage, a container, and a restart from a checkpoint. --timeout is then 
 				}
 			})
 			switch {
+			case options.PairCommand == "" && slices.ContainsFunc([]string{"pairs", "tolerance", "drain"}, c.Flags().Changed):
+				return cli.Usagef("a pair check needs --deep --pairs COMMAND")
+			case options.PairCommand != "" && options.Dir+options.Image != "":
+				return cli.Usagef("--dir and --image do not apply to --pairs")
 			case deep && len(args) > 0:
 				return cli.Usagef("--deep takes no argument; choose nodes with --nodes")
 			case deep:

@@ -29,6 +29,9 @@ func deepFlags(o *qualify.Options) *pflag.FlagSet {
 	flags.StringVar(&o.Account, "account", "", "with --deep: `account` of the jobs")
 	flags.StringVar(&o.QOS, "qos", "", "with --deep: `QOS` of the jobs")
 	flags.StringVar(&o.Reservation, "reservation", "", "with --deep: `reservation` of the jobs")
+	flags.StringVar(&o.PairCommand, "pairs", "", "with --deep: find slow nodes by running this shell `command` on pairs of nodes, instead of the other checks")
+	flags.Uint32Var(&o.TolerancePercent, "tolerance", 20, "with --pairs: `percent` by which a pair may take longer than the median pair")
+	flags.BoolVar(&o.DrainsSlow, "drain", false, "with --pairs: drain the nodes that are slow with two partners (operators)")
 	return flags
 }
 
