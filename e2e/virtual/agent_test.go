@@ -98,6 +98,7 @@ type attempt struct {
 	looked, noticed bool
 	asked           string
 	resume          *logv1.ResumeCheck
+	localResume     *apiv1.ResumePoint
 }
 
 // step is a step on the node; its record and the mark that it was reported are on disk.
@@ -736,7 +737,7 @@ func (m *machine) actual() []*nodev1.ActualAttempt {
 		if a.reaped && a.acked {
 			continue
 		}
-		actual := &nodev1.ActualAttempt{JobId: a.job, Fence: a.fence, State: a.state(), Address: m.name, Resume: a.resume}
+		actual := &nodev1.ActualAttempt{JobId: a.job, Fence: a.fence, State: a.state(), Address: m.name, Resume: a.resume, LocalResume: a.localResume}
 		for _, x := range a.steps {
 			actual.Steps = append(actual.Steps, &nodev1.ActualStep{StepId: x.id, State: x.state()})
 		}

@@ -322,7 +322,7 @@ func (s *sim) admitted(m *machine, a node.Action) {
 
 // prepared notes that a node is ready to start a step.
 func (s *sim) prepared(p *supervisor) {
-	key := gangKey{p.job, p.fence.Attempt, p.fence.Placement, p.step.id}
+	key := gangKey{p.job, p.fence.Attempt, s.gangPlacement(p.job, p.fence), p.step.id}
 	if s.preparedOn[key] == nil {
 		s.preparedOn[key] = map[int]bool{}
 	}
@@ -343,12 +343,13 @@ func (s *sim) executed(p *supervisor) {
 	}
 	s.executedOn[p.key()] = true
 	for _, o := range s.live[p.job] {
-		if o.fence.Attempt != p.fence.Attempt || o.fence.Placement != p.fence.Placement {
+		if o.fence.Attempt != p.fence.Attempt || s.gangPlacement(o.job, o.fence) != s.gangPlacement(p.job, p.fence) {
 			s.fail("G2: job %d starts in attempt %d on node %d while attempt %d runs on node %d", p.job, p.fence.Attempt, p.m.idx,
 				o.fence.Attempt, o.m.idx)
 		}
 	}
 	s.checkDevices(p)
+	s.checkSlot(p)
 	s.live[p.job] = append(s.live[p.job], p)
 	if p.fence.Attempt > s.lastRun[p.job] {
 		s.lastRun[p.job] = p.fence.Attempt
@@ -387,13 +388,16 @@ func (s *sim) checkGang(p *supervisor) {
 		s.fail("G5: a process of job %d runs of which the state knows nothing", p.job)
 		return
 	}
-	ready := s.preparedOn[gangKey{p.job, p.fence.Attempt, p.fence.Placement, p.step.id}]
+	ready := s.preparedOn[gangKey{p.job, p.fence.Attempt, s.gangPlacement(p.job, p.fence), p.step.id}]
 	for _, g := range step.Placement.Groups {
 		for _, n := range g.Nodes {
 			if !ready[s.machineOf(n)] {
 				s.fail("G5: step %d of job %d starts on node %d and node %d has not prepared it", p.step.id, p.job, p.m.idx, s.machineOf(n))
 			}
 		}
+	}
+	if len(a.Membership.GetJoined()) > 0 {
+		return // Another group may be waiting for its node.
 	}
 	known := s.admittedOn[gangKey{p.job, p.fence.Attempt, p.fence.Placement, 0}]
 	for _, g := range a.Placement.Groups {

@@ -16,6 +16,7 @@
 // some have older agents and poll their peers.
 // Some jobs hang; urgent ones have others suspended or queued again (standstill_test.go).
 // Agents are away for hours, alone or all at once, and lease keepers stand in on the busy nodes (outage_test.go).
+// On other days jobs have replica groups and local checkpoints, change their size and report nodes (membership_test.go).
 // When the day is over the faults stop; then every job must end, with the exit code that its model process had, and nothing
 // may be left on any node.
 //

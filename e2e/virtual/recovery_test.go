@@ -110,6 +110,7 @@ func (p *supervisor) train() time.Duration {
 	resume := p.m.order(p.job, p.fence).GetResume()
 	p.m.s.checkResume(p, resume)
 	p.trained = resume.GetStep()
+	p.trainLocally(p.m.order(p.job, p.fence))
 	var again func()
 	again = func() {
 		if p.running() && !p.ending {
@@ -240,7 +241,7 @@ func (m *machine) look(a *attempt, o *nodev1.DesiredAttempt) {
 		highest = max(highest, c.Step)
 	}
 	if !a.looked && a.fence.Attempt > 1 {
-		a.looked = true
+		a.looked, a.localResume = true, m.s.offerLocalSet(o)
 		for _, f := range m.s.files[a.job] {
 			if f.whole && f.step >= highest && !slices.ContainsFunc(o.ResumeCandidates, func(c *apiv1.Checkpoint) bool { return c.ManifestHash == f.hash }) {
 				m.append(&logv1.TaskReport{JobId: a.job, Fence: a.fence, Event: &logv1.TaskReport_CheckpointSeen{

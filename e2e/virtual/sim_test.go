@@ -37,6 +37,8 @@ type bugs struct {
 	neverStop bool
 	// hasty: the leader places what waits to be accounted for. That is no bug as long as the state machine refuses.
 	hasty bool
+	// comment is given to the jobs of a membershipDay, and begins their steps' names. Some bugs are set off by it.
+	comment string
 }
 
 // sim is one virtual day.
@@ -53,6 +55,8 @@ type sim struct {
 	leaderOf    map[uint64]int // by term; 1 more than the controller
 	failure     error
 	poisoned    bool
+	// members is nil except on a membershipDay.
+	members *memberships
 	// faulty: faults happen.
 	faulty, everFaulty bool
 	// agentOutages: agents are away often, together and for long. ledAt is when a controller last led a majority.

@@ -154,6 +154,10 @@ func (u *user) live() {
 
 func (u *user) operate() {
 	s := u.s
+	if s.members != nil && s.chance(8000) {
+		u.changeMembers()
+		return
+	}
 	if len(u.mine) == 0 || s.chance(6500) {
 		u.submit()
 		return
@@ -243,6 +247,7 @@ func (u *user) recover(spec *apiv1.JobSpec, p *plan) {
 
 // script is a batch script: it creates steps while it runs.
 func (s *sim) script(p *supervisor, took time.Duration) {
+	s.runGroups(p)
 	for range s.planOf(p).steps {
 		s.after(s.between(0, took/2), func() {
 			if !p.works() {

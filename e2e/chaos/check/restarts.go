@@ -23,6 +23,9 @@ func checkRestartsCaused(r history.Record) Result {
 	result := Result{Property: RestartsCaused, Unit: "attempts"}
 	events := eventsByJob(r)
 	for _, job := range r.Jobs {
+		if job.Role == replicasRole { // The other group may stop without an end of the attempt.
+			events[job.ID] = slices.DeleteFunc(events[job.ID], func(e history.Event) bool { return e.Rank != 0 })
+		}
 		for i, attempt := range job.Attempts {
 			result.Checked++
 			isLast := i == len(job.Attempts)-1

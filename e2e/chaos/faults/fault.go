@@ -85,6 +85,7 @@ func Kinds() []Kind {
 		{Name: "partition", draw: drawPartition},
 		{Name: "one-way-partition", draw: drawOneWayPartition},
 		{Name: "isolate-node", draw: drawNodeIsolation, shortest: shortestIsolation},
+		{Name: "isolate-group", draw: drawGroupIsolation, shortest: shortestIsolation},
 		{Name: "packet-loss", draw: drawPacketLoss},
 		{Name: "slow-disk", draw: drawSlowDisk, obstacle: needThrottle},
 		{Name: "full-disk", draw: drawFullDisk},

@@ -17,6 +17,8 @@ const (
 	trainerSearches = 15
 	// trainerCommand is in the command line of a trainer's ranks.
 	trainerCommand = "rank.sh train"
+	// replicaCommand is in the command line of a replica group's ranks, and of their srun.
+	replicaCommand = "bash rank.sh replica"
 )
 
 // nodeIsolation cuts a node that runs a trainer off from all hosts and from its power fence, until the trainer has restarted. Only
@@ -24,10 +26,23 @@ const (
 type nodeIsolation struct {
 	// preference has all nodes. The first one with a trainer is cut off.
 	preference []string
+	// strikesGroup chooses a node instead that a job with replica groups outlives.
+	strikesGroup bool
 }
 
 func drawNodeIsolation(random *rand.Rand) Fault {
-	return nodeIsolation{shuffled(random, testbed.Nodes)}
+	return nodeIsolation{preference: shuffled(random, testbed.Nodes)}
+}
+
+func drawGroupIsolation(random *rand.Rand) Fault {
+	return nodeIsolation{preference: shuffled(random, testbed.Nodes), strikesGroup: true}
+}
+
+func (f nodeIsolation) isTarget(host *testbed.Host) bool {
+	if f.strikesGroup {
+		return host.Runs(replicaCommand) && !host.Runs("srun "+replicaCommand)
+	}
+	return host.Runs(trainerCommand)
 }
 
 // Describe names no host. Inject adds a partition of the chosen node to the journal.
@@ -51,7 +66,7 @@ func (f nodeIsolation) Inject(ctx context.Context, bed *testbed.Testbed, duratio
 func (f nodeIsolation) chooseNode(ctx context.Context, bed *testbed.Testbed) string {
 	for range trainerSearches {
 		for _, node := range f.preference {
-			if bed.Host(node).Runs(trainerCommand) {
+			if f.isTarget(bed.Host(node)) {
 				return node
 			}
 		}

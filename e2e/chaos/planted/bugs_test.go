@@ -53,6 +53,10 @@ var bugs = []bug{
 		},
 	},
 	{
+		name: "group-restarts-before-fence", property: check.OneAttempt, duration: "75s", faults: "isolate-group",
+		replacements: []replacement{{"fsm/groups.go", "if l.Slot == nil {", "if BUG || l.Slot == nil {"}},
+	},
+	{
 		name: "resume-from-second-newest", property: check.NewestResume, duration: "10s", faults: "none",
 		replacements: []replacement{{"fsm/checkpoint.go", "\tif len(best) == 0 {\n\t\treturn nil, nil\n",
 			"\tif BUG && len(best) > 0 { best = best[1:] }\n\tif len(best) == 0 {\n\t\treturn nil, nil\n"}},

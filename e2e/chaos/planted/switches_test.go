@@ -109,6 +109,12 @@ var switches = []replacement{
 	// A gang starts without waiting for its nodes (G5).
 	{"sched/control/barrier.go", "case missing == 0:", "case missing == 0 || g.r.cfg.Faults.StartUnprepared:"},
 
+	// These need no switch: a job's comment or a step's name sets them off. A group restarts while its lost node may still run (G2), and
+	// a job resumes from a local checkpoint that it has abandoned.
+	{"fsm/groups.go", "func AwaitsFormerHolder(a *apiv1.Attempt, step *apiv1.Step) bool {",
+		`OLD if name := step.Spec.GetName(); len(name) > 19 && name[:19] == "planted-early-group" { return false }`},
+	{"fsm/local_resume.go", "last.Number || wasResumedFrom", `OLD || v.Job(a.JobId).Spec.Comment == "planted-any-local-set"`},
+
 	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
 	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",
 		`OLD defer func() { if len(c.Specs) > 0 && c.Specs[0].GetName() == "panic-in-apply" { panic("planted") } }()`},

@@ -112,6 +112,20 @@ func (w *Workload) submitTrainer(ctx context.Context, owner *connection, name st
 	return w.submit(ctx, owner, job, history.Constraints{Keep: keptCheckpoints})
 }
 
+// runReplicas submits a job with two replica groups as soon as the feature level allows. The third node is its replacement.
+func (w *Workload) runReplicas(ctx context.Context, _ *rand.Rand) {
+	for w.featureLevel(ctx) < level.ReplicaGroups {
+		if !wake.Sleep(w.active, 5*time.Second) {
+			return
+		}
+	}
+	job := w.newJob("replicas", "1", 2, "replica")
+	job.Spec.Recovery.GroupSize = 1
+	if _, err := w.submit(ctx, w.userAPI, job, history.Constraints{}); err != nil {
+		w.noteProblem("%v", err)
+	}
+}
+
 func (w *Workload) runPipelines(ctx context.Context, random *rand.Rand) {
 	for number := 1; wake.Sleep(w.active, between(random, time.Second, 10*time.Second)); number++ {
 		w.runPipeline(ctx, strconv.Itoa(number))

@@ -5,15 +5,16 @@
 #   rank.sh fail_once STEPS    the same, but its first attempt then fails
 #   rank.sh train every N      goes on until the file "stop" exists; rank 0 saves every N steps
 #   rank.sh train paced KEEP   the same, but it saves only while there are at most KEEP checkpoints
+#   rank.sh replica            is a replica group of one node until "stop" exists; it logs its group as rank, and its restarts as step
 set -eu
 shopt -s nullglob
 readonly step_seconds=0.5 checkpoints=checkpoints/$SLURM_JOB_NAME
 step=${MUSTER_CHECKPOINT_STEP:-0}
-listed=none local_step=0
+listed=none local_step=0 rank=${MUSTER_GROUP:-$SLURM_PROCID}
 
 log() { # KIND [STEP...]
-	echo "${EPOCHREALTIME/./} $SLURM_JOB_ID $MUSTER_ATTEMPT $SLURM_PROCID $SLURMD_NODENAME $1 $step ${*:2}" \
-		>>"logs/$SLURM_JOB_ID.$MUSTER_ATTEMPT.$SLURM_PROCID"
+	echo "${EPOCHREALTIME/./} $SLURM_JOB_ID $MUSTER_ATTEMPT $rank $SLURMD_NODENAME $1 $step ${*:2}" \
+		>>"logs/$SLURM_JOB_ID.$MUSTER_ATTEMPT.$rank.${MUSTER_GROUP_RESTARTS:-0}"
 }
 
 advance() {
@@ -103,6 +104,11 @@ train() {
 	done
 }
 
-start
+replica() {
+	step=$MUSTER_GROUP_RESTARTS
+	until log heartbeat && [[ -e stop ]]; do sleep $step_seconds; done
+}
+
+[[ $1 == replica ]] || start
 "$@"
 log finished
