@@ -49,11 +49,14 @@ var sizes = []size{
 
 // policy is how a job saves and recovers.
 type policy struct {
-	name   string
+	name string
+	// spares are counted for each replica group.
 	spares int
-	// groups is the number of replica groups, each an element of an array; 0 for a job that restarts as a whole. A restarted group
-	// gets the state from another, so nothing is trained again.
+	// groups is the number of replica groups; 0 for a job that restarts as a whole. A restarted group gets the state from another, so
+	// nothing is trained again.
 	groups int
+	// isElastic is set if the job restarts at once without a lost node, and grows only when it restarts anyway.
+	isElastic bool
 	// saveEvery is the time between saves to shared storage in seconds.
 	saveEvery float64
 	// localEvery is the time between local checkpoints in seconds; 0 for none.
@@ -62,7 +65,8 @@ type policy struct {
 
 var policies = []policy{
 	{name: "no spares", saveEvery: 600},
+	{name: "no spares, elastic", isElastic: true, saveEvery: 600},
 	{name: "8 spares", spares: 8, saveEvery: 600},
 	{name: "8 spares, local checkpoints", spares: 8, saveEvery: 3600, localEvery: 60},
-	{name: "16 replica groups, a spare each", spares: 1, groups: 16, saveEvery: 3600},
+	{name: "16 replica groups and spares", spares: 1, groups: 16, saveEvery: 3600},
 }

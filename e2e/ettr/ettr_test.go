@@ -50,14 +50,22 @@ func (s scenario) resumeEvery() float64 {
 	return cmp.Or(s.localEvery, s.saveEvery)
 }
 
-// unstalled is the share of the training's time that Muster counts as useful, and in which it neither saves nor waits for another group.
+// unstalled is the share of the training's time that Muster counts as useful, and in which all its nodes train: it does not save,
+// wait for another group, or lack a node.
 func (s scenario) unstalled() float64 {
 	lossesOfOthers := float64(max(s.groups-1, 0)) / s.mttf()
 	saving := sharedSave.Seconds() / s.saveEvery
 	if s.localEvery > 0 {
 		saving += localSave / s.localEvery
 	}
-	return (1 - saving) * (1 - lossesOfOthers*groupStall.Seconds())
+	share := (1 - saving) * (1 - lossesOfOthers*groupStall.Seconds())
+	if s.groups > 0 { // The loss of the script's node restarts all groups from shared storage.
+		share *= 1 - failuresPerNodeSecond*(s.saveEvery/2+detect+restart+s.load())
+	}
+	if s.isElastic { // It lacks the last node that has failed, and those that were not replaced by then.
+		share *= 1 - (1+nodeWait.Seconds()/s.mttf())/float64(s.nodes)
+	}
+	return share
 }
 
 // formula is the closed form of the useful share. Nodes fail at random, λ a second in total. An attempt that lives for a time X from its
@@ -66,7 +74,7 @@ func (s scenario) unstalled() float64 {
 // every node that has failed meanwhile is replaced too.
 func (s scenario) formula() float64 {
 	λ, u, q := 1/s.mttf(), restart+s.load(), detect
-	if s.spares == 0 {
+	if s.spares == 0 && !s.isElastic {
 		q += math.Expm1(λ*nodeWait.Seconds()) / λ
 	}
 	kept := 1.0
@@ -94,6 +102,9 @@ func (h *history) after(mean float64) float64 { return h.random.ExpFloat64() * m
 
 // replace asks for a node at a time and returns when the job has one.
 func (h *history) replace(t float64) float64 {
+	if h.isElastic {
+		return t
+	}
 	h.ready = append(h.ready, t+h.after(nodeWait.Seconds()))
 	first := slices.Min(h.ready)
 	h.ready = slices.Delete(h.ready, slices.Index(h.ready, first), slices.Index(h.ready, first)+1)

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/extension"
 	"github.com/muster-hpc/muster/node/internal/lease"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/peers"
 	"github.com/muster-hpc/muster/node/witness"
 	"github.com/muster-hpc/muster/ops/wake"
 )
@@ -29,6 +30,8 @@ type Config struct {
 	Client *client.Client
 	// Witnesses has the node's certificate too. With nil the node has no witnesses and is none, like one with an older agent.
 	Witnesses *client.Witnesses
+	// Peers probes silent nodes of the node's jobs; may be nil.
+	Peers witness.Peers
 	// KeepsAddresses makes the node ignore the controllers that it hears of. With one address, it has no standby connection.
 	KeepsAddresses bool
 }
@@ -83,10 +86,11 @@ type Agent struct {
 	contact  *contact.Client
 	extender *extension.Extender
 	register *witness.Register
+	prober   *peers.Prober
 	news     wake.Signal
 	leased   chan struct{}
 
-	keepsAddresses, hasWitnessPort bool
+	keepsAddresses, hasWitnessPort, probes bool
 
 	mu    sync.Mutex
 	lease *lease.Lease
@@ -135,7 +139,8 @@ func New(cfg Config) (*Agent, error) {
 		Direct: route{cfg.Client}, Wakeups: cfg.Client.Wakeups(), Refusal: rpc.Detail, Members: members, Now: a.uptime, Log: log,
 	})
 	a.openWitnesses(cfg.Witnesses, log)
-	a.hasWitnessPort = cfg.Witnesses != nil
+	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, log)
+	a.hasWitnessPort, a.probes = cfg.Witnesses != nil, cfg.Peers != nil
 	return a, nil
 }
 
@@ -145,10 +150,13 @@ func (a *Agent) Run(ctx context.Context) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	var extending sync.WaitGroup
-	defer extending.Wait()
+	var parts sync.WaitGroup
+	defer parts.Wait()
 	defer cancel()
-	extending.Go(func() { a.extender.Run(ctx) })
+	parts.Go(func() { a.extender.Run(ctx) })
+	if a.probes {
+		parts.Go(func() { a.prober.Run(ctx) })
+	}
 	return a.contact.RunSync(ctx, contact.Hooks{
 		News:          a.news,
 		NewSync:       a.newSync,
@@ -259,6 +267,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 		Position:        a.members.PositionFor(address),
 		Actual:          a.work.actual,
 		Reports:         a.work.reports,
+		Findings:        a.prober.Findings(),
 		ConditionsKnown: true,
 		PeerBook:        a.peerBook,
 		HostAccess:      a.hostAccess,
@@ -300,6 +309,7 @@ func (a *Agent) applySync(address string, res *nodev1.SyncResponse) (idle bool) 
 	if !res.GetUnchanged() {
 		a.holds, a.work.desired = res.GetRevision(), res.GetDesired()
 	}
+	a.prober.SetQuestions(res.GetQuestions())
 	if res.GetWitnesses() != nil {
 		a.extender.SetList(res.GetWitnesses())
 	}

@@ -2,8 +2,8 @@
 //
 // It joins, chooses controllers, retries, keeps its lease and asks its witnesses with the real agent's own packages.
 // It follows orders with node.Reconcile, and answers srun with package serve. Every action succeeds at once: a step of the command
-// `true` exits with 0 as it starts, and any other step runs until it is ended. It starts no process and writes no file, and it neither
-// relays Syncs nor probes silent nodes.
+// `true` exits with 0 as it starts, and any other step runs until it is ended. It starts no process and writes no file, and it relays
+// no Syncs.
 //
 // Its exported names are kept only for compatibility; it is not meant for other programs.
 package simulated

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -40,6 +41,8 @@ const (
 	agentHeaderTimeout, agentIdleTimeout = 10 * time.Second, 10 * time.Minute
 )
 
+var errKilled = errors.New("the agent was killed")
+
 // hostConfig is the first message to a process that hosts agents.
 type hostConfig struct {
 	// Dir gets a tls directory for each agent; CADir has the cluster's CA.
@@ -65,6 +68,8 @@ type censusRequest struct {
 	Reset bool
 	// Collect has the process collect its garbage first.
 	Collect bool
+	// Kill names an agent that stops for good first, and is no longer counted.
+	Kill string
 }
 
 // census sums up agents.
@@ -112,7 +117,13 @@ type agentHost struct {
 	sharedPort net.Listener
 
 	mu     sync.Mutex
-	leased []*simulated.Agent
+	leased []hostedAgent
+}
+
+type hostedAgent struct {
+	*simulated.Agent
+	name string
+	kill func()
 }
 
 // HostAgents runs a share of the simulated agents of the benchmark "agents", and answers requests for a census until in ends.
@@ -189,6 +200,14 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	if err != nil {
 		return err
 	}
+	ctx, kill := context.WithCancelCause(ctx)
+	unlessKilled := func(err error) error {
+		if errors.Is(context.Cause(ctx), errKilled) {
+			return nil
+		}
+		return fmt.Errorf("agent %s: %w", name, err)
+	}
+	hosted := hostedAgent{name: name, kill: func() { kill(errKilled) }}
 	port := h.sharedPort
 	if !h.IsLight {
 		if port, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
@@ -200,18 +219,19 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(pki.RoleController, ""), NodeName: name})
 	config := simulated.Config{Dir: identity.Dir(), Client: calls, Spec: spec, KeepsAddresses: h.IsLight}
 	if !h.IsLight {
-		config.Witnesses = client.OpenWitnesses(identity.ClientTLS(pki.RoleNode, ""))
+		toNodes := identity.ClientTLS(pki.RoleNode, "")
+		config.Witnesses, config.Peers = client.OpenWitnesses(toNodes), client.OpenPeers(toNodes)
 	}
 	agent, err := simulated.New(config)
 	if err != nil {
 		return err
 	}
 	if !h.IsLight {
-		h.group.Go(func() error { return fmt.Errorf("port of agent %s: %w", name, serveAgent(agent, identity, port)) })
+		h.group.Go(func() error { return unlessKilled(serveAgent(agent, identity, port)) })
 	}
 	h.group.Go(func() error {
 		defer calls.Close()
-		return fmt.Errorf("agent %s: %w", name, agent.Run(ctx))
+		return unlessKilled(agent.Run(ctx))
 	})
 	select {
 	case <-agent.Leased():
@@ -228,7 +248,8 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.leased = append(h.leased, agent)
+	hosted.Agent = agent
+	h.leased = append(h.leased, hosted)
 	return nil
 }
 
@@ -281,6 +302,10 @@ func (h *agentHost) issueIdentity(name string) (*pki.Live, error) {
 func (h *agentHost) takeCensus(request censusRequest) census {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if i := slices.IndexFunc(h.leased, func(a hostedAgent) bool { return a.name == request.Kill }); i >= 0 {
+		h.leased[i].kill()
+		h.leased = slices.Delete(h.leased, i, i+1)
+	}
 	total := newCensus()
 	for _, agent := range h.leased {
 		status := agent.Status()

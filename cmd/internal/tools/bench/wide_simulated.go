@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,7 +25,7 @@ type simulatedWide struct {
 	figures []*Figure
 }
 
-// wideSimulated measures a real srun on simulated nodes, and the restart of a job on them.
+// wideSimulated measures a real srun on simulated nodes, the restart of a job on them, and the replacement of a node.
 func (r *run) wideSimulated(ctx context.Context) error {
 	f := &fleet{agents: r.Nodes + spareNodes, say: r.say, saidAt: time.Now()}
 	defer f.stop()
@@ -45,6 +46,11 @@ func (r *run) wideSimulated(ctx context.Context) error {
 			return err
 		}
 		if err := w.measureRestart(ctx, fmt.Sprintf("restart-%d", i)); err != nil {
+			return err
+		}
+	}
+	if r.Nodes%replicaGroups == 0 { // It costs the spare node, so it runs once, and last.
+		if err := w.measureReplacement(ctx); err != nil {
 			return err
 		}
 	}
@@ -169,13 +175,13 @@ func (w *simulatedWide) awaitAttempt(ctx context.Context, number uint32) (lastSt
 }
 
 // startStep starts an srun in the first attempt of a job, and returns when its tasks run on all nodes.
-func (w *simulatedWide) startStep(ctx context.Context, job string) (stop func(), err error) {
+func (w *simulatedWide) startStep(ctx context.Context, job string, env ...string) (stop func(), err error) {
 	path, err := w.find("srun")
 	if err != nil {
 		return nil, err
 	}
 	srun := exec.CommandContext(ctx, path, "--jobid", job, "-N", strconv.Itoa(w.Nodes), "sleep", "infinity")
-	srun.Dir, srun.Env = w.dir, w.env
+	srun.Dir, srun.Env = w.dir, slices.Concat(w.env, env)
 	if err := srun.Start(); err != nil {
 		return nil, err
 	}
@@ -183,12 +189,22 @@ func (w *simulatedWide) startStep(ctx context.Context, job string) (stop func(),
 		_ = srun.Process.Kill() // It has usually ended with its step.
 		_ = srun.Wait()
 	}
-	err = w.fleet.awaitAll(ctx, censusRequest{Attempt: 1}, "run a task or are spare", func(c census) int { return c.WithTasks + spareNodes })
-	if err != nil {
+	if _, err := w.awaitTasks(ctx, time.Time{}); err != nil {
 		stop()
 		return nil, err
 	}
 	return stop, nil
+}
+
+// awaitTasks waits until every node of a first attempt runs a task, the last of which has started after some time. It returns when.
+func (w *simulatedWide) awaitTasks(ctx context.Context, after time.Time) (lastStart time.Time, err error) {
+	err = w.fleet.awaitAll(ctx, censusRequest{Attempt: 1}, "run a task or are spare", func(c census) int {
+		if lastStart = c.LastStart; !lastStart.After(after) {
+			return 0
+		}
+		return c.WithTasks + spareNodes
+	})
+	return lastStart, err
 }
 
 // awaitCleanup waits until the job with this name has its final state, which follows the cleanup on its last node.
