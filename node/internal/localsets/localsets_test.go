@@ -250,15 +250,22 @@ func BenchmarkCopy(b *testing.B) {
 	g.replicate(10, size)
 	source := g.nodes[0]
 	wanted := source.sessionOf(testJob).store.list()[0]
+	original := filepath.Join(source.Dir(testJob), dirOf(wanted), dataDir, "padding")
+	warmUp := func(dir string) { // In a virtual machine, memory that was free for long is several times slower to write.
+		copyOverTCP(b, original, filepath.Join(dir, "warm"))
+		must(b, os.Remove(filepath.Join(dir, "warm")))
+	}
 	var agents, plain time.Duration
 	for b.Loop() {
 		dir := b.TempDir()
+		warmUp(dir)
 		began := time.Now()
 		must(b, source.peers.fetch(b.Context(), source.Address, testJob, wanted, &store{dir: dir, user: testUser, limit: 2 * size}))
 		agents += time.Since(began)
 		must(b, os.RemoveAll(filepath.Join(dir, setsDir)))
+		warmUp(dir)
 		began = time.Now()
-		copyOverTCP(b, filepath.Join(source.Dir(testJob), dirOf(wanted), dataDir, "padding"), filepath.Join(dir, "copy"))
+		copyOverTCP(b, original, filepath.Join(dir, "copy"))
 		plain += time.Since(began)
 		must(b, os.RemoveAll(dir))
 	}
