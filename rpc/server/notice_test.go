@@ -13,6 +13,11 @@ import (
 )
 
 func TestWhoWaitsForAStepHearsWhatIsWrongWithIt(t *testing.T) {
+	hearOfSilentNode(t, false, "node n2 is not responding; the step continues and waits for it until it is declared lost")
+	hearOfSilentNode(t, true, "node n2 is lost; the step continues without it")
+}
+
+func hearOfSilentNode(t *testing.T, noKill bool, want string) {
 	c := newCluster(t, 2)
 	n1, _ := c.join("n1")
 	n2, epoch := c.join("n2")
@@ -20,7 +25,7 @@ func TestWhoWaitsForAStepHearsWhatIsWrongWithIt(t *testing.T) {
 	alice := c.user(1000, "alice", c.members[1])
 	submission := batch("a")
 	submission.Script, submission.Spec.Kind, submission.Spec.Args = nil, apiv1.JobKind_JOB_KIND_RUN, []string{"train"}
-	submission.Spec.NoKill, submission.Spec.Resources = true, &apiv1.ResourceRequest{NodesMin: 3}
+	submission.Spec.NoKill, submission.Spec.Resources = noKill, &apiv1.ResourceRequest{NodesMin: 3}
 	answer, err := alice.Jobs().SubmitJobs(t.Context(), &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: []*apiv1.JobSubmission{submission}})
 	if err != nil || answer.Results[0].Refusal != nil {
 		t.Fatal(err, answer)
@@ -43,14 +48,17 @@ func TestWhoWaitsForAStepHearsWhatIsWrongWithIt(t *testing.T) {
 	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_LoseNode{LoseNode: &logv1.LoseNode{Node: n2, Epoch: epoch, Sentence: "silence"}}})
 	began := time.Now()
 	silent := ask(proto.String(""), 20_000).Notice
-	if silent != "node n2 is not responding; the step continues and waits for it until it is declared lost" || time.Since(began) > 10*time.Second {
+	if silent != want || time.Since(began) > 10*time.Second {
 		t.Errorf("after %v the notice is %q", time.Since(began), silent)
 	}
 	if got := ask(&silent, 20).Notice; got != silent {
 		t.Errorf("the notice is %q now", got)
 	}
+	if !noKill {
+		return
+	}
 	c.apply(memberPrincipal, &logv1.Command{DecidedInTerm: c.term, Op: &logv1.Command_FenceNode{FenceNode: &logv1.FenceNode{Node: n2, Epoch: epoch, PoweredOff: true}}})
-	lost := ask(&silent, 20_000)
+	lost := ask(&silent, 20)
 	if lost.Notice != "node n2 is lost; the step continues without it" || lost.Step.State != apiv1.StepState_STEP_STATE_RUNNING {
 		t.Errorf("the notice is %q, the step %v", lost.Notice, lost.Step)
 	}

@@ -21,7 +21,7 @@ var switches = []replacement{
 		"if m.faults.IgnoreFence { return m.s.Attempt(job, m.s.Job(job).GetStatus().GetAttempt()) }; OLD"},
 	{"fsm/outputs.go", "p.Attempt != 0 && p.Attempt != a.Number", "OLD && !m.faults.IgnoreFence"},
 	{"fsm/report.go", "n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)", "(OLD) && !m.faults.IgnoreFence"},
-	{"fsm/report.go", "m.leftoverReaped(node, line)\n\t\treturn\n\t}\n\tif _, index := holding(a, node); index < 0", "OLD && !m.faults.IgnoreFence"},
+	{"fsm/report.go", "m.confirmCleanup(a, node)\n\t\treturn\n\t}\n\tif _, index := holding(a, node); index < 0", "OLD && !m.faults.IgnoreFence"},
 
 	// The next attempt is placed and started before the cleanup of an earlier one is confirmed (G2).
 	{"fsm/attempt.go", "before.Number < a.Number", "OLD && !m.faults.StartUnaccounted"},

@@ -15,7 +15,6 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
-	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -198,8 +197,10 @@ func (g *groupSet) awaitEnd(ctx context.Context, step *apiv1.Step) *apiv1.Step {
 		switch {
 		case answer.GetStep().GetState() > apiv1.StepState_STEP_STATE_RUNNING:
 			return answer.GetStep()
-		case over[rpc.Reason(err)] || err != nil && !wake.Sleep(ctx, time.Second):
+		case over[rpc.Reason(err)] || ctx.Err() != nil:
 			return nil
+		case err != nil:
+			time.Sleep(outagePause)
 		}
 	}
 	return nil

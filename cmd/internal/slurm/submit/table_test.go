@@ -114,7 +114,7 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 
 func changesSpec(r *row) bool {
 	isAliasOfSetter := r.aliasOf != "" && r.aliasOf != "bell" && r.aliasOf != "clusters"
-	return r.unsupported == "" && r.advice == "" && (r.set != nil || r.extension || isAliasOfSetter)
+	return r.unsupported == "" && r.advice == "" && (r.set != nil || r.extension && r.name != "no-replace" || isAliasOfSetter)
 }
 
 // commandSources are where each command reads the options that are not part of the specification.

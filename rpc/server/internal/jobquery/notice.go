@@ -44,7 +44,11 @@ func notice(view *fsm.View, step *apiv1.Step) string {
 	var lost, silent []string
 	var here map[uint32]bool
 	if job := view.Job(step.JobId); job.GetSpec().GetNoKill() { // others end with a node that is lost
-		here = set(view.Attempt(step.JobId, step.Attempt).GetUnaccounted())
+		attempt := view.Attempt(step.JobId, step.Attempt)
+		here = set(attempt.GetUnaccounted())
+		for _, left := range attempt.GetLeftovers() {
+			here[left.Node] = here[left.Node] && !left.Started
+		}
 	}
 	for _, group := range step.Placement.GetGroups() {
 		for _, number := range group.Nodes {
