@@ -41,6 +41,11 @@ func countRecoveries(g *apiv1.JobGoodput, job *apiv1.Job, attempts []*apiv1.Atte
 	g.HardwareFailures = g.Replacements
 	size := 0
 	for _, t := range attempts {
+		for _, change := range t.GetMembership().GetChanges() {
+			if change.Cause == apiv1.NodeChange_CAUSE_FAILED && change.Slot == nil { // with --no-kill
+				g.HardwareFailures++
+			}
+		}
 		if t.GetFailure() == apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
 			g.HardwareFailures++
 		}
@@ -100,6 +105,30 @@ type account struct {
 	keepsSpans bool
 	spans      []Span
 	onGPUs     bool
+	// releases are those of that attempt that are not before at, in order.
+	releases []release
+}
+
+// release is a moment in milliseconds, until which an attempt had so many more devices than at its end.
+type release struct {
+	at      int64
+	devices uint64
+}
+
+func releasesOf(t *apiv1.Attempt) (releases []release) {
+	var devices uint64
+	for _, change := range slices.Backward(t.GetMembership().GetChanges()) {
+		if r := change.GetReleased(); r != nil && hasGPUs(t) {
+			devices += uint64(r.Gpus)
+		} else if r != nil {
+			devices += uint64(r.Cpus)
+		} else {
+			continue
+		}
+		releases = append(releases, release{millis(change.GetTime()), devices})
+	}
+	slices.Reverse(releases)
+	return releases
 }
 
 // newAccount returns the account of a job's time from its submission to its end, or to now.
@@ -121,15 +150,26 @@ func (a *account) splitTime(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []
 		if i+1 < len(attempts) {
 			next = millis(attempts[i+1].GetPlaceTime())
 		}
-		a.onGPUs = a.keepsSpans && hasGPUs(t)
+		a.onGPUs, a.releases = a.keepsSpans && hasGPUs(t), releasesOf(t)
 		a.run(t, loadedAt(t, attempts, ledger, begun, r), counted[i], stoppedShare(job, t, a.end))
+		a.releases = nil
 		a.wait(job, t, next)
 	}
 	return first
 }
 
-// spend hands out the time until a moment to a part; the job had so many devices.
+// spend hands out the time until a moment to a part; the job had so many devices, and those that it released later.
 func (a *account) spend(until int64, p part, devices uint64) {
+	for ; len(a.releases) > 0; a.releases = a.releases[1:] {
+		next := a.releases[0]
+		if a.spendEvenly(min(until, next.at), p, devices+next.devices); until < next.at {
+			return
+		}
+	}
+	a.spendEvenly(until, p, devices)
+}
+
+func (a *account) spendEvenly(until int64, p part, devices uint64) {
 	if until = min(until, a.end); until > a.at {
 		*p(&a.split) += uint64(until - a.at)
 		*p(&a.devices) += uint64(until-a.at) * devices

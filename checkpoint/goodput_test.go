@@ -299,3 +299,17 @@ func TestAStoppedGroupCostsItsShareOfTheTime(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestReleasedNodesCountUntilTheirRelease(t *testing.T) {
+	job := &apiv1.Job{Spec: &apiv1.JobSpec{}, Status: &apiv1.JobStatus{SubmitTime: at(0), Attempt: 1}}
+	release := func(s float64) *apiv1.NodeChange {
+		return &apiv1.NodeChange{Time: at(s), Released: &apiv1.ReleasedResources{Nodes: 1, Cpus: 16, Gpus: 8}}
+	}
+	attempts := []*apiv1.Attempt{{
+		Number: 1, PlaceTime: at(0), StartTime: at(10), Placement: on(1), Membership: &apiv1.NodeMembership{Changes: []*apiv1.NodeChange{release(20), release(50)}},
+	}}
+	got := Goodput(job, attempts, nil, at(100).AsTime(), 0).DeviceSeconds
+	if want := (&apiv1.TimeSplit{PreparingMs: 10 * 24, UsefulMs: 10*24 + 30*16 + 50*8}); !proto.Equal(got, want) {
+		t.Errorf("%v", got)
+	}
+}

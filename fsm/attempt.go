@@ -297,7 +297,7 @@ func (m *Machine) finishAttempt(a *apiv1.Attempt, e ending) {
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.Completing, s.Sentence, s.Suspension = true, e.sentence, next.Suspension
 		s.ExitCode, s.ExitSignal = e.exit.code, e.exit.signal
-		s.NodeChange, s.Observations = nil, nil
+		s.Observations = nil
 		if next.FinalState == jobPending {
 			s.TimeLimitS = limitAfter(next, s.TimeLimitS)
 			m.scheduleRestart(s, e, f)

@@ -28,7 +28,7 @@ type JobChange struct {
 
 // ChangedRecords returns the records that a request changes when it names a job id: all records of an array, or the one job.
 func ChangedRecords(v *View, r *apiv1.UpdateJobRequest, id uint32) []*apiv1.Job {
-	if r.Attempt == 0 || r.GetTop() {
+	if !namesRecords(r) || r.GetTop() {
 		if records := slices.Collect(v.ArrayRecords(id, !r.GetRequeue())); len(records) > 0 {
 			return records
 		}
@@ -38,6 +38,9 @@ func ChangedRecords(v *View, r *apiv1.UpdateJobRequest, id uint32) []*apiv1.Job 
 	}
 	return nil
 }
+
+// namesRecords reports whether a request's ids stand for single jobs, although an array's element may have the id of the array.
+func namesRecords(r *apiv1.UpdateJobRequest) bool { return r.Attempt != 0 || r.GetReplace() != nil }
 
 // ChangedElements is ChangedRecords for elements of an array.
 func ChangedElements(v *View, r *apiv1.UpdateJobRequest, elements *apiv1.ArrayElements) []*apiv1.Job {
@@ -159,6 +162,8 @@ func (c JobChange) affectsPlacement() bool {
 		return pending
 	case *apiv1.UpdateJobRequest_Edit:
 		return pending && jobedit.AffectsPlacement(change.Edit)
+	case *apiv1.UpdateJobRequest_Resize:
+		return !pending && isElastic(c.Job)
 	case *apiv1.UpdateJobRequest_Replace:
 		return !pending && c.Job.Spec.Requeue // It must still fit at its next restart.
 	default:

@@ -218,7 +218,7 @@ func editChanges(changes []*apiv1.NodeChange, which func(*apiv1.NodeChange) bool
 		if which(c) {
 			changes[i] = &apiv1.NodeChange{
 				Cause: c.Cause, Node: c.Node, Time: c.Time, FaultTime: c.FaultTime, Message: c.Message,
-				Slot: c.Slot, Replacement: c.Replacement, ReplaceTime: c.ReplaceTime, RestartTime: c.RestartTime,
+				Slot: c.Slot, Replacement: c.Replacement, ReplaceTime: c.ReplaceTime, RestartTime: c.RestartTime, Released: c.Released,
 			}
 			edit(changes[i])
 		}

@@ -47,6 +47,7 @@ func (m *Machine) failNode(a *apiv1.Attempt, e ending) *apiv1.Attempt {
 // dropNodes makes a running attempt smaller, and returns it. The caller ends the steps on those nodes.
 func (m *Machine) dropNodes(a *apiv1.Attempt, nodes []uint32, change *apiv1.NodeChange) *apiv1.Attempt {
 	leaves := setOf(nodes)
+	change.Released = totalsOf(placementOf(slices.DeleteFunc(slotsOf(a.Placement), func(s slot) bool { return !leaves[s.node] })))
 	next := m.withLeftovers(a, nodes, change)
 	next.Membership.Vacant = slices.DeleteFunc(slices.Clone(next.Membership.Vacant), func(n uint32) bool { return leaves[n] })
 	next.Membership.Drains = slices.DeleteFunc(slices.Clone(next.Membership.Drains), func(d *apiv1.DrainDeadline) bool { return leaves[d.Node] })
@@ -114,14 +115,20 @@ func (m *Machine) storeMembers(a *apiv1.Attempt, change *apiv1.NodeChange) *apiv
 // showPlacement sets a job's node list and totals.
 func (m *Machine) showPlacement(s *apiv1.JobStatus, p *apiv1.Placement) {
 	s.NodeList, s.NumTasks = m.foldNames(records.NodesOf(p)), uint32(shape.Tasks(p))
-	s.NumNodes, s.NumCpus, s.NumGpus, s.MemoryMb = 0, 0, 0, 0
+	total := totalsOf(p)
+	s.NumNodes, s.NumCpus, s.NumGpus, s.MemoryMb, s.NodeChange = total.Nodes, total.Cpus, total.Gpus, total.MemoryMb, nil
+}
+
+func totalsOf(p *apiv1.Placement) *apiv1.ReleasedResources {
+	total := &apiv1.ReleasedResources{}
 	for _, g := range p.Groups {
 		count := uint32(len(g.Nodes))
-		s.NumNodes += count
-		s.NumCpus += count * uint32(shape.Count(g.CpuMask))
-		s.NumGpus += count * uint32(shape.Count(g.GpuMask))
-		s.MemoryMb += uint64(count) * g.MemoryMb
+		total.Nodes += count
+		total.Cpus += count * uint32(shape.Count(g.CpuMask))
+		total.Gpus += count * uint32(shape.Count(g.GpuMask))
+		total.MemoryMb += uint64(count) * g.MemoryMb
 	}
+	return total
 }
 
 func (m *Machine) foldNames(nodes []uint32) string {

@@ -219,7 +219,7 @@ func (m *Machine) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		})
 		next = m.s.Step(next.JobId, next.Attempt, next.Id)
 	}
-	if !next.Ending && len(next.Unreported) > 1 && endsPeers(next, exits, e.Deadline) {
+	if !next.Ending && len(next.Unreported) > 1 && !isStartedLeftover(a, node) && endsPeers(next, exits, e.Deadline) {
 		next = m.orderStepEnd(next, next.FinalState, next.EndSentence)
 	}
 	m.leaveStep(next, node)

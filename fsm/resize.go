@@ -7,12 +7,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm/internal/admission"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
-	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
@@ -114,26 +112,13 @@ func (m *Machine) shrink(a *apiv1.Attempt, leaving []uint32) {
 // resizeElastic stores the range, and gives notice if the attempt is too large. The leader sees to growth.
 func (m *Machine) resizeElastic(job *apiv1.Job, a *apiv1.Attempt, r *apiv1.JobResize, leaving []uint32) *apiv1.ErrorDetail {
 	request := resizedRequest(job.Spec.Resources, r)
-	if refusal := m.changeRequest(job, request); refusal != nil {
-		return refusal
-	}
+	m.changeSpec(job, func(s *apiv1.JobSpec, _ *apiv1.JobStatus) { s.Resources = request })
 	if len(leaving) > 0 {
 		m.notice(a, &apiv1.Notice{
 			Cause: causeResize, Time: m.now(), LeadS: m.s.Settings().GetPreemptGraceS(), Leaving: leaving,
 			Sentence: fmt.Sprintf("%s resized job %d from %d nodes to %d", m.cmd.Principal.Name, job.Id, job.Status.NumNodes, request.NodesMax),
 		})
 	}
-	return nil
-}
-
-// changeRequest stores what a running job's later attempts ask for, if they could get it.
-func (m *Machine) changeRequest(job *apiv1.Job, request *apiv1.ResourceRequest) *apiv1.ErrorDetail {
-	spec := state.CopyJobSpec(job.Spec)
-	spec.Resources, spec.Array, spec.ArrayThrottle, spec.Dependencies, spec.Deadline = request, "", 0, nil, nil
-	if refusal, _ := admission.ValidateSpec(&m.s.View, spec, &apiv1.Principal{Kind: memberKind}); refusal != nil {
-		return refusal
-	}
-	m.changeSpec(job, func(s *apiv1.JobSpec, _ *apiv1.JobStatus) { s.Resources = request })
 	return nil
 }
 

@@ -28,12 +28,15 @@ func (m *Machine) updateJobs(op *logv1.UpdateJobs) *logv1.Result {
 	if r.GetChange() == nil {
 		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to change"))
 	}
+	if r.GetReplace() != nil && len(r.Elements) > 0 {
+		return txn.Refused(txn.Refuse("REPORT_INVALID", "elements", "a report names an array's element by its own job id"))
+	}
 	if r.GetTop() {
 		return m.putFirst(r)
 	}
 	_, requeues := r.Change.(*apiv1.UpdateJobRequest_Requeue)
 	all, refusals := m.targets(r.JobIds, r.Elements, !requeues)
-	if r.Attempt != 0 { // An element speaks of itself, not of its array, though it may have the id of that.
+	if namesRecords(r) {
 		all = nil
 		for _, id := range r.JobIds {
 			all = append(all, target{id: id, records: []uint32{id}})

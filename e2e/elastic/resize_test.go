@@ -1,6 +1,7 @@
 package elastic
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -29,6 +30,23 @@ func TestARunningJobShrinksAndItsScriptGoesOn(t *testing.T) {
 	s.touch("go")
 	s.awaitOutput(id, "last n[2,4] n2 n4.")
 	s.WaitState(patience, id, "COMPLETED")
+	if records := s.Must(s.Dir, "sacct", "-DXnP", "-j", id, "-o", "state,nnodes"); records != "RESIZING|4\nRESIZING|3\nCOMPLETED|2" {
+		t.Errorf("sacct has\n%s", records)
+	}
+}
+
+func TestANoKillStepOutlivesAShrinkAndItsJobIsReportedAtEachSize(t *testing.T) {
+	s := startSite(t, "5")
+	id := s.submit(`srun -k -K sh -c 'sleep 3; echo up; until [ -e go ]; do sleep 0.1; done; echo "$SLURMD_NODENAME is through"'`, "-N4")
+	s.awaitOutput(id, "up")
+	s.Must(s.Dir, "scontrol", "update", "JobId="+id, "NumNodes=2")
+	s.Eventually(patience, "two nodes are free", func() bool { return s.Must(s.Dir, "sinfo", "-ht", "idle", "-o", "%D") == "3" })
+	s.touch("go")
+	s.awaitOutput(id, "n3 is through")
+	report := s.Must(s.Dir, "sreport", "-nP", "-t", "seconds", "-T", "node", "cluster", "utilization", "start=now-1hours", "end=now+1hours", "format=allocated")
+	if used, _ := strconv.Atoi(report); used < 4*2 {
+		t.Errorf("four nodes for 3 s are reported as %q", report)
+	}
 }
 
 func TestLaterStepsOfANoKillJobRunOnTheNodesThatAreLeft(t *testing.T) {
@@ -49,6 +67,10 @@ func TestAnElasticJobFollowsFailuresPreemptionDrainsAndItsOwner(t *testing.T) {
 	})
 	id := s.submit(tellSize, "-N2-4", "--elastic", "--grow-interval=1s", "--stalled-tries=9")
 	s.awaitOutput(id, "attempt 1: n2 n3 n4 n5.")
+
+	if answer := s.Run(s.Dir, "scontrol", "update", "JobId="+id, "NumNodes=5-8"); answer.Code == 0 {
+		t.Error("a range was accepted in which the job could never restart")
+	}
 
 	s.Dev("kill", "n3")
 	s.awaitOutput(id, "attempt 2: n2 n4 n5.")

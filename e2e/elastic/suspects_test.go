@@ -72,6 +72,17 @@ func TestReportedNodesLeaveAJobWithGroupsOneGroupAtATime(t *testing.T) {
 	s.awaitShown("goodput "+id, "replacing")
 }
 
+func TestAReportMovesOnlyOneElementOfAnArray(t *testing.T) {
+	s := startSite(t, "3")
+	id := s.Must(s.Dir, "sbatch", "--parsable", "-a1-2", "-xn1", "--mem=1G", "--requeue", "--wrap", "sleep 600")
+	await := func(want string) {
+		s.Eventually(patience, want, func() bool { return s.Must(s.Dir, "squeue", "-hr", "-SK", "-o", "%K %T %N %x") == want })
+	}
+	await("1 RUNNING n2 n1\n2 RUNNING n2 n1")
+	s.Must(s.Dir, "muster", "replace", "n2", "--job", id+"_2", "--reason", "slow", "--now")
+	await("1 RUNNING n2 n1\n2 RUNNING n3 n[1-2]")
+}
+
 func TestPairChecksBlameOnlyTheNodeThatIsSlowWithAGoodPartnerToo(t *testing.T) {
 	s := startSite(t, "8")
 	s.Script("pair", `#!/bin/sh

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -112,11 +113,11 @@ func (t *testJob) measurePair(parent context.Context) pairResult {
 	if printed == "" {
 		return pairResult{took: result.elapsed}
 	}
-	took, err := time.ParseDuration(printed + "s")
-	if err != nil || took <= 0 {
-		return pairResult{failure: fmt.Sprintf("it printed seconds=%.40s instead of a positive decimal number", printed)}
+	seconds, err := strconv.ParseFloat(printed, 64)
+	if isValid := err == nil && seconds > 0 && seconds <= t.Timeout.Seconds(); !isValid {
+		return pairResult{failure: fmt.Sprintf("it printed seconds=%.40s instead of a time within --timeout", printed)}
 	}
-	return pairResult{took: took}
+	return pairResult{took: time.Duration(seconds * float64(time.Second))}
 }
 
 // drainFailed drains the nodes of failures, and notes that in their remedies.

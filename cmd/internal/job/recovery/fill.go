@@ -91,6 +91,9 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	if (r.policy.Spares > 0 || r.policy.SparePercent > 0) && !r.keepsNodes() {
 		return errors.New("--spares applies only to a job that keeps its nodes after a failure: add --on-failure=hardware:in-place")
 	}
+	if r.spec.GetNoKill() && (r.policy.Elastic != nil || r.policy.GroupSize > 0) {
+		return errors.New("--no-kill goes on without a failed node, but --elastic and --group-size restart after one: omit --no-kill")
+	}
 	if r.replaces && r.policy.GroupSize == 0 {
 		return errors.New("hardware:replace needs --group-size, with which srun runs a separate copy of the program in each group; " +
 			"for one program on all nodes, use hardware:in-place")

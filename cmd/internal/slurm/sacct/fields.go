@@ -20,6 +20,8 @@ type line struct {
 	units     byte             // unit of sizes; 0 chooses the one that fits
 	used      *apiv1.StepUsage // what the step, or the steps together, used; nil if nobody counted
 	noconvert bool
+	// isResizing marks the record of a size that the attempt has left.
+	isResizing bool
 }
 
 // field is a column.

@@ -16,6 +16,8 @@ func (l *line) state() string {
 	switch {
 	case l.Step != nil:
 		return l.stepState()
+	case l.isResizing:
+		return "RESIZING"
 	case l.attempt != nil && pastStates[l.attempt.GetFailure()] == 0:
 		return "REQUEUED"
 	}

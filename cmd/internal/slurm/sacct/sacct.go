@@ -543,7 +543,11 @@ func (q *query) expand(r *record.Row, detail *apiv1.GetJobResponse) []*line {
 		if q.options.Has("truncate") {
 			l.from, l.to = q.from, q.to
 		}
-		lines = append(lines, l)
+		if l.Step == nil && q.options.Has("duplicates") {
+			lines = append(lines, splitAtResizes(l, detail.GetAttempts())...)
+		} else {
+			lines = append(lines, l)
+		}
 	}
 	only, some := q.which(r.Job)
 	r.Some = some

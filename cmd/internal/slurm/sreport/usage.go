@@ -117,12 +117,12 @@ func (u *usage) addJob(ctx context.Context, cluster session.Cluster, row *record
 	return nil
 }
 
-// measureJob returns a job's resource time in the period. Only a job with an earlier attempt costs a call.
+// measureJob returns a job's resource time in the period. Only a job with an earlier attempt or a change of nodes costs a call.
 func (u *usage) measureJob(ctx context.Context, cluster session.Cluster, row *record.Row) (amounts, error) {
 	var used amounts
 	status := row.Job.GetStatus()
 	isRequeued := status.GetAttempt() > 0 && row.Pending()
-	if status.GetAttempt() <= 1 && status.GetRestarts() == 0 && !isRequeued {
+	if status.GetAttempt() <= 1 && status.GetRestarts() == 0 && !isRequeued && status.GetNodeChange() == nil {
 		held := newAmounts(float64(status.GetNumCpus()), float64(status.GetMemoryMb()), float64(status.GetNumNodes()), float64(status.GetNumGpus()))
 		used.add(held, u.overlap(status.GetStartTime(), status.GetEndTime()))
 		return used, nil
@@ -137,6 +137,11 @@ func (u *usage) measureJob(ctx context.Context, cluster session.Cluster, row *re
 			cpuCount, gpuCount := notation.Mask(alike.GetCpuMask()).Count(), notation.Mask(alike.GetGpuMask()).Count()
 			perNode := newAmounts(float64(cpuCount), float64(alike.GetMemoryMb()), 1, float64(gpuCount))
 			used.add(perNode, seconds*float64(len(alike.GetNodes())))
+		}
+		for _, change := range attempt.GetMembership().GetChanges() {
+			r := change.GetReleased()
+			released := newAmounts(float64(r.GetCpus()), float64(r.GetMemoryMb()), float64(r.GetNodes()), float64(r.GetGpus()))
+			used.add(released, u.overlap(attempt.GetStartTime(), change.GetTime()))
 		}
 	}
 	return used, nil

@@ -157,6 +157,8 @@ func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan
 			continue
 		case hasFailed && !g.spec.GetTaskOptions().GetKillOnBadExit():
 			return code
+		case hasFailed:
+			g.run.s.Line("error: group %d has failed; ending all groups (--kill-on-bad-exit)", index)
 		}
 		return g.stopAll(max(1, code))
 	}

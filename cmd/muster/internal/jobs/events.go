@@ -178,7 +178,7 @@ func printChange(a *cli.App, change *apiv1.WatchJobsResponse) {
 		if sentence := describe.JobReason(j); sentence != "" {
 			detail = strings.TrimSpace(detail + " (" + sentence + ")")
 		}
-		if change := j.Status.NodeChange; change != nil {
+		if change := j.Status.NodeChange; change != nil && !j.Status.Completing && j.Status.State == apiv1.JobState_JOB_STATE_RUNNING {
 			detail += " (" + jobreport.NodeChange(change) + ")"
 		}
 		for _, warning := range jobreport.Warnings(&apiv1.Attempt{Observations: j.Status.Observations}) {

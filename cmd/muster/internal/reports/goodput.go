@@ -123,7 +123,7 @@ func addRecoveries(f *cli.Fields, g *apiv1.JobGoodput) {
 	}
 	f.Add("Hardware failures", "%d", g.GetHardwareFailures())
 	if g.GetReplacements() > 0 {
-		f.Add("  without a restart", "%d", g.Replacements)
+		f.Add("  that stopped only a group", "%d", g.Replacements)
 	}
 }
 

@@ -3912,7 +3912,7 @@ type JobStatus struct {
 	Obstacle *Obstacle `protobuf:"bytes,56,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	// Number of failed nodes that were replaced without a restart of the job (feature level 9).
 	Replacements uint32 `protobuf:"varint,57,opt,name=replacements,proto3" json:"replacements,omitempty"`
-	// The latest change of the running attempt's nodes; unset if there was none (feature level 9).
+	// The latest change of the current or last attempt's nodes; unset if there was none (feature level 9).
 	NodeChange *NodeChange `protobuf:"bytes,58,opt,name=node_change,json=nodeChange,proto3" json:"node_change,omitempty"`
 	// Attempt.observations while the attempt runs (feature level 9).
 	Observations  *Observations `protobuf:"bytes,59,opt,name=observations,proto3" json:"observations,omitempty"`
@@ -5768,7 +5768,9 @@ type NodeChange struct {
 	// When that node took the slot.
 	ReplaceTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=replace_time,json=replaceTime,proto3" json:"replace_time,omitempty"`
 	// When the slot's group next started a step.
-	RestartTime   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=restart_time,json=restartTime,proto3" json:"restart_time,omitempty"`
+	RestartTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=restart_time,json=restartTime,proto3" json:"restart_time,omitempty"`
+	// By how much the attempt became smaller; unset if the node's slot stays.
+	Released      *ReleasedResources `protobuf:"bytes,10,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5867,6 +5869,87 @@ func (x *NodeChange) GetRestartTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *NodeChange) GetReleased() *ReleasedResources {
+	if x != nil {
+		return x.Released
+	}
+	return nil
+}
+
+// ReleasedResources are totals over some nodes.
+type ReleasedResources struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of nodes.
+	Nodes uint32 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// Number of CPUs.
+	Cpus uint32 `protobuf:"varint,2,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	// Number of GPUs.
+	Gpus uint32 `protobuf:"varint,3,opt,name=gpus,proto3" json:"gpus,omitempty"`
+	// Memory in MiB.
+	MemoryMb      uint64 `protobuf:"varint,4,opt,name=memory_mb,json=memoryMb,proto3" json:"memory_mb,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleasedResources) Reset() {
+	*x = ReleasedResources{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleasedResources) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleasedResources) ProtoMessage() {}
+
+func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleasedResources.ProtoReflect.Descriptor instead.
+func (*ReleasedResources) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ReleasedResources) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *ReleasedResources) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *ReleasedResources) GetGpus() uint32 {
+	if x != nil {
+		return x.Gpus
+	}
+	return 0
+}
+
+func (x *ReleasedResources) GetMemoryMb() uint64 {
+	if x != nil {
+		return x.MemoryMb
+	}
+	return 0
+}
+
 // InfrastructureFault is evidence that the cluster has failed a running attempt. If the job's program fails soon afterwards, the
 // failure is not USER_CODE (feature level 9).
 type InfrastructureFault struct {
@@ -5887,7 +5970,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +5983,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[39]
+	mi := &file_muster_api_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +5996,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -5968,7 +6051,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5981,7 +6064,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[40]
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5994,7 +6077,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -6053,7 +6136,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6149,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6162,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -6161,7 +6244,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6174,7 +6257,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6187,7 +6270,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -6240,7 +6323,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6253,7 +6336,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6266,7 +6349,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -6338,7 +6421,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6351,7 +6434,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6364,7 +6447,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -6399,7 +6482,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6412,7 +6495,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6425,7 +6508,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -6485,7 +6568,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6581,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6594,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -6592,7 +6675,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6605,7 +6688,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6618,7 +6701,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -6655,7 +6738,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +6751,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +6764,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -6729,7 +6812,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6742,7 +6825,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6755,7 +6838,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -6881,7 +6964,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6894,7 +6977,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6907,7 +6990,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -7321,7 +7404,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7334,7 +7417,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7347,7 +7430,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -7380,7 +7463,7 @@ type JobResize struct {
 
 func (x *JobResize) Reset() {
 	*x = JobResize{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7393,7 +7476,7 @@ func (*JobResize) ProtoMessage() {}
 
 func (x *JobResize) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7406,7 +7489,7 @@ func (x *JobResize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
 func (*JobResize) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *JobResize) GetNodes() uint32 {
@@ -7446,7 +7529,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7459,7 +7542,7 @@ func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7472,7 +7555,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NodeReport) GetNodes() []string {
@@ -7509,7 +7592,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7522,7 +7605,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7535,7 +7618,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -7565,7 +7648,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7578,7 +7661,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7591,7 +7674,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -7621,7 +7704,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7634,7 +7717,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7647,7 +7730,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -7677,7 +7760,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7690,7 +7773,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7703,7 +7786,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -7739,7 +7822,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7752,7 +7835,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7765,7 +7848,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -7835,7 +7918,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7848,7 +7931,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7861,7 +7944,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -7962,7 +8045,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7975,7 +8058,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7988,7 +8071,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -8050,7 +8133,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8063,7 +8146,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8076,7 +8159,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -8121,7 +8204,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8134,7 +8217,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8147,7 +8230,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -8184,7 +8267,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8197,7 +8280,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8210,7 +8293,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -8295,7 +8378,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8308,7 +8391,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8321,7 +8404,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StepSpec) GetName() string {
@@ -8463,7 +8546,7 @@ type StepGroup struct {
 
 func (x *StepGroup) Reset() {
 	*x = StepGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8476,7 +8559,7 @@ func (*StepGroup) ProtoMessage() {}
 
 func (x *StepGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8489,7 +8572,7 @@ func (x *StepGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
 func (*StepGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StepGroup) GetIndex() uint32 {
@@ -8529,7 +8612,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8542,7 +8625,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8555,7 +8638,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -8676,7 +8759,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8689,7 +8772,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8702,7 +8785,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -8929,7 +9012,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8942,7 +9025,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8955,7 +9038,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -9015,7 +9098,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9028,7 +9111,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9041,7 +9124,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -9090,7 +9173,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9103,7 +9186,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9116,7 +9199,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -9185,7 +9268,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9198,7 +9281,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9211,7 +9294,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -9260,7 +9343,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9273,7 +9356,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9286,7 +9369,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -9328,7 +9411,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9341,7 +9424,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9354,7 +9437,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -9381,7 +9464,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9394,7 +9477,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9407,7 +9490,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -9453,7 +9536,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9466,7 +9549,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9479,7 +9562,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -9521,7 +9604,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9534,7 +9617,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9547,7 +9630,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -9591,7 +9674,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9604,7 +9687,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9617,7 +9700,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -9649,7 +9732,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9662,7 +9745,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9675,7 +9758,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -9714,7 +9797,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9727,7 +9810,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9740,7 +9823,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -10246,7 +10329,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aafter_s\x18\x03 \x01(\rR\x06afterS\"S\n" +
 	"\rDrainDeadline\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x8b\x04\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc9\x04\n" +
 	"\n" +
 	"NodeChange\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.muster.api.v1.NodeChange.CauseR\x05cause\x12\x12\n" +
@@ -10258,14 +10341,21 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04slot\x18\x06 \x01(\rH\x00R\x04slot\x88\x01\x01\x12 \n" +
 	"\vreplacement\x18\a \x01(\tR\vreplacement\x12=\n" +
 	"\freplace_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vreplaceTime\x12=\n" +
-	"\frestart_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\"k\n" +
+	"\frestart_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\x12<\n" +
+	"\breleased\x18\n" +
+	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\"k\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCAUSE_RELEASED\x10\x01\x12\x10\n" +
 	"\fCAUSE_FAILED\x10\x02\x12\x11\n" +
 	"\rCAUSE_DRAINED\x10\x03\x12\x12\n" +
 	"\x0eCAUSE_REPORTED\x10\x04B\a\n" +
-	"\x05_slot\"\xd9\x01\n" +
+	"\x05_slot\"n\n" +
+	"\x11ReleasedResources\x12\x14\n" +
+	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x12\n" +
+	"\x04cpus\x18\x02 \x01(\rR\x04cpus\x12\x12\n" +
+	"\x04gpus\x18\x03 \x01(\rR\x04gpus\x12\x1b\n" +
+	"\tmemory_mb\x18\x04 \x01(\x04R\bmemoryMb\"\xd9\x01\n" +
 	"\x13InfrastructureFault\x12:\n" +
 	"\x04kind\x18\x01 \x01(\x0e2&.muster.api.v1.InfrastructureFaultKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
@@ -10788,7 +10878,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 18)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -10847,59 +10937,60 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*JoinedNode)(nil),             // 54: muster.api.v1.JoinedNode
 	(*DrainDeadline)(nil),          // 55: muster.api.v1.DrainDeadline
 	(*NodeChange)(nil),             // 56: muster.api.v1.NodeChange
-	(*InfrastructureFault)(nil),    // 57: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 58: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 59: muster.api.v1.Leftover
-	(*SubmitJobsRequest)(nil),      // 60: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 61: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 62: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 63: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 64: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 65: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 66: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 67: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 68: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 69: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 70: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 71: muster.api.v1.NodeReport
-	(*StepTimeLimit)(nil),          // 72: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 73: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 74: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 75: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 76: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 77: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 78: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 79: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 80: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 81: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 82: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 83: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 84: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 85: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 86: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 87: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 88: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 89: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 90: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 91: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 92: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 93: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 94: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 95: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 96: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 97: muster.api.v1.PreemptionTimes
-	nil,                            // 98: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 99: muster.api.v1.NodeShare.GresEntry
-	(*timestamppb.Timestamp)(nil),  // 100: google.protobuf.Timestamp
-	(*CheckpointOptions)(nil),      // 101: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 102: muster.api.v1.Revision
-	(*Fence)(nil),                  // 103: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 104: muster.api.v1.ResumePoint
-	(*ErrorDetail)(nil),            // 105: muster.api.v1.ErrorDetail
-	(*ReadOptions)(nil),            // 106: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 107: muster.api.v1.ReadInfo
-	(*Page)(nil),                   // 108: muster.api.v1.Page
-	(*TaskExit)(nil),               // 109: muster.api.v1.TaskExit
+	(*ReleasedResources)(nil),      // 57: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 58: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 59: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 60: muster.api.v1.Leftover
+	(*SubmitJobsRequest)(nil),      // 61: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 62: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 63: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 64: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 65: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 66: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 67: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 68: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 69: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 70: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 71: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 72: muster.api.v1.NodeReport
+	(*StepTimeLimit)(nil),          // 73: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 74: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 75: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 76: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 77: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 78: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 79: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 80: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 81: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 82: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 83: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 84: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 85: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 86: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 87: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 88: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 89: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 90: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 91: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 92: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 93: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 94: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 95: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 96: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 97: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 98: muster.api.v1.PreemptionTimes
+	nil,                            // 99: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 100: muster.api.v1.NodeShare.GresEntry
+	(*timestamppb.Timestamp)(nil),  // 101: google.protobuf.Timestamp
+	(*CheckpointOptions)(nil),      // 102: muster.api.v1.CheckpointOptions
+	(*Revision)(nil),               // 103: muster.api.v1.Revision
+	(*Fence)(nil),                  // 104: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 105: muster.api.v1.ResumePoint
+	(*ErrorDetail)(nil),            // 106: muster.api.v1.ErrorDetail
+	(*ReadOptions)(nil),            // 107: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 108: muster.api.v1.ReadInfo
+	(*Page)(nil),                   // 109: muster.api.v1.Page
+	(*TaskExit)(nil),               // 110: muster.api.v1.TaskExit
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -10908,12 +10999,12 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	19,  // 3: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	21,  // 4: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	5,   // 5: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	100, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	100, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	101, // 6: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	101, // 7: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 8: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	100, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	100, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
-	100, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	101, // 9: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	101, // 10: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	101, // 11: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	28,  // 12: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	27,  // 13: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	26,  // 14: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
@@ -10927,29 +11018,29 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 22: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	26,  // 23: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	29,  // 24: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	100, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	101, // 25: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	35,  // 26: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	20,  // 27: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	101, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	102, // 28: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	37,  // 29: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	100, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	101, // 30: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	9,   // 31: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	30,  // 32: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	10,  // 33: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 34: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 35: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	100, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	100, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	100, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	100, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	100, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	101, // 36: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	101, // 37: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	101, // 38: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	101, // 39: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	101, // 40: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	23,  // 41: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	41,  // 42: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	94,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	102, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	95,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	96,  // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	97,  // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	95,  // 43: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	103, // 44: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	96,  // 45: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	97,  // 46: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	98,  // 47: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	14,  // 48: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
 	32,  // 49: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
 	30,  // 50: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
@@ -10958,162 +11049,163 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	50,  // 53: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
 	15,  // 54: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
 	16,  // 55: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	102, // 56: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	103, // 56: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
 	36,  // 57: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
 	38,  // 58: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
 	39,  // 59: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
 	43,  // 60: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
 	45,  // 61: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
 	44,  // 62: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	102, // 63: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	103, // 64: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	103, // 63: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	104, // 64: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	11,  // 65: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
 	46,  // 66: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
 	47,  // 67: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	100, // 68: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	100, // 69: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	100, // 70: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	101, // 68: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	101, // 69: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	101, // 70: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 71: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
 	48,  // 72: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 73: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	59,  // 74: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	58,  // 75: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	59,  // 76: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	100, // 77: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	104, // 78: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	60,  // 74: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	59,  // 75: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	60,  // 76: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	101, // 77: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	105, // 78: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 79: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	100, // 80: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	101, // 80: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
 	22,  // 81: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
 	24,  // 82: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	100, // 83: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	94,  // 84: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	102, // 85: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	57,  // 86: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	104, // 87: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	101, // 83: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	95,  // 84: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	103, // 85: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	58,  // 86: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	105, // 87: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
 	52,  // 88: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
 	50,  // 89: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	100, // 90: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	101, // 90: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
 	51,  // 91: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	100, // 92: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	101, // 92: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
 	56,  // 93: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
 	54,  // 94: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
 	55,  // 95: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
 	53,  // 96: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	100, // 97: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	101, // 97: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
 	17,  // 98: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	100, // 99: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	100, // 100: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	100, // 101: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	100, // 102: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	12,  // 103: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	100, // 104: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	45,  // 105: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	61,  // 106: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	36,  // 107: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	98,  // 108: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	63,  // 109: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	102, // 110: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	105, // 111: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	67,  // 112: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	105, // 113: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	102, // 114: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 115: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	100, // 116: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	100, // 117: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	66,  // 118: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	73,  // 119: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	100, // 120: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	100, // 121: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	26,  // 122: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	69,  // 123: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	72,  // 124: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	70,  // 125: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	71,  // 126: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	66,  // 127: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	36,  // 128: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	37,  // 129: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	105, // 130: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	102, // 131: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	106, // 132: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	42,  // 133: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	49,  // 134: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	85,  // 135: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	107, // 136: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	77,  // 137: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	99,  // 138: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	67,  // 139: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	108, // 140: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	106, // 141: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	42,  // 142: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	85,  // 143: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	107, // 144: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	67,  // 145: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	102, // 146: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	42,  // 147: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	85,  // 148: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	102, // 149: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	26,  // 150: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	29,  // 151: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	82,  // 152: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	35,  // 153: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	83,  // 154: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	102, // 155: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	82,  // 156: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	13,  // 157: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	46,  // 158: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	109, // 159: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	100, // 160: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	100, // 161: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	100, // 162: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	47,  // 163: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	13,  // 164: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	84,  // 165: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	100, // 166: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	100, // 167: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	25,  // 168: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	43,  // 169: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	30,  // 170: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	104, // 171: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	82,  // 172: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	85,  // 173: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	77,  // 174: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	102, // 175: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	106, // 176: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	85,  // 177: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	77,  // 178: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	107, // 179: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	102, // 180: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	106, // 181: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	107, // 182: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	100, // 183: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	100, // 184: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	100, // 185: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	100, // 186: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	60,  // 187: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	64,  // 188: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	68,  // 189: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	75,  // 190: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	78,  // 191: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	80,  // 192: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	86,  // 193: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	88,  // 194: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	90,  // 195: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	92,  // 196: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	62,  // 197: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	65,  // 198: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	74,  // 199: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	76,  // 200: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	79,  // 201: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	81,  // 202: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	87,  // 203: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	89,  // 204: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	91,  // 205: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	93,  // 206: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	197, // [197:207] is the sub-list for method output_type
-	187, // [187:197] is the sub-list for method input_type
-	187, // [187:187] is the sub-list for extension type_name
-	187, // [187:187] is the sub-list for extension extendee
-	0,   // [0:187] is the sub-list for field type_name
+	101, // 99: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	101, // 100: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	101, // 101: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	101, // 102: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	57,  // 103: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	12,  // 104: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	101, // 105: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	45,  // 106: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	62,  // 107: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	36,  // 108: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	99,  // 109: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	64,  // 110: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	103, // 111: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	106, // 112: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	68,  // 113: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	106, // 114: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	103, // 115: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 116: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	101, // 117: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	101, // 118: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	67,  // 119: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	74,  // 120: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	101, // 121: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	101, // 122: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	26,  // 123: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	70,  // 124: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	73,  // 125: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	71,  // 126: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	72,  // 127: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	67,  // 128: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	36,  // 129: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	37,  // 130: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	106, // 131: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	103, // 132: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	107, // 133: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	42,  // 134: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	49,  // 135: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	86,  // 136: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	108, // 137: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	78,  // 138: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	100, // 139: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	68,  // 140: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	109, // 141: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	107, // 142: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	42,  // 143: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	86,  // 144: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	108, // 145: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	68,  // 146: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	103, // 147: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	42,  // 148: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	86,  // 149: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	103, // 150: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	26,  // 151: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	29,  // 152: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	83,  // 153: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	35,  // 154: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	84,  // 155: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	103, // 156: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	83,  // 157: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	13,  // 158: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	46,  // 159: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	110, // 160: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	101, // 161: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	101, // 162: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	101, // 163: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	47,  // 164: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	13,  // 165: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	85,  // 166: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	101, // 167: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	101, // 168: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	25,  // 169: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	43,  // 170: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	30,  // 171: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	105, // 172: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	83,  // 173: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	86,  // 174: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	78,  // 175: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	103, // 176: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	107, // 177: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	86,  // 178: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	78,  // 179: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	108, // 180: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	103, // 181: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	107, // 182: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	108, // 183: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	101, // 184: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	101, // 185: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	101, // 186: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	101, // 187: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	61,  // 188: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	65,  // 189: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	69,  // 190: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	76,  // 191: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	79,  // 192: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	81,  // 193: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	87,  // 194: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	89,  // 195: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	91,  // 196: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	93,  // 197: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	63,  // 198: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	66,  // 199: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	75,  // 200: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	77,  // 201: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	80,  // 202: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	82,  // 203: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	88,  // 204: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	90,  // 205: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	92,  // 206: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	94,  // 207: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	198, // [198:208] is the sub-list for method output_type
+	188, // [188:198] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -11130,11 +11222,11 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[38].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[39].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[41].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[43].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[46].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[50].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[44].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[47].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[51].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -11158,16 +11250,16 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Resize)(nil),
 		(*UpdateJobRequest_Replace)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[54].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[70].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[74].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[71].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      18,
-			NumMessages:   82,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
