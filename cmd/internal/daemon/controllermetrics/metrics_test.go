@@ -332,3 +332,15 @@ func TestOnlyTheLeaderReportsOnTheClusterAndNoScrapeTakesALock(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAJobWithAStragglerHasItsSeries(t *testing.T) {
+	c := newCluster(t, level.Suspects)
+	c.join(1, "h100")
+	c.submit("")
+	c.run(1, 1, 1, 0)
+	if page := c.scrape(); strings.Contains(page, "straggler") || strings.Contains(page, "vacant_slots") {
+		t.Error("a plain job has series of stragglers or groups")
+	}
+	c.apply(`observe_attempt{job_id:1 ` + fence(1) + ` stragglers{node:"n1" excess_percent:12}}`)
+	requireLines(t, c.scrape(), `muster_job_straggler_excess_ratio{job_id="1",node="n1"} 0.12`)
+}

@@ -288,3 +288,16 @@ func TestFollowedOutputIsTheSameHoweverItArrives(t *testing.T) {
 		}
 	}
 }
+
+func TestChangesOfNodesAndSizeAndStragglersAreShownAsText(t *testing.T) {
+	c := longRun()
+	resized, last := c.job.Attempts[38], c.job.Attempts[39]
+	resized.Failure, resized.Notice = apiv1.FailureClass_FAILURE_CLASS_PREEMPTION, &apiv1.Notice{Cause: apiv1.NoticeCause_NOTICE_CAUSE_RESIZE}
+	last.Observations = &apiv1.Observations{Stragglers: []*apiv1.Straggler{{Node: "n3", Rank: 17, ExcessPercent: 12}}, GpusIdleSince: last.StartTime}
+	last.Membership = &apiv1.NodeMembership{Changes: []*apiv1.NodeChange{{
+		Cause: apiv1.NodeChange_CAUSE_REPORTED, Message: "node n5 was reported: <b>slow", Slot: new(uint32(4)), Replacement: "n9",
+		Time: last.StartTime, RestartTime: last.Progress.FirstTime,
+	}}}
+	mustContain(t, c.console(t).Get("/jobs/12").Body, ">Resize<", "n3 (rank 17) by 12 %", "GPUs have been idle since",
+		"&lt;b&gt;slow; replaced by n9, and its group restarted after 5m0s")
+}
