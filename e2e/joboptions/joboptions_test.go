@@ -21,6 +21,8 @@ func TestJobOptions(t *testing.T) {
 	t.Run("a job runs with a warning if the site has no mail program", func(t *testing.T) { testNoMailProgram(t, c.For(t)) })
 	t.Run("a job starts in a gap with a lowered time limit", func(t *testing.T) { testTimeMin(t, c.For(t)) })
 	t.Run("minimums per node size the allocation and not the steps", func(t *testing.T) { testNodeMinimums(t, c.For(t)) })
+	t.Run("an option of the whole job may follow any component", func(t *testing.T) { testOptionOfLaterComponent(t, c.For(t)) })
+	t.Run("only a parallel program gets ranks on a terminal", func(t *testing.T) { testInteractiveShell(t, c.For(t)) })
 	t.Run("mail announces the time limit and survives the leader", func(t *testing.T) { testMail(t, c.For(t)) })
 }
 
@@ -45,6 +47,23 @@ func testNoMailProgram(t *testing.T, c *cluster.Cluster) {
 	id := strings.TrimSpace(out.Stdout)
 	wantContains(t, c.Must(c.Dir, "scontrol", "show", "job", id), "MailUser=ann MailType=END,TIME_LIMIT_80")
 	wantContains(t, c.Must(c.Dir, "scontrol", "--json", "show", "job", id), `"TIME=80%"`)
+}
+
+func testOptionOfLaterComponent(t *testing.T, c *cluster.Cluster) {
+	id := submit(c, "--hold", "-n1", ":", "-n1", "--time=10", "--wrap=true")
+	defer c.Must(c.Dir, "scancel", id)
+	wantContains(t, c.Must(c.Dir, "scontrol", "show", "job", id), "TimeLimit=00:10:00")
+	wantContains(t, c.Must(c.Dir, "salloc", "-n1", ":", "-n1", "-t10", "sh", "-c", "scontrol show job $SLURM_JOB_ID"), "TimeLimit=00:10:00")
+	if answer := c.Run(c.Dir, "squeue", "-h", "--only-job-state", "--jobs", "999999"); answer.Code != 0 || answer.Stdout+answer.Stderr != "" {
+		t.Errorf("the state of an unknown job: %+v", answer)
+	}
+}
+
+func testInteractiveShell(t *testing.T, c *cluster.Cluster) {
+	const tell = `echo "[${WORLD_SIZE-no} ${PMIX_RANK-${PMI_RANK-no}}]"`
+	shell := c.RunWith(cluster.Command{Name: "srun", Dir: c.Dir, Args: []string{"-n2", "--pty", "sh", "-i"}, Stdin: tell + "; exit\n"})
+	wantContains(t, shell.Stdout, "[no no]")
+	wantContains(t, c.Must(c.Dir, "srun", "-n2", "--pty", "sh", "-c", tell), "[2 0]")
 }
 
 func testTimeMin(t *testing.T, c *cluster.Cluster) {

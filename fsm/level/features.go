@@ -198,4 +198,6 @@ const (
 	ReplicaGroups = 9
 	// Suspects lets a job report nodes, and records its stragglers and idle GPUs.
 	Suspects = 9
+	// SwitchesNeedTopology starts a job with --switches at once in a cluster that has no topology.
+	SwitchesNeedTopology = 9
 )

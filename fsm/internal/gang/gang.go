@@ -21,6 +21,9 @@ import (
 // FewSwitchesUntil is when a job stops waiting for few switches.
 func FewSwitchesUntil(v *state.View, job *apiv1.Job, r *apiv1.ResourceRequest) time.Time {
 	from := job.Status.GetSubmitTime().AsTime()
+	if v.Level() >= level.SwitchesNeedTopology && !hasTopology(v) {
+		return time.UnixMilli(1) // Waiting could not help.
+	}
 	if begin := job.Spec.BeginTime; begin != nil && begin.AsTime().After(from) {
 		from = begin.AsTime()
 	}
@@ -29,6 +32,15 @@ func FewSwitchesUntil(v *state.View, job *apiv1.Job, r *apiv1.ResourceRequest) t
 		most = min(most, asked)
 	}
 	return from.Add(time.Duration(most) * time.Second)
+}
+
+func hasTopology(v *state.View) bool {
+	for n := range v.Nodes() {
+		if v.Place(n.Spec).Leaf() != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // Check checks that the nodes of a placement are what the job asks for, each component's by themselves.

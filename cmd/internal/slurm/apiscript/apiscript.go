@@ -57,6 +57,7 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster, defaultDir
 	// Values that are derived from several options must follow from the request's, too.
 	first := caller
 	first.Override = func(spec *apiv1.JobSpec) { overlay(spec, explicit) }
+	options = submit.Sbatch.GatherJobOptions(options, components)
 	spec, err := submit.Job(options, first)
 	if err != nil {
 		return nil, err

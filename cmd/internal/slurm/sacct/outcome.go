@@ -51,6 +51,9 @@ func (l *line) stepState() string {
 		}
 		return "FAILED"
 	case apiv1.StepState_STEP_STATE_CANCELLED, apiv1.StepState_STEP_STATE_TIMEOUT:
+		if l.hasReachedOwnLimit() {
+			return "TIMEOUT"
+		}
 		scriptCaughtSignal := l.Step.GetId() == record.BatchStep && len(l.Step.GetExits()) > 0 && signal == 0
 		if scriptCaughtSignal && code == 0 {
 			return "COMPLETED"
@@ -81,4 +84,11 @@ func (l *line) exit() (code, signal uint32) {
 	default:
 		return status.GetExitCode(), status.GetExitSignal()
 	}
+}
+
+// hasReachedOwnLimit tells a step that ran out of its own time from one that ended with its job's, which is CANCELLED.
+func (l *line) hasReachedOwnLimit() bool {
+	limitS := l.Step.GetSpec().GetTimeLimitS()
+	isOwn := limitS != 0 && limitS < l.Job.GetStatus().GetTimeLimitS() && l.Step.GetElapsedMs()/1000+1 >= uint64(limitS)
+	return isOwn && l.Step.GetState() == apiv1.StepState_STEP_STATE_TIMEOUT
 }

@@ -1,6 +1,7 @@
 package sacct
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -401,26 +402,29 @@ func (q *query) readTimes(s *session.Session) error {
 	return nil
 }
 
-// inState tells whether a job was in one of the states within the window.
+// inState reports whether a job was in one of the states within the window. A job is pending from its eligible time to its start, and
+// running from then to its end. Without states, it must have been eligible before the window's end.
 func (q *query) inState(r *record.Row) bool {
-	if q.states == nil || q.states.All {
-		return true
-	}
 	status := r.Job.GetStatus()
-	start, end := record.At(status.GetStartTime()), record.At(status.GetEndTime())
-	if end.IsZero() {
-		end = q.to
+	eligible, start, end := record.At(status.GetEligibleTime()), record.At(status.GetStartTime()), record.At(status.GetEndTime())
+	if r.Pending() {
+		start = time.Time{} // That of an earlier attempt.
 	}
-	windowed := !q.from.IsZero()
+	isEligibleLater := q.options.Has("endtime") && eligible.Truncate(time.Second).After(q.to) && status.GetRestarts() == 0
+	if !q.filtersStates() {
+		return !isEligibleLater
+	}
+	overlaps := func(from, until time.Time) bool {
+		return !from.Truncate(time.Second).After(q.to) && (until.IsZero() || until.After(q.from))
+	}
 	for state := range q.states.States {
 		switch state {
 		case apiv1.JobState_JOB_STATE_PENDING:
-			if r.Pending() || windowed && !start.IsZero() && !start.Before(q.from) {
+			if !isEligibleLater && overlaps(record.At(status.GetSubmitTime()), cmp.Or(start, end)) {
 				return true
 			}
 		case apiv1.JobState_JOB_STATE_RUNNING:
-			running := status.GetState() == apiv1.JobState_JOB_STATE_RUNNING || status.GetState() == apiv1.JobState_JOB_STATE_CONFIGURING
-			if running || windowed && !start.IsZero() && start.Before(q.to) && end.After(q.from) {
+			if status.GetState() == apiv1.JobState_JOB_STATE_CONFIGURING && !q.options.Has("endtime") || !start.IsZero() && overlaps(start, end) {
 				return true
 			}
 		default:

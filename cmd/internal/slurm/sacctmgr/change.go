@@ -113,11 +113,13 @@ func (c *call) add(entity string, w *spec) error {
 	take(&settings, "cluster", "clusters") // There is one.
 	switch entity {
 	case "accounts":
-		return c.addAccounts(w.names, settings)
+		more, _ := take(&settings, "account")
+		return c.addAccounts(append(w.names, split(more)...), settings)
 	case "coordinators":
 		return c.addCoordinators(w)
 	case "users":
-		return c.addUsers(w.names, settings)
+		more, _ := take(&settings, "user")
+		return c.addUsers(append(w.names, split(more)...), settings)
 	default:
 		var added []string
 		for _, name := range w.names {

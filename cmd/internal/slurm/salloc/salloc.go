@@ -78,7 +78,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
-	r := &run{s: s, options: submit.Merge(line, env, &option.Set{}), words: words}
+	r := &run{s: s, options: submit.Merge(submit.Salloc.GatherJobOptions(line, more), env, &option.Set{}), words: words}
 	caller := submit.Salloc.CalledIn(s)
 	if r.spec, err = submit.Job(r.options, caller); err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ const loginMarker = "MUSTER-LOGIN-ENVIRONMENT"
 func withLoginEnvironment(ctx context.Context, s *session.Session, env []byte, timeout time.Duration) []byte {
 	variables, err := readLoginEnvironment(ctx, s, timeout)
 	if err != nil {
-		s.Line("warning: --get-user-env is ignored: %v", err)
+		s.Line("warning: the job gets no login environment (--get-user-env): %v", err)
 		return env
 	}
 	exported := map[string]bool{}

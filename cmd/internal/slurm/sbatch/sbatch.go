@@ -33,7 +33,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return request.Batch.Say(s, err)
 	}
-	if job.options.Has("get-user-env") {
+	if job.options.Has("get-user-env") || submit.ImpliesLoginEnvironment(job.options.Text("export")) {
 		job.env = withLoginEnvironment(ctx, s, job.env, loginTimeout(job.options.Text("get-user-env")))
 	}
 	return send(ctx, s, job)
@@ -101,7 +101,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err != nil {
 		return nil, err
 	}
-	stray = append(stray, others...)
+	stray, o = append(stray, others...), submit.Sbatch.GatherJobOptions(o, components)
 	caller := submit.Sbatch.CalledIn(s)
 	if caller.Umask, err = jobUmask(s); err != nil {
 		return nil, err

@@ -87,6 +87,20 @@ func (c *call) ofReservation(verb string) ([]assignment, error) {
 	return assignments(words)
 }
 
+// reservationKeys are in the order in which they claim an abbreviation.
+var reservationKeys = []string{
+	"accounts", "duration", "endtime", "flags", "features", "nodes", "nodecnt", "nodecount", "partitionname", "reservationname", "starttime",
+	"users", "comment", "qos", "spares",
+}
+
+// spellOutReservationKey returns the key that a prefix stands for, or else the word itself.
+func spellOutReservationKey(word string) string {
+	if i := slices.IndexFunc(reservationKeys, func(key string) bool { return strings.HasPrefix(key, word) }); i >= 0 {
+		return reservationKeys[i]
+	}
+	return word
+}
+
 func (c *call) warn(warnings []string) {
 	for _, w := range warnings {
 		c.s.Line("warning: %s", w)
@@ -119,6 +133,7 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	var length time.Duration
 	nodes := false
 	for _, a := range list {
+		a.key = spellOutReservationKey(a.key)
 		wrong := func() error { return fmt.Errorf("Invalid %s value: %s", a.key, a.text) }
 		if a.sign != 0 && a.key != "flags" && a.key != "users" && a.key != "user" && a.key != "accounts" && a.key != "account" {
 			return fmt.Errorf("%s%c= is not supported", a.key, a.sign)

@@ -287,7 +287,7 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 	if err != nil {
 		return s.Fail(fetch.Error("slurm_load_jobs", err))
 	}
-	if rows == nil && q.named == 1 {
+	if rows == nil && q.named == 1 && !q.options.Has("only-job-state") {
 		return s.Fail("slurm_load_jobs error: Invalid job id specified")
 	}
 	if json && q.steps {

@@ -59,6 +59,12 @@ func (r *run) within(line, env *option.Set) error {
 			return err
 		}
 	}
+	onLine := func(name string) bool { return line.Has(name) || submit.TRESPerTaskSets(line, name) }
+	if slices.ContainsFunc(cpuNames, onLine) { // The job's CPUs per task, which every step inherits, do not imply it.
+		if err := line.Add(r.table, "exact", ""); err != nil {
+			return err
+		}
+	}
 	if gres := r.s.Get("SLURM_STEP_GRES"); gres != "" {
 		for _, name := range gpuNames { // those of the job
 			env.Drop(name)
@@ -67,7 +73,6 @@ func (r *run) within(line, env *option.Set) error {
 			return err
 		}
 	}
-	onLine := func(name string) bool { return line.Has(name) || submit.TRESPerTaskSets(line, name) }
 	for _, group := range [][]string{gpuNames, cpuNames} {
 		if !slices.ContainsFunc(group, onLine) {
 			continue

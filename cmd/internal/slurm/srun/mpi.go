@@ -17,7 +17,11 @@ const secretVariable = "MUSTER_PMI_SECRET"
 // readMPI reads which process management interface the tasks want. Without one, the nodes apply the site's default.
 func (r *run) readMPI() error {
 	switch kind := r.options.Text("mpi"); kind {
-	case "", "none", "pmi2":
+	case "":
+		if r.isInteractiveShell() {
+			r.spec.TaskOptions.Mpi = "none"
+		}
+	case "none", "pmi2":
 		r.spec.TaskOptions.Mpi = kind
 	case "pmix", "pmix_v2", "pmix_v3", "pmix_v4", "pmix_v5": // client and server agree on the version
 		r.spec.TaskOptions.Mpi = "pmix"

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -176,6 +177,7 @@ func (r *run) readPty(v option.Value) error {
 	}
 	t := r.spec.GetTaskOptions()
 	t.Pty, t.Label = true, false
+	t.NoRendezvousEnvironment = t.NoRendezvousEnvironment || r.isInteractiveShell()
 	r.terminal = launch.OpenTerminal(r.s.Stdin)
 	size := r.terminal
 	if size == nil {
@@ -183,6 +185,14 @@ func (r *run) readPty(v option.Value) error {
 	}
 	t.PtyRows, t.PtyColumns = size.Size()
 	return nil
+}
+
+// isInteractiveShell reports whether the step is a shell on a terminal. Its user asks for several tasks to use them from that shell, so
+// it is no rank of a parallel program, and gets neither PMIx nor the rendezvous variables by default.
+func (r *run) isInteractiveShell() bool {
+	args, shells := r.spec.GetArgs(), []string{"sh", "bash", "zsh", "dash", "ksh", "csh", "tcsh", "fish"}
+	runsCommand := slices.ContainsFunc(args[1:], func(arg string) bool { return !strings.HasPrefix(arg, "-") })
+	return r.options.Has("pty") && slices.Contains(shells, filepath.Base(args[0])) && !runsCommand
 }
 
 // ptyStreams shows task 0 alone: its stdout and stderr are one stream.

@@ -52,6 +52,20 @@ func RefuseJobOptionsInStep(line, env *option.Set) error {
 	return nil
 }
 
+// GatherJobOptions gives the first component the options of the whole job that only a later one has.
+func (c Command) GatherJobOptions(first *option.Set, more []*option.Set) *option.Set {
+	for _, later := range more {
+		ofJob := later.Over(&option.Set{})
+		for _, name := range later.Names() {
+			if c.hasScope(name, perComponent|firstComponentWins) {
+				ofJob.Drop(name)
+			}
+		}
+		first = first.Over(ofJob)
+	}
+	return first
+}
+
 // Together makes a specification, which was read from the options of the first component, one of all components.
 func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Caller) error {
 	if len(more) == 0 {
@@ -67,7 +81,7 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 			}
 			repeatsFirst := first.Has(name) && first.Text(name) == o.Text(name)
 			if !repeatsFirst && !c.Command.hasScope(name, perComponent) {
-				return refused("--%s=%s of component %d: it is for the whole job, whose components start and end together in one partition; give it to the first one",
+				return refused("--%s=%s of component %d: it is for the whole job, whose components start and end together in one partition; give it once",
 					name, o.Text(name), i+1)
 			}
 		}

@@ -118,3 +118,9 @@ func exportWords(export string) []string {
 	}
 	return words
 }
+
+// ImpliesLoginEnvironment reports whether sbatch's --export leaves out the caller's environment, and so asks for that of a login. NIL asks for neither.
+func ImpliesLoginEnvironment(export string) bool {
+	words := exportWords(export)
+	return len(words) > 0 && !slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(word, "ALL") || strings.EqualFold(word, "NIL") })
+}
