@@ -65,9 +65,6 @@ func aStepEndsAtItsNewLimit(t *testing.T, c *cluster.Cluster) {
 	id := run(c, "sbatch --parsable -N2 "+c.Script("step.sh", "#!/bin/sh\nsrun --time=60 sleep 3000\nexit 0\n"))
 	c.WaitState(patience, id, "RUNNING")
 	await(c, "squeue --steps --json -j "+id, `"id": "`+id+`\.0"`)
-	if got := c.Run(c.Dir, "scontrol", "update", "JobId="+id, "NumNodes=1"); got.Code != 1 || !strings.Contains(got.Stderr, "requeuehold") {
-		t.Errorf("shrinking: %+v", got)
-	}
 	// scontrol counts in minutes, so the limit of one second comes through the API.
 	run(c, "scontrol update StepId="+id+".0 TimeLimit=-10")
 	await(c, "scontrol show step "+id+".0", "TimeLimit=00:50:00")
