@@ -374,6 +374,16 @@ func WebhookKey(secret string) ([]byte, bool) { return notify.WebhookKey(secret)
 // CheckWebhook refuses malformed settings.
 func CheckWebhook(w *apiv1.Webhook) *apiv1.ErrorDetail { return notify.CheckWebhook(w, level.Max) }
 
+// MayManageWebhook reports whether a caller may list, replace and remove a webhook.
+func MayManageWebhook(v *View, p *apiv1.Principal, record *logv1.WebhookRecord) bool {
+	return notify.MayManageWebhook(v, p, record)
+}
+
+// CheckWebhookURL refuses a URL to which a caller may not make the controllers post.
+func CheckWebhookURL(v *View, p *apiv1.Principal, url string) *apiv1.ErrorDetail {
+	return notify.CheckWebhookURL(v, p, url)
+}
+
 // UnknownWebhook is the refusal for a name that no webhook has.
 func UnknownWebhook(name string) *apiv1.ErrorDetail { return notify.UnknownWebhook(name) }
 
@@ -416,6 +426,9 @@ func StillThere(v *View, r *apiv1.Reservation) []*apiv1.Attempt { return reserva
 func Trespasses(v *View, a *apiv1.Attempt, r *apiv1.Reservation) bool {
 	return reservations.Trespasses(v, a, r)
 }
+
+// MustFloat reports whether the start of a floating reservation has come too close, so that the next Tick moves it.
+func MustFloat(r *apiv1.Reservation, now int64) bool { return reservations.MustFloat(r, now) }
 
 // BookOf returns all reservations of a view.
 func BookOf(v *View) *reserve.Book { return reservations.BookOf(v) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/identity"
+	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -19,6 +20,10 @@ func controllers(_ *View, cmd *logv1.Command) bool { return cmd.Principal.Kind =
 func allButNodes(_ *View, cmd *logv1.Command) bool { return cmd.Principal.Kind != nodeKind }
 
 func operators(v *View, cmd *logv1.Command) bool { return access.IsOperator(v, cmd.Principal) }
+
+func webhookManagers(v *View, cmd *logv1.Command) bool {
+	return operators(v, cmd) || isByUser(cmd) && v.Level() >= level.PipelineEvents
+}
 
 func coordinators(v *View, cmd *logv1.Command) bool {
 	return access.RoleOf(v, cmd.Principal) >= apiv1.Role_ROLE_COORDINATOR

@@ -85,7 +85,7 @@ var operations = map[protoreflect.Name]operation{
 	"change_certificates": {apply: function(identity.ChangeCertificates), callers: operators, forward: forUsersAndSender},
 
 	// Notifications.
-	"change_webhook":      {apply: function(notify.ChangeWebhook), callers: operators, forward: forUsers},
+	"change_webhook":      {apply: function(notify.ChangeWebhook), callers: webhookManagers, forward: forUsers},
 	"acknowledge_webhook": {apply: function(notify.AcknowledgeWebhook), callers: controllers},
 	"report_mail":         {apply: function(notify.ReportMail), callers: controllers},
 

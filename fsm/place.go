@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -519,7 +520,7 @@ func (m *Machine) checkQuotas(p *logv1.Place, job *apiv1.Job) *apiv1.ErrorDetail
 		return refusal
 	}
 	for _, q := range quota.Of(&m.s.View, m.s.Sums().SubjectIn(job, p.Partition)) {
-		if why := q.Beyond(need, 0); anew && why != "" {
+		if why := cmp.Or(q.Beyond(need, 0), q.BeyondNode(need), q.Exhausted(m.s.Sums().Of(q.Key))); anew && why != "" {
 			return txn.Refuse("QUOTA_REACHED", txn.JobSubject(job.Id), "%s", why)
 		}
 		if why := q.Excess(m.s.Sums().Of(q.Key).Less(own), own, need); why != "" {

@@ -89,7 +89,7 @@ func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {
 	return result
 }
 
-func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner) *apiv1.SubmitResult {
+func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string) *apiv1.SubmitResult {
 	if refusal := access.CheckDependencyAccess(&m.s.View, m.cmd.Principal, spec.Dependencies); refusal != nil {
 		return &apiv1.SubmitResult{Refusal: refusal}
 	}
@@ -114,6 +114,9 @@ func (m *Machine) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner) *apiv1.Subm
 		}
 		job = &apiv1.Job{Revision: m.rev, Spec: spec, Owner: owner, Status: m.firstStatus(spec)}
 		job.Status.ArrayIndexes = spec.Array
+		if m.s.Level() >= level.PipelineEvents {
+			job.Status.IdempotencyKey = key
+		}
 		refusal = admission.CheckSubmission(&m.s.View, job)
 	}
 	if refusal != nil {
@@ -158,13 +161,13 @@ func (m *Machine) firstStatus(spec *apiv1.JobSpec) *apiv1.JobStatus {
 // submitOnce submits the i-th job of a command, unless its idempotency key names a job already.
 func (m *Machine) submitOnce(c *logv1.SubmitJobs, i int, owner *apiv1.JobOwner) *apiv1.SubmitResult {
 	if len(c.Keys) == 0 || c.Keys[i].GetKey() == "" {
-		return m.submit(c.Specs[i], owner)
+		return m.submit(c.Specs[i], owner, "")
 	}
 	key := c.Keys[i]
 	if answer := requests.AnswerByKey(m.tx(), owner, key); answer != nil {
 		return answer
 	}
-	result := m.submit(c.Specs[i], owner)
+	result := m.submit(c.Specs[i], owner, key.Key)
 	if result.Refusal == nil {
 		requests.StoreKey(m.tx(), owner.Uid, key, result.JobId)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 )
@@ -134,7 +135,7 @@ func (m *Machine) suspendJob(job *apiv1.Job, suspended bool) *apiv1.ErrorDetail 
 		return txn.Refuse("PERMISSION_DENIED", subject, "only an operator can suspend or resume job %d", job.Id)
 	case a.GetState() != attemptRunning:
 		return txn.Refuse("JOB_NOT_RUNNING", subject, "job %d does not run; only running jobs are suspended and resumed", job.Id)
-	case suspended && job.Status.NumGpus > 0:
+	case suspended && job.Status.NumGpus > 0 && m.s.Level() < level.GPUSuspension:
 		return txn.Refuse("JOB_HAS_GPUS", subject, "job %d has GPUs, and its memory would stay there; use `scontrol requeuehold` instead", job.Id)
 	case suspended != s.GetByOperator():
 		m.suspend(a, s.GetForJobs(), suspended)

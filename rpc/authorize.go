@@ -45,6 +45,7 @@ var (
 	nodes     = Rule{Kinds: []apiv1.PrincipalKind{node}, Finer: "the node must be that of the certificate"}
 	members   = Rule{Kinds: []apiv1.PrincipalKind{member}}
 
+	webhookManagers  = Rule{Kinds: users.Kinds, Finer: "an admin, or the webhook's owner: Apply, ListWebhooks and TestWebhook"}
 	adminsAndMembers = Rule{Kinds: []apiv1.PrincipalKind{user, member}, Operator: true, Admin: true}
 
 	operatorsAndOwnNode = Rule{Kinds: []apiv1.PrincipalKind{user, node}, Operator: true,
@@ -125,10 +126,10 @@ var table = map[string]Rule{
 	"/muster.query.v1.GpuUseService/GetJobGpuUse":           {Kinds: users.Kinds, Finer: "owner of the job or operator: GetJobGpuUse"},
 	"/muster.query.v1.JobDetailService/GetJobDetail":        {Kinds: users.Kinds, Finer: "only a job that the caller may see: GetJob"},
 
-	apiv1connect.WebhookServiceAddWebhookProcedure:    admins,
-	apiv1connect.WebhookServiceRemoveWebhookProcedure: admins,
-	apiv1connect.WebhookServiceListWebhooksProcedure:  admins,
-	apiv1connect.WebhookServiceTestWebhookProcedure:   admins,
+	apiv1connect.WebhookServiceAddWebhookProcedure:    webhookManagers,
+	apiv1connect.WebhookServiceRemoveWebhookProcedure: webhookManagers,
+	apiv1connect.WebhookServiceListWebhooksProcedure:  webhookManagers,
+	apiv1connect.WebhookServiceTestWebhookProcedure:   webhookManagers,
 
 	apiv1connect.BackupServiceCreateBackupProcedure:    admins,
 	apiv1connect.BackupServiceGetBackupStatusProcedure: admins,

@@ -217,12 +217,26 @@ func (q *quota) exceeded(taken, need *Use) *measure {
 
 // checkPerJobLimit says what a job would have more of than one job may; the measure is nil if it is within the limit.
 func (q *Quota) checkPerJobLimit(need *Use) (Reason, *measure) {
-	if !q.BoundsEach {
-		return Reason{}, nil
+	if why, m := q.checkPerNodeLimit(need); m != nil || !q.BoundsEach {
+		return why, m
 	}
 	for i, most := range q.Each.numbers() {
-		if m := &measures[i]; m.of(need) > most {
+		if m := &measures[i]; m.of(need) > most && m.isTime() {
+			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job; shorten this one's time limit", q.Name, m.format(most))}, m
+		} else if m.of(need) > most {
 			return Reason{q.Code, fmt.Sprintf("%s allows %s for a job, and this one would have %d", q.Name, m.format(most), m.of(need))}, m
+		}
+	}
+	return Reason{}, nil
+}
+
+func (q *Quota) checkPerNodeLimit(need *Use) (Reason, *measure) {
+	if !q.BoundsEachNode {
+		return Reason{}, nil
+	}
+	for i, most := range q.EachNode.numbers() {
+		if m := &measures[i]; m.of(need) > times(most, max(need.Nodes, 1)) {
+			return Reason{q.Code, fmt.Sprintf("%s allows %s on each node of a job; ask for less, or for more nodes", q.Name, m.format(most))}, m
 		}
 	}
 	return Reason{}, nil

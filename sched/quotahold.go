@@ -98,6 +98,9 @@ func (h *quotaHolds) check(q *query, partition string, use Use) *shortfall {
 
 // checkOne checks one quota. Holds do not stop a job whose victims are being preempted.
 func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
+	if of.Exhausted != "" {
+		return quotaReason{Reason: Reason{of.Code, of.Exhausted}}
+	}
 	if why, m := of.checkPerJobLimit(need); m != nil {
 		h.obstacles[why.Sentence] = obstacle.Obstacle{Quota: of.Name, Measure: m.index, IsPerJob: true}
 		return quotaReason{Reason: why}
@@ -229,7 +232,7 @@ func (h *quotaHolds) earliestStartOn(q *query, draws []quotaDraw, use *Use, from
 func (q *quota) waitingHelps(own *backfillReservation, need Use) bool {
 	taken := q.unavailableNow(own)
 	spent := Use{GPUSeconds: taken.GPUSeconds, CPUSeconds: taken.CPUSeconds}
-	if _, exceeded := q.checkPerJobLimit(&need); exceeded != nil || q.exceeded(&spent, &need) != nil {
+	if _, exceeded := q.checkPerJobLimit(&need); exceeded != nil || q.Exhausted != "" || q.exceeded(&spent, &need) != nil {
 		return false
 	}
 	return q.Code != ArrayLimit || q.exceeded(&taken, &need) == nil

@@ -204,6 +204,11 @@ type Quota struct {
 	// Each is the bound for one job, if BoundsEach.
 	Each       Use
 	BoundsEach bool
+	// EachNode is the bound for one job's CPUs, GPUs and memory on its average node, if BoundsEachNode.
+	EachNode       Use
+	BoundsEachNode bool
+	// Exhausted, if not empty, says why no job starts under it.
+	Exhausted string
 }
 
 // Draw is what a job takes of a quota.

@@ -398,7 +398,7 @@ func (v *View) Impossible(j Job, quotas map[string][]Quota) (why Reason) {
 			}
 			s := v.shapeFor(newJob(&j), v.narrowed(v.partitions[name], in))
 			if s.never.Code == None {
-				s.never = checkPerJobLimits(quotas[name], leastUse(&s, 0))
+				s.never = checkPerJobLimits(quotas[name], leastUse(&s, 1)) // Apply checks the time limit.
 			} else if s.never.Code != BadConstraints {
 				return Reason{}
 			}

@@ -268,7 +268,7 @@ func (c *catalogue) checkQos(q *apiv1.Qos) *apiv1.ErrorDetail {
 		if refusal := checkLimits(subject, l); refusal != nil {
 			return refusal
 		}
-		if l != q.Limits && (l.GetGpuMinutes() > 0 || l.GetCpuMinutes() > 0) {
+		if l != q.Limits && (l.GetGpuMinutes() > 0 || l.GetCpuMinutes() > 0 || l.GetWallS() > 0) {
 			return bad(subject, "minutes are limited for a quality of service as a whole, or for accounts and their users, not for each user in a quality of service")
 		}
 	}
@@ -276,7 +276,8 @@ func (c *catalogue) checkQos(q *apiv1.Qos) *apiv1.ErrorDetail {
 }
 
 func checkLimits(subject string, l *apiv1.Limits) *apiv1.ErrorDetail {
-	if most := max(l.GetMemoryMb(), l.GetGpuMinutes(), l.GetCpuMinutes()); most > maxLimit {
+	if most := max(l.GetMemoryMb(), l.GetGpuMinutes(), l.GetCpuMinutes(), l.GetJobCpuMinutes(), l.GetJobGpuMinutes(),
+		l.GetRunningCpuMinutes(), l.GetRunningGpuMinutes()); most > maxLimit {
 		return bad(subject, "a limit of %d is too high; at most %d is possible, and a limit that is not set bounds nothing", most, maxLimit)
 	}
 	return nil

@@ -200,4 +200,13 @@ const (
 	Suspects = 9
 	// SwitchesNeedTopology starts a job with --switches at once in a cluster that has no topology.
 	SwitchesNeedTopology = 9
+	// PipelineEvents shows a job's idempotency key, adds events for the end of an array and for a failed dependency, and lets users
+	// have webhooks.
+	PipelineEvents = 9
+	// SharedClusterLimits adds limits per node, on a job's minutes and least size, on running minutes and on total run time.
+	SharedClusterLimits = 9
+	// GPUSuspension lets an operator suspend a job that has GPUs.
+	GPUSuspension = 9
+	// ReservationFlags adds denied users and accounts, and reservations that float, follow a partition, stay free or end when unused.
+	ReservationFlags = 9
 )

@@ -57,6 +57,7 @@ func (q *Quota) Excess(used, own, need tally.Use) string {
 		}
 		return ""
 	}
+	used, own, need = q.counted(used), q.counted(own), q.counted(need)
 	for i := range measures {
 		m := &measures[i]
 		most := m.most(q.Limits)
@@ -70,6 +71,23 @@ func (q *Quota) Excess(used, own, need tally.Use) string {
 		return q.exceeded(m, *most, has, asks)
 	}
 	return ""
+}
+
+// counted returns the part of a sum that counts against the quota.
+func (q *Quota) counted(sum tally.Use) tally.Use {
+	if q.isOfRunning {
+		sum.GPUSeconds, sum.CPUSeconds = sum.GPUSeconds-sum.ChargedGPUSeconds, sum.CPUSeconds-sum.ChargedCPUSeconds
+	}
+	sum.ChargedGPUSeconds, sum.ChargedCPUSeconds, sum.WallSeconds = 0, 0, 0
+	return sum
+}
+
+// Exhausted says why no job starts under the quota until its usage is reset; empty if jobs may.
+func (q *Quota) Exhausted(sum tally.Use) string {
+	if q.Limits == nil || q.Limits.WallS == nil || sum.WallSeconds < uint64(*q.Limits.WallS) {
+		return ""
+	}
+	return fmt.Sprintf("%s has used up its %d minutes of run time; an operator can raise GrpWall or reset the usage", q.Name, *q.Limits.WallS/60)
 }
 
 func (q *Quota) exceeded(m *measure, most, has, asks uint64) string {
@@ -105,7 +123,7 @@ func (q *Quota) Most() tally.Use {
 
 // Used returns the present use, with all of a bound in use where nobody knows how much.
 func (q *Quota) Used(sum tally.Use) tally.Use {
-	most := q.Most()
+	most, sum := q.Most(), q.counted(sum)
 	if sum.EndlessGPUs > 0 {
 		sum.GPUSeconds = most.GPUSeconds
 	}

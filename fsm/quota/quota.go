@@ -24,6 +24,8 @@ type Quota struct {
 	Units uint64
 	// Deny refuses jobs that could never run under it.
 	Deny bool
+	// isOfRunning makes its minutes bound only what running jobs may still use.
+	isOfRunning bool
 }
 
 // Reason returns why jobs wait for it.
@@ -50,6 +52,10 @@ func Of(v *state.View, who tally.Subject) []Quota {
 	add := func(key tally.Key, name string, limits *apiv1.Limits, deny bool) {
 		if limits != nil {
 			all = append(all, Quota{Name: name, Key: key, Limits: limits, Units: NoLimit, Deny: deny})
+		}
+		if limits != nil && (limits.RunningCpuMinutes != nil || limits.RunningGpuMinutes != nil) {
+			running := &apiv1.Limits{CpuMinutes: limits.RunningCpuMinutes, GpuMinutes: limits.RunningGpuMinutes}
+			all = append(all, Quota{Name: "the running jobs of " + name, Key: key, Limits: running, Units: NoLimit, isOfRunning: true})
 		}
 	}
 	for key := range v.Sums().Keys(who) {
@@ -129,5 +135,11 @@ func over(limits, lower *apiv1.Limits) *apiv1.Limits {
 		GpuMinutes: cmp.Or(limits.GpuMinutes, lower.GpuMinutes), CpuMinutes: cmp.Or(limits.CpuMinutes, lower.CpuMinutes),
 		JobTimeS: cmp.Or(limits.JobTimeS, lower.JobTimeS), JobNodes: cmp.Or(limits.JobNodes, lower.JobNodes),
 		JobCpus: cmp.Or(limits.JobCpus, lower.JobCpus), JobGpus: cmp.Or(limits.JobGpus, lower.JobGpus),
+		NodeCpus: cmp.Or(limits.NodeCpus, lower.NodeCpus), NodeGpus: cmp.Or(limits.NodeGpus, lower.NodeGpus),
+		NodeMemoryMb: cmp.Or(limits.NodeMemoryMb, lower.NodeMemoryMb), WallS: cmp.Or(limits.WallS, lower.WallS),
+		JobCpuMinutes: cmp.Or(limits.JobCpuMinutes, lower.JobCpuMinutes), JobGpuMinutes: cmp.Or(limits.JobGpuMinutes, lower.JobGpuMinutes),
+		RunningCpuMinutes: cmp.Or(limits.RunningCpuMinutes, lower.RunningCpuMinutes),
+		RunningGpuMinutes: cmp.Or(limits.RunningGpuMinutes, lower.RunningGpuMinutes), JobMinNodes: cmp.Or(limits.JobMinNodes, lower.JobMinNodes),
+		JobMinCpus: cmp.Or(limits.JobMinCpus, lower.JobMinCpus), JobMinGpus: cmp.Or(limits.JobMinGpus, lower.JobMinGpus),
 	}
 }

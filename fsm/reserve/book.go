@@ -3,6 +3,7 @@ package reserve
 import (
 	"iter"
 	"slices"
+	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -91,9 +92,16 @@ func Allows(r *apiv1.Reservation, j Job) bool {
 	if len(r.Users)+len(r.Accounts)+len(r.Qos) == 0 {
 		return false
 	}
-	account := func(name string) bool { return slices.Contains(j.Accounts, name) }
-	return (len(r.Users) == 0 || slices.Contains(r.Users, j.User)) && (len(r.Accounts) == 0 || slices.ContainsFunc(r.Accounts, account)) &&
-		(len(r.Qos) == 0 || slices.Contains(r.Qos, j.Qos))
+	return admits(r.Users, j.User) && admits(r.Accounts, j.Accounts...) && admits(r.Qos, j.Qos)
+}
+
+// admits reports whether a list is empty, has one of some names, or consists of "-name" entries and denies none of them.
+func admits(list []string, names ...string) bool {
+	if len(list) == 0 {
+		return true
+	}
+	isNamed := slices.ContainsFunc(list, func(entry string) bool { return slices.Contains(names, strings.TrimPrefix(entry, "-")) })
+	return isNamed != strings.HasPrefix(list[0], "-")
 }
 
 // Fits reports whether a job that runs for a span of time may do so in a reservation: within the present time of it, unless that is flexible.

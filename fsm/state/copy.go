@@ -82,6 +82,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		Replacements:          from.Replacements,
 		NodeChange:            from.NodeChange,
 		Observations:          from.Observations,
+		IdempotencyKey:        from.IdempotencyKey,
 	}
 }
 

@@ -80,7 +80,7 @@ func (p *packedJob) unpack(buffer *jobBuffer) *apiv1.Job {
 
 	p.blobs.scan(&spec.ScriptBlob, &spec.EnvironmentBlob)
 	p.paths.scan(&spec.WorkDir, &spec.StdinPath, &spec.StdoutPath, &spec.StderrPath)
-	args := p.labels.scan(&spec.Name, &spec.Comment, &spec.CommandLine, &status.Dependency, &status.ArrayIndexes)
+	args := p.labels.scan(&spec.Name, &spec.Comment, &spec.CommandLine, &status.Dependency, &status.ArrayIndexes, &status.IdempotencyKey)
 	spec.Args = args.all()
 
 	buffer.job = apiv1.Job{Id: p.id, Revision: p.revision, Spec: spec, Owner: p.owner, Status: status, Trace: p.trace}
@@ -128,7 +128,7 @@ func (k *packer) pack(j *apiv1.Job) *packedJob {
 	}
 	p.blobs = k.shareTexts(spec.ScriptBlob, spec.EnvironmentBlob)
 	p.paths = k.shareTexts(spec.WorkDir, spec.StdinPath, spec.StdoutPath, spec.StderrPath)
-	k.encoded = appendTexts(k.encoded[:0], spec.Name, spec.Comment, spec.CommandLine, status.Dependency, status.ArrayIndexes)
+	k.encoded = appendTexts(k.encoded[:0], spec.Name, spec.Comment, spec.CommandLine, status.Dependency, status.ArrayIndexes, status.IdempotencyKey)
 	k.encoded = appendTexts(k.encoded, spec.Args...)
 	p.labels = textList(k.encoded)
 	return p
@@ -152,7 +152,7 @@ func (k *packer) statusTemplate(status *apiv1.JobStatus) *apiv1.JobStatus {
 	copyJobStatusInto(t, status)
 	t.SubmitTime, t.EligibleTime, t.EndTime = nil, nil, nil
 	t.ArrayJobId, t.TimeLimitS = 0, 0
-	t.Dependency, t.ArrayIndexes = "", ""
+	t.Dependency, t.ArrayIndexes, t.IdempotencyKey = "", "", ""
 	return k.statuses.share(k.encode(t), func() *apiv1.JobStatus { return CopyJobStatus(t) })
 }
 

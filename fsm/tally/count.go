@@ -111,7 +111,7 @@ func (t *Tally) Charged(before, now *apiv1.Usage) {
 }
 
 func (t *Tally) charged(u *apiv1.Usage, signed func(Use) Use) {
-	use := signed(Use{GPUSeconds: u.GetGpuS(), CPUSeconds: u.GetCpuS()})
+	use := signed(Use{GPUSeconds: u.GetGpuS(), CPUSeconds: u.GetCpuS(), ChargedGPUSeconds: u.GetGpuS(), ChargedCPUSeconds: u.GetCpuS(), WallSeconds: u.GetWallS()})
 	switch {
 	case use == Use{}:
 	case u.Qos != "":

@@ -50,6 +50,8 @@ type Use struct {
 	GPUSeconds, CPUSeconds uint64
 	// EndlessGPUs and EndlessCPUs are attempts with GPUs and with CPUs that have no time limit: nobody knows what is left to them.
 	EndlessGPUs, EndlessCPUs uint64
+	// ChargedGPUSeconds and ChargedCPUSeconds are the parts of GPUSeconds and CPUSeconds that were charged. WallSeconds is the run time charged.
+	ChargedGPUSeconds, ChargedCPUSeconds, WallSeconds uint64
 }
 
 // with adds up. Subtracting is adding the negative: sums of whole numbers come out right in any order.
@@ -58,11 +60,15 @@ func (u Use) with(o Use) Use {
 		u.Submitted + o.Submitted, u.Jobs + o.Jobs, u.Nodes + o.Nodes, u.CPUs + o.CPUs, u.GPUs + o.GPUs, u.MemoryMB + o.MemoryMB,
 		u.Units + o.Units, u.GPUSeconds + o.GPUSeconds, u.CPUSeconds + o.CPUSeconds,
 		u.EndlessGPUs + o.EndlessGPUs, u.EndlessCPUs + o.EndlessCPUs,
+		u.ChargedGPUSeconds + o.ChargedGPUSeconds, u.ChargedCPUSeconds + o.ChargedCPUSeconds, u.WallSeconds + o.WallSeconds,
 	}
 }
 
 func (u Use) negative() Use {
-	return Use{-u.Submitted, -u.Jobs, -u.Nodes, -u.CPUs, -u.GPUs, -u.MemoryMB, -u.Units, -u.GPUSeconds, -u.CPUSeconds, -u.EndlessGPUs, -u.EndlessCPUs}
+	return Use{
+		-u.Submitted, -u.Jobs, -u.Nodes, -u.CPUs, -u.GPUs, -u.MemoryMB, -u.Units, -u.GPUSeconds, -u.CPUSeconds, -u.EndlessGPUs, -u.EndlessCPUs,
+		-u.ChargedGPUSeconds, -u.ChargedCPUSeconds, -u.WallSeconds,
+	}
 }
 
 // Less returns what is left of a sum without a part of it.

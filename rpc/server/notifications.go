@@ -68,7 +68,7 @@ func (s webhookService) changeWebhook(ctx context.Context, command *logv1.Comman
 	return result.GetRevision(), err
 }
 
-// ListWebhooks lists the webhooks without their secrets.
+// ListWebhooks lists the caller's webhooks, or all for an admin, without their secrets.
 func (s webhookService) ListWebhooks(ctx context.Context, request *apiv1.ListWebhooksRequest) (*apiv1.ListWebhooksResponse, error) {
 	view, err := s.core.View(ctx, request.Read)
 	if err != nil {
@@ -76,9 +76,12 @@ func (s webhookService) ListWebhooks(ctx context.Context, request *apiv1.ListWeb
 	}
 	response := &apiv1.ListWebhooksResponse{Info: s.core.ReadInfo(view)}
 	for record := range view.Webhooks() {
+		if !fsm.MayManageWebhook(view, rpc.PrincipalOf(ctx), record) {
+			continue
+		}
 		settings := proto.CloneOf(record.Webhook)
 		settings.Secret = ""
-		response.Webhooks = append(response.Webhooks, &apiv1.WebhookInfo{Webhook: settings, Status: record.Status})
+		response.Webhooks = append(response.Webhooks, &apiv1.WebhookInfo{Webhook: settings, Status: record.Status, Owner: record.Owner})
 	}
 	return response, nil
 }
@@ -89,9 +92,12 @@ func (s webhookService) TestWebhook(ctx context.Context, request *apiv1.TestWebh
 	if err != nil {
 		return nil, err
 	}
-	record := view.Webhook(request.Name)
-	if record == nil {
+	record, caller := view.Webhook(request.Name), rpc.PrincipalOf(ctx)
+	if record == nil || !fsm.MayManageWebhook(view, caller, record) {
 		return nil, rpc.FromDetail(fsm.UnknownWebhook(request.Name))
+	}
+	if refusal := fsm.CheckWebhookURL(view, caller, record.Webhook.Url); refusal != nil {
+		return nil, rpc.FromDetail(refusal)
 	}
 	endpoint, err := openEndpoint(record.Webhook)
 	if err != nil {

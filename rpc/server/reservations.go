@@ -132,7 +132,7 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 func unknownUsers(users []string) []string {
 	var unknown []string
 	for _, name := range users[:min(len(users), intake.MaxUserLookups)] {
-		_, err := nss.System.UserByName(name)
+		_, err := nss.System.UserByName(strings.TrimPrefix(name, "-"))
 		if errors.Is(err, nss.ErrNotFound) {
 			unknown = append(unknown, name)
 		} else if err != nil {

@@ -36,6 +36,10 @@ type upkeep struct {
 	tried map[string]time.Time
 	// looked is the revision of the reservations for which notices were checked.
 	looked state.Rev
+	// flagsChecked is when followFlags last looked at nodes and jobs.
+	flagsChecked time.Time
+	// unused is since when reservations with purge_after_s have had no job. A new leader counts from its election.
+	unused map[string]time.Time
 }
 
 // reservations is the duty that tells jobs in time of maintenance, and gives reservations other nodes for those that failed.
@@ -46,7 +50,7 @@ func (r *leaderTerm) reservations(ctx context.Context) error {
 		if !v.Bootstrapped() {
 			continue
 		}
-		commands := slices.Concat(u.forewarn(v, now(v)), u.replace(v, now(v)))
+		commands := slices.Concat(u.forewarn(v, now(v)), u.replace(v, now(v)), u.followFlags(v, now(v)))
 		for _, cmd := range commands {
 			result, err := r.decide(ctx, cmd)
 			switch {
@@ -124,7 +128,7 @@ func (u *upkeep) replace(v *fsm.View, at time.Time) []*logv1.Command {
 	seen := map[uint32]bool{}
 	for e := range v.Entries(state.EntryReservation) {
 		r := e.GetReservation()
-		if r.NodeCount == 0 || r.Maintenance || !at.Before(r.EndTime.AsTime()) {
+		if r.NodeCount == 0 || r.StaticNodes || r.Maintenance || !at.Before(r.EndTime.AsTime()) {
 			continue
 		}
 		lost := 0
@@ -146,8 +150,7 @@ func (u *upkeep) replace(v *fsm.View, at time.Time) []*logv1.Command {
 		if at.Sub(u.tried[r.Name]) >= replaceNodeAfter {
 			u.tried[r.Name] = at
 			if nodes, refusal := fsm.ChooseNodes(v, r); refusal == nil && len(nodes) > 0 {
-				commands = append(commands, &logv1.Command{Op: &logv1.Command_ChangeReservation{ChangeReservation: &logv1.ChangeReservation{
-					Request: &apiv1.ChangeReservationRequest{Change: &apiv1.ChangeReservationRequest_Update{Update: r}}, Nodes: nodes, Expected: e.Revision}}})
+				commands = append(commands, givingNodes(e, nodes))
 				continue
 			}
 		}

@@ -121,7 +121,7 @@ func ChoosePartition(v *state.View, job *apiv1.Job, counted ...tally.Key) (refus
 			continue
 		}
 		job.Status.Partition = name
-		if most, _ := quota.JobTime(v, who); most != 0 && (job.Spec.TimeLimitS == 0 || job.Spec.TimeMinS != 0) {
+		if most := quota.JobTimeFor(v, who, job.Spec.Resources); most != 0 && (job.Spec.TimeLimitS == 0 || job.Spec.TimeMinS != 0) {
 			job.Status.TimeLimitS = min(job.Status.TimeLimitS, most)
 		}
 		return nil
@@ -155,6 +155,10 @@ func Barred(v *state.View, job *apiv1.Job, partition string) *apiv1.ErrorDetail 
 			if most := l.GetJobTimeS(); most != 0 && job.Status.TimeLimitS > most {
 				return txn.Refuse("LIMIT_EXCEEDED", "limits", "asks for %s; qos %s of partition %s allows %s", txn.FormatDuration(job.Status.TimeLimitS), q.Name, p.Name, txn.FormatDuration(most))
 			}
+		}
+		limits := quota.Quota{Name: "qos " + q.Name + " of partition " + p.Name, Limits: q.Limits}
+		if why := limits.Below(quota.Least(job.Spec.Resources)); why != "" {
+			return txn.Refuse("LIMIT_EXCEEDED", "limits", "%s", why)
 		}
 	}
 	return admitted(v, p, job.Spec, nil)

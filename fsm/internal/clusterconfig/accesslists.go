@@ -51,14 +51,22 @@ func CheckPartitionLists(v *state.View, c *apiv1.Configuration) (*apiv1.ErrorDet
 // CheckReservationLists is CheckPartitionLists for a reservation. It does not know which users exist.
 func CheckReservationLists(v *state.View, r *apiv1.Reservation) (*apiv1.ErrorDetail, []string) {
 	refusal, warnings := checkLists(v, "RESERVATION_INVALID", []accessList{
-		{"users of reservation " + r.Name, state.EntryUser, r.Users},
-		{"accounts of reservation " + r.Name, state.EntryAccount, r.Accounts},
+		{"users of reservation " + r.Name, state.EntryUser, withoutSigns(r.Users)},
+		{"accounts of reservation " + r.Name, state.EntryAccount, withoutSigns(r.Accounts)},
 		{"QOS of reservation " + r.Name, state.EntryQos, r.Qos},
 	})
 	if len(r.Users) == 0 && len(r.Accounts)+len(r.Qos) > 0 && !quota.Enforced(v) {
 		warnings = append(warnings, unenforced("reservation "+r.Name))
 	}
 	return refusal, firstWarnings(warnings)
+}
+
+// withoutSigns returns the names in a list that may deny them as "-name".
+func withoutSigns(list []string) (names []string) {
+	for _, entry := range list {
+		names = append(names, strings.TrimPrefix(entry, "-"))
+	}
+	return names
 }
 
 func unenforced(subject string) string {

@@ -120,6 +120,9 @@ func checkSettings(s *apiv1.Settings) *apiv1.ErrorDetail {
 	if refusal := notify.CheckMailSettings(s); refusal != nil {
 		return refusal
 	}
+	if refusal := notify.CheckWebhookOrigins(s.GetUserWebhookOrigins()); refusal != nil {
+		return refusal
+	}
 	if refusal := checkOidcSettings(s.GetOidc()); refusal != nil {
 		return refusal
 	}

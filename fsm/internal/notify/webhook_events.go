@@ -34,6 +34,8 @@ const (
 	eventJobNodesChanged = "job.nodes_changed"
 	eventJobStraggler    = "job.straggler"
 	eventJobGPUsIdle     = "job.gpus_idle"
+	eventJobArrayEnded   = "job.array_ended"
+	eventJobBlocked      = "job.blocked"
 	eventNodeJoined      = "node.joined"
 	eventNodeDown        = "node.down"
 	eventNodeReleased    = "node.released"
@@ -51,8 +53,8 @@ var eventTypes = []string{
 	eventNodeJoined, eventNodeDown, eventNodeReleased, eventNodeDrained, eventNodeResumed, eventNodeRemoved,
 }
 
-// laterEventTypes can be selected from level.Suspects on.
-var laterEventTypes = []string{eventJobNodesChanged, eventJobStraggler, eventJobGPUsIdle}
+// laterEventTypes can be selected from level 9 on.
+var laterEventTypes = []string{eventJobNodesChanged, eventJobStraggler, eventJobGPUsIdle, eventJobArrayEnded, eventJobBlocked}
 
 // checkEventTypes refuses a selector that covers no event type of a feature level.
 func checkEventTypes(w *apiv1.Webhook, at uint32) *apiv1.ErrorDetail {
@@ -85,10 +87,13 @@ func selectsEvent(selector, eventType string) bool {
 	return selector == eventType
 }
 
-// subscribers returns the webhooks that want events of a type.
-func subscribers(v *state.View, eventType string) []*logv1.WebhookRecord {
+// subscribers returns the webhooks that want events of a type about a user's job, or about a node if owner is nil.
+func subscribers(v *state.View, eventType string, owner *apiv1.JobOwner) []*logv1.WebhookRecord {
 	var records []*logv1.WebhookRecord
 	for record := range v.Webhooks() {
+		if record.Owner != nil && (owner == nil || owner.Uid != record.Owner.Uid || !isAllowedForUsers(v, record.Webhook.Url)) {
+			continue
+		}
 		selectors := record.Webhook.EventTypes
 		isSelected := slices.ContainsFunc(selectors, func(selector string) bool { return selectsEvent(selector, eventType) })
 		if isSelected || len(selectors) == 0 {
@@ -99,8 +104,8 @@ func subscribers(v *state.View, eventType string) []*logv1.WebhookRecord {
 }
 
 // emitEvent gives an event to the webhooks that want it. The event is built only if there is one.
-func emitEvent(tx txn.Tx, eventType string, describe func() *apiv1.WebhookEventData) {
-	records := subscribers(tx.View(), eventType)
+func emitEvent(tx txn.Tx, eventType string, owner *apiv1.JobOwner, describe func() *apiv1.WebhookEventData) {
+	records := subscribers(tx.View(), eventType, owner)
 	if len(records) == 0 {
 		return
 	}
@@ -118,7 +123,7 @@ func newEvent(tx txn.Tx, eventType string, data *apiv1.WebhookEventData) *apiv1.
 // JobChanged emits the events of one change of a job; old is nil for a submission.
 func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	emit := func(eventType string) {
-		emitEvent(tx, eventType, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Job: describeJob(old, job)} })
+		emitEvent(tx, eventType, job.Owner, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Job: describeJob(tx.View(), old, job)} })
 	}
 	if old == nil {
 		emit(eventJobSubmitted)
@@ -148,6 +153,34 @@ func JobChanged(tx txn.Tx, old, job *apiv1.Job) {
 	case before.Held != 0 && after.Held == 0:
 		emit(eventJobReleased)
 	}
+	if tx.State.Level() < level.PipelineEvents {
+		return
+	}
+	if isBlocked(after) && !isBlocked(before) {
+		emit(eventJobBlocked)
+	}
+	hasEnded := state.Ended(after.State) && !state.Ended(before.State)
+	if hasEnded && after.ArrayJobId != 0 && tx.State.ArrayUse(after.ArrayJobId).Active == 0 {
+		emitEvent(tx, eventJobArrayEnded, job.Owner, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Job: describeArray(tx.View(), job)} })
+	}
+}
+
+func isBlocked(s *apiv1.JobStatus) bool {
+	return s.State == apiv1.JobState_JOB_STATE_PENDING && s.Reason == apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED
+}
+
+// describeArray describes an array that has ended by its failed element with the lowest index, as WaitJob does, or else by its last.
+func describeArray(v *state.View, last *apiv1.Job) *apiv1.WebhookJob {
+	decisive := last
+	hasFailed := func(job *apiv1.Job) bool { return job.Status.State != apiv1.JobState_JOB_STATE_COMPLETED }
+	for element := range v.ArrayRecords(last.Status.ArrayJobId, false) {
+		if hasFailed(element) && (!hasFailed(decisive) || state.Elements(element).First() < state.Elements(decisive).First()) {
+			decisive = element
+		}
+	}
+	described := describeJob(v, nil, decisive)
+	described.Id, described.ArrayIndexes = last.Status.ArrayJobId, omitLongList(last.Spec.Array)
+	return described
 }
 
 func hasNewStraggler(before, after *apiv1.Observations) bool {
@@ -188,13 +221,16 @@ func slurmStateName(s *apiv1.JobStatus) string {
 	return strings.TrimPrefix(apiv1.JobState_name[int32(s.State)], "JOB_STATE_")
 }
 
-func describeJob(old, job *apiv1.Job) *apiv1.WebhookJob {
+func describeJob(v *state.View, old, job *apiv1.Job) *apiv1.WebhookJob {
 	s := job.Status
 	described := &apiv1.WebhookJob{
 		Id: job.Id, Name: job.Spec.Name, User: job.Owner.User, Uid: job.Owner.Uid, Account: job.Spec.Account, Partition: s.Partition,
 		State: slurmStateName(s), Attempt: s.Attempt, Restarts: s.Restarts, NodeList: omitLongList(s.NodeList),
 		ArrayJobId: s.ArrayJobId, ArrayIndexes: omitLongList(s.ArrayIndexes), Message: ShortenText(s.Sentence),
-		Observations: s.Observations,
+		Observations: s.Observations, IdempotencyKey: s.IdempotencyKey,
+	}
+	if v.Level() >= level.PipelineEvents {
+		described.Comment = job.Spec.Comment
 	}
 	if change := s.NodeChange; change != nil {
 		described.NodeChange = proto.CloneOf(change)
@@ -212,7 +248,7 @@ func describeJob(old, job *apiv1.Job) *apiv1.WebhookJob {
 // NodeChanged emits the events of one change of a node; old is nil for a new node.
 func NodeChanged(tx txn.Tx, old, n *apiv1.Node) {
 	emit := func(eventType string) {
-		emitEvent(tx, eventType, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Node: describeNode(n)} })
+		emitEvent(tx, eventType, nil, func() *apiv1.WebhookEventData { return &apiv1.WebhookEventData{Node: describeNode(n)} })
 	}
 	wasUp := old.GetState() == apiv1.NodeState_NODE_STATE_UP
 	switch {

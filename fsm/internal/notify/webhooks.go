@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// MaxWebhooks bounds the work that one state change causes in Apply.
+	// MaxWebhooks bounds the admins' webhooks, and so the work that one state change causes in Apply.
 	MaxWebhooks = 16
 	// A backlog is memory on every controller, so it is bounded. The default holds all events of 2,000 jobs.
 	minWebhookBacklog     = 10
@@ -69,7 +69,7 @@ func UnknownWebhook(name string) *apiv1.ErrorDetail {
 
 // ChangeWebhook adds, replaces or removes a webhook.
 func ChangeWebhook(tx txn.Tx, c *logv1.ChangeWebhook) *logv1.Result {
-	if refusal := access.RequireAdmin(tx.View(), tx.Caller(), "manage webhooks"); refusal != nil {
+	if refusal := checkWebhookRights(tx.View(), tx.Caller(), c); refusal != nil {
 		return txn.Refused(refusal)
 	}
 	switch change := c.Change.(type) {
@@ -91,12 +91,15 @@ func addWebhook(tx txn.Tx, request *apiv1.AddWebhookRequest) *apiv1.ErrorDetail 
 
 	old := tx.State.Webhook(settings.Name)
 	record := &logv1.WebhookRecord{Status: &apiv1.WebhookStatus{}, Added: tx.Revision}
+	if p := tx.Caller(); !access.IsAdmin(tx.View(), p) {
+		record.Owner = &apiv1.JobOwner{Uid: p.Uid, Gid: p.Gid, User: p.Name}
+	}
 	switch {
 	case old != nil && !request.Replace:
 		return txn.Refuse("WEBHOOK_EXISTS", "webhook "+settings.Name, "webhook %s exists: choose another name, or use --replace", settings.Name)
 	case old != nil:
 		record = copyWebhookRecord(old)
-	case len(slices.Collect(tx.State.Webhooks())) >= MaxWebhooks:
+	case record.Owner == nil && countWebhooks(tx.View(), isAdmins) >= MaxWebhooks:
 		return txn.Refuse("WEBHOOKS_TOO_MANY", "webhooks", "the cluster has %d webhooks, which is the limit: remove one first", MaxWebhooks)
 	}
 	record.Webhook = settings
@@ -186,7 +189,7 @@ func putWebhook(tx txn.Tx, record *logv1.WebhookRecord) {
 
 // copyWebhookRecord returns a record whose status may be changed.
 func copyWebhookRecord(old *logv1.WebhookRecord) *logv1.WebhookRecord {
-	return &logv1.WebhookRecord{Webhook: old.Webhook, Status: proto.CloneOf(old.Status), Added: old.Added}
+	return &logv1.WebhookRecord{Webhook: old.Webhook, Status: proto.CloneOf(old.Status), Added: old.Added, Owner: old.Owner}
 }
 
 // lastSequence returns the sequence number of a webhook's newest event.

@@ -186,14 +186,18 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 			continue
 		}
 		total++
-		if !canBeReserved(n) {
+		isOwn := h.old != nil && book.Has(h.old, n.Number)
+		if !canBeReserved(n) && !(isOwn && r.StaticNodes) {
 			h.down++
 			continue
 		}
 		if !h.look(n.Number) {
 			continue
 		}
-		if isOwn := h.old != nil && book.Has(h.old, n.Number); !isOwn && !allowance.take(n) {
+		if r.ReplaceAllocated && h.old != nil && !isOwn && len(n.Owners) > 0 {
+			continue // Probably one that it has just given up.
+		}
+		if !isOwn && !allowance.take(n) {
 			h.aboveMaximum++
 			continue
 		}
@@ -222,7 +226,9 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 // pick takes nodes from blocks: first those that the reservation has already, then from the smallest block with room for the rest, else from the
 // largest on. If they must be in one block it takes from one only.
 func (h *honour) pick(blocks map[string][]*apiv1.Node, count int) []uint32 {
-	own := func(n *apiv1.Node) bool { return h.old != nil && h.book.Has(h.old, n.Number) }
+	own := func(n *apiv1.Node) bool {
+		return h.old != nil && h.book.Has(h.old, n.Number) && !(h.r.ReplaceAllocated && len(n.Owners) > 0)
+	}
 	owned := map[string]int{}
 	var chosen []uint32
 	for name, nodes := range blocks {
@@ -296,7 +302,7 @@ func ReservationRevision(v *state.View, name string) *apiv1.Revision {
 func StillThere(v *state.View, r *apiv1.Reservation) []*apiv1.Attempt {
 	now := v.StateTime().Unix()
 	first, more := reserve.At(r, now)
-	if !more {
+	if !more || r.FloatS > 0 {
 		return nil
 	}
 	seen := map[uint32]bool{}

@@ -26,6 +26,8 @@ const (
 	maxReservations = 1000
 	// maxEntitled bounds the names in each list of who may use a reservation.
 	maxEntitled = 1000
+	// floatStepS is how far a floating reservation is moved at a time. Each move makes the planner look at all jobs again.
+	floatStepS = 60
 )
 
 // BookOf returns all reservations of a view.
@@ -112,7 +114,8 @@ func copyReservation(r *apiv1.Reservation) *apiv1.Reservation {
 		Name: r.Name, StartTime: r.StartTime, EndTime: r.EndTime, Recurrence: r.Recurrence, Nodes: r.Nodes, NodeList: r.NodeList, NodeCount: r.NodeCount,
 		Constraint: r.Constraint, Partition: r.Partition, OneBlock: r.OneBlock, Users: r.Users, Accounts: r.Accounts, Qos: r.Qos, Maintenance: r.Maintenance,
 		Overlap: r.Overlap, Flex: r.Flex, Magnetic: r.Magnetic, Spares: r.Spares, Lend: r.Lend, Licenses: r.Licenses, Owner: r.Owner, Comment: r.Comment,
-		IgnoreJobs: r.IgnoreJobs, UtcOffsetS: r.UtcOffsetS,
+		IgnoreJobs: r.IgnoreJobs, UtcOffsetS: r.UtcOffsetS, StaticNodes: r.StaticNodes, ReplaceAllocated: r.ReplaceAllocated,
+		PartitionNodes: r.PartitionNodes, PurgeAfterS: r.PurgeAfterS, FloatS: r.FloatS,
 	}
 }
 
@@ -157,6 +160,7 @@ func checkEntitled(v *state.View, r *apiv1.Reservation) *apiv1.ErrorDetail {
 	}{{state.EntryAccount, "account", r.Accounts}, {state.EntryQos, "QOS", r.Qos}} {
 		for range v.Entries(list.kind) { // There are some.
 			for _, name := range list.names {
+				name = strings.TrimPrefix(name, "-")
 				namesNoQos := list.kind == state.EntryQos && name == quota.Normal && v.Level() >= level.ClosedLists
 				if v.Entry(list.kind.Key(name)) == nil && name != state.RootAccount && !namesNoQos {
 					return txn.Refuse("RESERVATION_INVALID", "reservation "+r.Name, "there is no %s %s, so that nobody could use reservation %s by it", list.what, name, r.Name)
@@ -198,17 +202,40 @@ func checkReservation(r *apiv1.Reservation, now int64, clusterLevel uint32) *api
 	case len(r.Licenses) > 0:
 		return bad("licences can't be reserved yet; leave them out")
 	}
-	for _, list := range [][]string{r.Users, r.Accounts, r.Qos} {
+	if problem := findFlagConflict(r); problem != "" {
+		return bad("%s", problem)
+	}
+	for i, list := range [][]string{r.Users, r.Accounts, r.Qos} {
+		mayDeny := i < 2 && clusterLevel >= level.ReservationFlags
 		if len(list) > maxEntitled {
 			return bad("a list of who may use a reservation has %d names; at most %d are possible", len(list), maxEntitled)
 		}
 		for _, name := range list {
+			if mayDeny && strings.HasPrefix(name, "-") != strings.HasPrefix(list[0], "-") {
+				return bad("a list either allows or denies (-name) all its entries, and %q and %q do both", list[0], name)
+			}
+			if mayDeny {
+				name = strings.TrimPrefix(name, "-")
+			}
 			if name == "" || len(name) > bounds.MaxNameBytes || strings.HasPrefix(name, "-") {
 				return bad("%q is nobody who could use a reservation; those who may are listed, and nobody else", name)
 			}
 		}
 	}
 	return bounds.CheckText("comment", r.Comment, bounds.MaxNameBytes)
+}
+
+// findFlagConflict says which of a reservation's flags contradict the rest of it; empty if none does.
+func findFlagConflict(r *apiv1.Reservation) string {
+	switch {
+	case r.ReplaceAllocated && (r.NodeCount == 0 || r.StaticNodes || r.Maintenance || r.Lend || r.OneBlock):
+		return "REPLACE needs NodeCnt, and excludes STATIC_ALLOC, MAINT, LEND and ONE_BLOCK"
+	case r.PartitionNodes && (r.Partition == "" || r.NodeCount > 0 || r.Constraint != ""):
+		return "PART_NODES needs PartitionName, and excludes NodeCnt and Features"
+	case r.FloatS > 0 && (reserve.Period(r) > 0 || r.Flex || r.Magnetic || r.Lend):
+		return "a TIME_FLOAT reservation never begins: it cannot repeat, or be FLEX, MAGNETIC or LEND"
+	}
+	return ""
 }
 
 // setNodes fills in the nodes of a reservation: those chosen, those named, or those of its partition.
@@ -220,7 +247,7 @@ func setNodes(v *state.View, r *apiv1.Reservation, chosen []uint32) *apiv1.Error
 			return records.RefuseUnknownPartition(v, r.Partition)
 		}
 	}
-	whole := r.NodeList == state.AllNodes || r.NodeList == "" && r.NodeCount == 0 && r.Constraint == ""
+	whole := r.PartitionNodes || r.NodeList == state.AllNodes || r.NodeList == "" && r.NodeCount == 0 && r.Constraint == ""
 	switch {
 	case len(chosen) > 0:
 		r.Nodes = slices.Clone(chosen)
@@ -289,7 +316,12 @@ func checkNodes(v *state.View, r *apiv1.Reservation, members *state.NodeSet) *ap
 	return nil
 }
 
-// Advance removes reservations that are over, and moves those that come again to their next time.
+// MustFloat reports whether the start of a floating reservation has come too close, at a time in seconds since 1970.
+func MustFloat(r *apiv1.Reservation, now int64) bool {
+	return r.FloatS > 0 && r.StartTime.Seconds <= now+int64(r.FloatS)
+}
+
+// Advance removes reservations that are over, and moves those that float or come again to their next time.
 func (t *Table) Advance(tx txn.Tx) {
 	if tx.State.Level() < level.Reservations {
 		return
@@ -297,6 +329,11 @@ func (t *Table) Advance(tx txn.Tx) {
 	now := tx.Now().Seconds
 	for _, e := range slices.Collect(tx.State.Entries(state.EntryReservation)) {
 		r := e.GetReservation()
+		if MustFloat(r, now) {
+			begin := now + int64(r.FloatS) + floatStepS
+			t.putReservation(tx, during(r, reserve.Span{Begin: begin, End: begin + r.EndTime.Seconds - r.StartTime.Seconds}))
+			continue
+		}
 		if now < r.EndTime.Seconds {
 			continue
 		}
@@ -415,7 +452,8 @@ func (c *Scope) CheckNode(n *apiv1.Node) *apiv1.ErrorDetail {
 		return nil
 	}
 	subject := "node " + n.Spec.Name
-	if c.in != nil && !c.in.Flex && !c.book.Has(c.in, n.Number) {
+	// A job that restarts in place keeps nodes that a REPLACE reservation has given up since.
+	if c.in != nil && !c.in.Flex && !c.in.ReplaceAllocated && !c.book.Has(c.in, n.Number) {
 		return txn.Refuse("NODE_NOT_IN_RESERVATION", subject, "node %s is not in reservation %s", n.Spec.Name, c.in.Name)
 	}
 	if keeper := c.book.Keeper(n.Number, c.in, c.run); keeper != nil {
@@ -443,6 +481,8 @@ func CheckWanted(v *state.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *ap
 			return txn.Refuse("RESERVATION_UNKNOWN", "reservation "+name, "there is no reservation %q; `scontrol show reservation` lists them", name)
 		case r.Maintenance && audience(r) == "":
 			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "reservation %s is for maintenance: nothing runs there", name)
+		case r.FloatS > 0:
+			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "reservation %s is TIME_FLOAT and never begins: submit without --reservation", name)
 		case owner.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER && !reserve.Allows(r, who):
 			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "the job may not use reservation %s: it is for %s", name, audience(r))
 		}

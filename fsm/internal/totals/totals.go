@@ -89,6 +89,9 @@ func addToEntry(tx txn.Tx, name string, first *apiv1.Usage, use tally.Use, price
 		Account: old.Account, User: old.User, Qos: old.Qos, Time: at, Billed: addPerSecond(priority.At(old, at.Seconds, halfLife), price, seconds),
 		GpuS: addPerSecond(old.GpuS, use.GPUs, seconds), CpuS: addPerSecond(old.CpuS, use.CPUs, seconds),
 	}
+	if tx.State.Level() >= level.SharedClusterLimits {
+		next.WallS = addPerSecond(old.WallS, use.Jobs, seconds)
+	}
 	tx.State.PutEntry(&logv1.Entry{Key: key, Revision: tx.Revision, Item: &logv1.Entry_Usage{Usage: next}})
 }
 

@@ -22,6 +22,9 @@ var (
 
 func collectWebhooks(batch *metrics.Batch, view *fsm.View) {
 	for record := range view.Webhooks() {
+		if record.Owner != nil {
+			continue // Operators' alerts are not about users' receivers.
+		}
 		name, status := attribute.String("webhook", record.GetWebhook().GetName()), record.GetStatus()
 		batch.Gauge(webhookBacklog, float64(status.GetBacklog()), name)
 		batch.Flag(webhookFailing, status.GetFailingSince() != nil, name)

@@ -9,6 +9,10 @@ import (
 
 // Reservation is a reservation as JSON.
 func Reservation(r *apiv1.Reservation) Object {
+	purge := Unset()
+	if r.GetPurgeAfterS() > 0 {
+		purge = Number(int64(r.GetPurgeAfterS()))
+	}
 	return Object{
 		{"accounts", strings.Join(r.GetAccounts(), ",")},
 		{"burst_buffer", ""},
@@ -24,7 +28,7 @@ func Reservation(r *apiv1.Reservation) Object {
 		{"node_count", len(r.GetNodes())},
 		{"node_list", r.GetNodeList()},
 		{"partition", r.GetPartition()},
-		{"purge_completed", Object{{"time", Unset()}}},
+		{"purge_completed", Object{{"time", purge}}},
 		{"start_time", Moment(r.GetStartTime().AsTime())},
 		{"watts", Unset()},
 		{"tres", ""},

@@ -51,7 +51,7 @@ type Option struct {
 	Off string
 	// Refused says why the option is not accepted; empty means it is.
 	Refused string
-	// Only lists values, in lower case, that a refused option accepts because they ask for what happens anyway.
+	// Only lists values, in lower case, that a refused option, or one without a value, accepts because they ask for what happens anyway.
 	Only []string
 	// Harmless says why accepting the option without doing anything is true to its meaning.
 	Harmless string
@@ -184,9 +184,10 @@ func (t *Table) long(set *Set, word string, rest []string) (int, error) {
 	used := 0
 	switch o.Arity {
 	case None:
-		if glued {
+		if glued && !slices.Contains(o.Only, strings.ToLower(value)) {
 			return 0, &UsageError{fmt.Sprintf("option '--%s' doesn't allow an argument", o.Long)}
 		}
+		value, glued = "", false
 	case Required:
 		if !glued {
 			if len(rest) == 0 {

@@ -45,6 +45,9 @@ var reservationFlags = []struct {
 	{"MAGNETIC", func(r *apiv1.Reservation) *bool { return &r.Magnetic }},
 	{"LEND", func(r *apiv1.Reservation) *bool { return &r.Lend }},
 	{"ONE_BLOCK", func(r *apiv1.Reservation) *bool { return &r.OneBlock }},
+	{"STATIC_ALLOC", func(r *apiv1.Reservation) *bool { return &r.StaticNodes }},
+	{"REPLACE", func(r *apiv1.Reservation) *bool { return &r.ReplaceAllocated }},
+	{"PART_NODES", func(r *apiv1.Reservation) *bool { return &r.PartitionNodes }},
 }
 
 // ReservationFlags are the flags of a reservation.
@@ -52,14 +55,23 @@ func ReservationFlags(r *apiv1.Reservation) []string {
 	flags := []string{}
 	for _, f := range reservationFlags {
 		if *f.field(r) {
-			flags = append(flags, f.name)
+			flags = append(flags, strings.TrimSuffix(f.name, "_ALLOC")) // Slurm reads STATIC_ALLOC and prints STATIC.
 		}
+	}
+	if r.GetFloatS() > 0 {
+		flags = append(flags, "TIME_FLOAT")
+	}
+	if r.GetPurgeAfterS() > 0 {
+		flags = append(flags, "PURGE_COMP")
 	}
 	if word := recurrences[r.GetRecurrence()]; word != "" {
 		flags = append(flags, word)
 	}
 	if r.GetNodeCount() == 0 {
 		return append(flags, "SPEC_NODES")
+	}
+	if r.GetStaticNodes() || r.GetReplaceAllocated() {
+		return flags
 	}
 	return append(flags, "REPLACE_DOWN")
 }

@@ -123,10 +123,12 @@ type limitKey struct {
 }
 
 var (
-	groupTresKeys  = []limitKey{{"GrpTRES", together, tres}, {"GrpTRESMins", inMinutes, minutes}}
+	groupTresKeys = []limitKey{{"GrpTRES", together, tres}, {"GrpTRESMins", inMinutes, minutes},
+		{"GrpTRESRunMins", minutesOfRunning, runningMinutes}, {"GrpWall", totalWallOf, totalWall}}
 	groupCountKeys = []limitKey{{"GrpJobs", jobsOf, jobs}, {"GrpSubmitJobs", submittedOf, submitted}}
 	userCountKeys  = []limitKey{{"MaxJobs", jobsOf, jobs}, {"MaxSubmitJobs", submittedOf, submitted}}
-	jobKeys        = []limitKey{{"MaxTRESPerJob", ofJob, jobTres}, {"MaxWallDurationPerJob", wallOf, wall}}
+	jobKeys        = []limitKey{{"MaxTRESPerJob", ofJob, jobTres}, {"MaxWallDurationPerJob", wallOf, wall},
+		{"MaxTRESPerNode", ofNode, nodeTres}, {"MaxTRESMinsPerJob", minutesOfJob, jobMinutes}, {"MinTRESPerJob", leastOfJob, leastTres}}
 )
 
 func keysPer(whom string) []limitKey {

@@ -60,7 +60,7 @@ func TestAFaultyDumpChangesNothing(t *testing.T) {
 		"Account - 'a'\nnonsense":              "site.cfg:2: this is not",
 		"Cluster - 'old'":                      "add cluster=base",
 		"Parent - 'nosuch'":                    "must come first",
-		"Account - 'a':GrpWall=5":              "grpwall is not supported",
+		"Account - 'a':GrpJobsAccrue=5":        "grpjobsaccrue is not supported",
 		"User - 'ann':Coordinator='nosuch'":    "does not exist",
 		"Account - 'a':Description='x' stray'": "not of the form",
 	} {

@@ -29,9 +29,10 @@ var keywords = []keyword{
 	{"maxjobs", 4, "", ""}, {"maxjobsperuser", 11, "", ""}, {"maxjobsperaccount", 11, "", ""},
 	{"maxsubmitjobs", 4, "", ""}, {"maxsubmitjobsperuser", 17, "", ""}, {"maxsubmitjobsperaccount", 17, "", ""},
 	{"maxtres", 4, "", ""}, {"maxtresperjob", 11, "", ""}, {"maxtresperuser", 11, "", ""}, {"maxtresperaccount", 11, "", ""},
-	{"maxwalldurationperjob", 4, "maxwall", ""},
+	{"maxwalldurationperjob", 4, "maxwall", ""}, {"maxtrespernode", 11, "", ""}, {"maxtresminsperjob", 8, "", ""},
+	{"mintresperjob", 4, "", ""}, {"grptresrunmins", 8, "", ""}, {"grpwall", 4, "", ""},
 	{"grpcpus", 4, "grptres", "cpu"}, {"grpnodes", 4, "grptres", "node"}, {"grpmemory", 4, "grptres", "mem"},
-	{"grpcpumins", 7, "grptresmins", "cpu"},
+	{"grpcpumins", 7, "grptresmins", "cpu"}, {"grpcpurunmins", 7, "grptresrunmins", "cpu"}, {"maxcpuminsperjob", 7, "maxtresmins", "cpu"},
 	{"maxcpusperjob", 4, "maxtres", "cpu"}, {"maxnodesperjob", 4, "maxtres", "node"},
 	{"maxcpusperuser", 11, "maxtresperuser", "cpu"}, {"maxnodesperuser", 12, "maxtresperuser", "node"},
 }

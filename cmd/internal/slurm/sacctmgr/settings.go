@@ -126,6 +126,9 @@ func (t *target) setLimit(a assignment) (bool, error) {
 		{[]string{"maxjobsperaccount", "maxjobspa"}, t.account, jobs}, {[]string{"maxsubmitjobsperaccount", "maxsubmitjobspa", "maxsubmitpa"}, t.account, submitted},
 		{[]string{"maxtresperaccount", "maxtrespa"}, t.account, tres},
 		{[]string{"maxwall", "maxwalldurationperjob"}, t.perJob(), wall}, {[]string{"maxtres", "maxtresperjob"}, t.perJob(), jobTres},
+		{[]string{"maxtrespernode", "maxtrespn"}, t.perJob(), nodeTres}, {[]string{"maxtresmins", "maxtresminsperjob"}, t.perJob(), jobMinutes},
+		{[]string{"mintres", "mintresperjob"}, t.perJob(), leastTres},
+		{[]string{"grptresrunmins"}, t.group, runningMinutes}, {[]string{"grpwall"}, t.group, totalWall},
 	} {
 		if !slices.Contains(c.keys, a.key) || c.to == nil {
 			continue
@@ -150,13 +153,16 @@ func (t *target) perJob() **apiv1.Limits {
 func jobs(l *apiv1.Limits, s string) (err error)      { l.Jobs, err = number(s); return err }
 func submitted(l *apiv1.Limits, s string) (err error) { l.Submitted, err = number(s); return err }
 
-func wall(l *apiv1.Limits, s string) error {
-	if l.JobTimeS = nil; s == "-1" {
+func wall(l *apiv1.Limits, s string) error      { return readTime(s, &l.JobTimeS) }
+func totalWall(l *apiv1.Limits, s string) error { return readTime(s, &l.WallS) }
+
+func readTime(s string, limit **uint32) error {
+	if *limit = nil; s == "-1" {
 		return nil
 	}
 	seconds, err := value.TimeLimit(s)
 	if err == nil && seconds != value.Unlimited {
-		l.JobTimeS = &seconds
+		*limit = &seconds
 	}
 	return err
 }
@@ -202,14 +208,22 @@ func tres(l *apiv1.Limits, list string) error {
 }
 
 func jobTres(l *apiv1.Limits, list string) error {
+	return readJobSize(list, &l.JobCpus, &l.JobGpus, &l.JobNodes)
+}
+
+func leastTres(l *apiv1.Limits, list string) error {
+	return readJobSize(list, &l.JobMinCpus, &l.JobMinGpus, &l.JobMinNodes)
+}
+
+func readJobSize(list string, cpus, gpus, nodes **uint32) error {
 	return eachTres(list, func(name, text string) (err error) {
 		switch name {
 		case "cpu":
-			l.JobCpus, err = number(text)
+			*cpus, err = number(text)
 		case "gpu":
-			l.JobGpus, err = number(text)
+			*gpus, err = number(text)
 		case "node":
-			l.JobNodes, err = number(text)
+			*nodes, err = number(text)
 		default:
 			err = noTres(name, "for one job: cpu, node and gres/gpu are")
 		}
@@ -217,7 +231,39 @@ func jobTres(l *apiv1.Limits, list string) error {
 	})
 }
 
+func nodeTres(l *apiv1.Limits, list string) error {
+	return eachTres(list, func(name, text string) (err error) {
+		switch name {
+		case "cpu":
+			l.NodeCpus, err = number(text)
+		case "gpu":
+			l.NodeGpus, err = number(text)
+		case "mem":
+			if l.NodeMemoryMb = nil; text != "-1" {
+				var mb uint64
+				mb, err = value.MemoryMB(text)
+				l.NodeMemoryMb = new(uint32(min(mb, math.MaxUint32)))
+			}
+		default:
+			err = noTres(name, "per node: cpu, mem and gres/gpu are")
+		}
+		return err
+	})
+}
+
 func minutes(l *apiv1.Limits, list string) error {
+	return readMinutes(list, &l.CpuMinutes, &l.GpuMinutes)
+}
+
+func jobMinutes(l *apiv1.Limits, list string) error {
+	return readMinutes(list, &l.JobCpuMinutes, &l.JobGpuMinutes)
+}
+
+func runningMinutes(l *apiv1.Limits, list string) error {
+	return readMinutes(list, &l.RunningCpuMinutes, &l.RunningGpuMinutes)
+}
+
+func readMinutes(list string, cpus, gpus **uint64) error {
 	return eachTres(list, func(name, text string) error {
 		var n *uint64
 		if text != "-1" {
@@ -230,9 +276,9 @@ func minutes(l *apiv1.Limits, list string) error {
 		}
 		switch name {
 		case "cpu":
-			l.CpuMinutes = n
+			*cpus = n
 		case "gpu":
-			l.GpuMinutes = n
+			*gpus = n
 		default:
 			return noTres(name, "in minutes: cpu and gres/gpu are")
 		}

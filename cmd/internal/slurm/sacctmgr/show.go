@@ -62,6 +62,23 @@ func inMinutes(l *apiv1.Limits) string {
 	return list(amount("cpu=%d", l.CpuMinutes), amount("gres/gpu=%d", l.GpuMinutes))
 }
 
+func leastOfJob(l *apiv1.Limits) string {
+	return list(amount("cpu=%d", l.JobMinCpus), amount("node=%d", l.JobMinNodes), amount("gres/gpu=%d", l.JobMinGpus))
+}
+
+func ofNode(l *apiv1.Limits) string {
+	return list(amount("cpu=%d", l.NodeCpus), amount("mem=%dM", l.NodeMemoryMb), amount("gres/gpu=%d", l.NodeGpus))
+}
+
+func minutesOfJob(l *apiv1.Limits) string {
+	return list(amount("cpu=%d", l.JobCpuMinutes), amount("gres/gpu=%d", l.JobGpuMinutes))
+}
+
+func minutesOfRunning(l *apiv1.Limits) string {
+	return list(amount("cpu=%d", l.RunningCpuMinutes), amount("gres/gpu=%d", l.RunningGpuMinutes))
+}
+
+func totalWallOf(l *apiv1.Limits) string { return duration(l.WallS) }
 func jobsOf(l *apiv1.Limits) string      { return amount("%d", l.Jobs) }
 func submittedOf(l *apiv1.Limits) string { return amount("%d", l.Submitted) }
 func wallOf(l *apiv1.Limits) string      { return duration(l.JobTimeS) }
@@ -123,9 +140,11 @@ func associationColumns() []column {
 		}},
 		blank("Priority", 10),
 		limit("GrpJobs", 7, (*row).groupCounts, jobsOf), limit("GrpTRES", 13, (*row).group, together), limit("GrpSubmit", 9, (*row).groupCounts, submittedOf),
-		blank("GrpWall", 11), limit("GrpTRESMins", 13, (*row).group, inMinutes), limit("MaxJobs", 7, (*row).each, jobsOf),
-		limit("MaxTRES", 13, (*row).each, ofJob), blank("MaxTRESPerNode", 14), limit("MaxSubmit", 9, (*row).each, submittedOf),
-		limit("MaxWall", 11, (*row).each, wallOf), blank("MaxTRESMins", 13),
+		limit("GrpWall", 11, (*row).group, totalWallOf), limit("GrpTRESMins", 13, (*row).group, inMinutes), limit("MaxJobs", 7, (*row).each, jobsOf),
+		limit("MaxTRES", 13, (*row).each, ofJob),
+		limit("MaxTRESPerNode", 14, (*row).each, ofNode), limit("MaxSubmit", 9, (*row).each, submittedOf),
+		limit("MaxWall", 11, (*row).each, wallOf),
+		limit("MaxTRESMins", 13, (*row).each, minutesOfJob),
 		{Name: "QOS", Width: 20, Value: func(r *row) string { return strings.Join(r.allowedQos, ",") }},
 		{Name: "Def QOS", Width: 9, Value: func(r *row) string {
 			if r.member != nil {
@@ -133,8 +152,8 @@ func associationColumns() []column {
 			}
 			return r.account.GetDefaultQos()
 		}},
-		blank("GrpTRESRunMin", 13),
-		limit("MaxTRESPU", 13, (*row).each, together),
+		limit("GrpTRESRunMin", 13, (*row).group, minutesOfRunning),
+		limit("MaxTRESPU", 13, (*row).each, together), limit("MinTRES", 13, (*row).each, leastOfJob),
 	}
 }
 
@@ -191,10 +210,15 @@ func qosColumns() []column {
 			}
 			return fmt.Sprintf("%.6f", float64(factor)/1000)
 		}},
-		limit("GrpTRES", 13, all, together), limit("GrpTRESMins", 13, all, inMinutes), blank("GrpTRESRunMins", 13), limit("GrpJobs", 7, all, jobsOf),
-		limit("GrpSubmit", 9, all, submittedOf), blank("GrpWall", 11), limit("MaxTRES", 13, all, ofJob), blank("MaxTRESPerNode", 14), blank("MaxTRESMins", 13),
+		limit("GrpTRES", 13, all, together), limit("GrpTRESMins", 13, all, inMinutes),
+		limit("GrpTRESRunMins", 13, all, minutesOfRunning), limit("GrpJobs", 7, all, jobsOf),
+		limit("GrpSubmit", 9, all, submittedOf),
+		limit("GrpWall", 11, all, totalWallOf), limit("MaxTRES", 13, all, ofJob),
+		limit("MaxTRESPerNode", 14, all, ofNode),
+		limit("MaxTRESMins", 13, all, minutesOfJob),
 		limit("MaxWall", 11, all, wallOf), limit("MaxTRESPU", 13, user, together), limit("MaxJobsPU", 9, user, jobsOf), limit("MaxSubmitPU", 11, user, submittedOf),
-		limit("MaxTRESPA", 13, account, together), limit("MaxJobsPA", 9, account, jobsOf), limit("MaxSubmitPA", 11, account, submittedOf), blank("MinTRES", 13),
+		limit("MaxTRESPA", 13, account, together), limit("MaxJobsPA", 9, account, jobsOf), limit("MaxSubmitPA", 11, account, submittedOf),
+		limit("MinTRES", 13, all, leastOfJob),
 	}
 }
 

@@ -1,6 +1,7 @@
 package scontrol
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,15 +24,13 @@ import (
 // longest is how long a reservation lasts that has no end, as in Slurm.
 const longest = 365 * 24 * time.Hour
 
+// defaultPurgeS is how long a reservation may stay unused if PURGE_COMP names no time, as in Slurm.
+const defaultPurgeS = 300
+
 // refusedFlags are flags of Slurm's that mean something that Muster does not do, with what to do instead; an empty text: the flag says how it is anyway.
 var refusedFlags = map[string]string{
 	"SPEC_NODES": "", "REPLACE_DOWN": "", "ANY_NODES": "", "NO_HOLD_JOBS_AFTER": "", "NO_HOLD_JOBS_AFTER_END": "",
-	"REPLACE":      "nodes in use are not replaced; those that fail are, where NodeCnt says how many there are to be",
-	"STATIC_ALLOC": "name the nodes with Nodes=, then they stay",
-	"PART_NODES":   "give PartitionName and Nodes=ALL: nodes that join the partition later are not added",
-	"PURGE_COMP":   "delete it when it is not needed any more",
-	"TIME_FLOAT":   "its begin is a time, and not a distance from now",
-	"FIRST_CORES":  "whole nodes are reserved", "FORCE_START": "a recurring one begins on a day on which it comes again",
+	"FIRST_CORES": "whole nodes are reserved", "FORCE_START": "a recurring one begins on a day on which it comes again",
 	"LICENSE_ONLY": "licences can't be reserved yet", "USER_DELETE": "operators delete reservations",
 }
 
@@ -66,7 +65,7 @@ func createReservation(ctx context.Context, c *call) error {
 	}
 	fmt.Fprintf(c.s.Stdout, "Reservation created: %s\n", r.Name)
 	for _, name := range r.Users {
-		if _, err := c.s.UserID(name); err != nil {
+		if _, err := c.s.UserID(strings.TrimPrefix(name, "-")); err != nil {
 			c.s.Line("warning: this host knows no user %s; if that is a slip of the pen nobody can use the reservation by it", name)
 		}
 	}
@@ -118,7 +117,7 @@ func freeName(ctx context.Context, cluster session.Cluster, r *apiv1.Reservation
 		taken[other.GetName()] = true
 	}
 	stem := "resv"
-	if who := slices.Concat(r.Accounts, r.Users); len(who) > 0 {
+	if who := slices.Concat(r.Accounts, r.Users); len(who) > 0 && !strings.HasPrefix(who[0], "-") {
 		stem = who[0]
 	}
 	for i := 1; ; i++ {
@@ -131,7 +130,7 @@ func freeName(ctx context.Context, cluster session.Cluster, r *apiv1.Reservation
 // assign writes what the words say into a reservation.
 func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	var length time.Duration
-	nodes := false
+	nodes, floatS := false, r.FloatS
 	for _, a := range list {
 		a.key = spellOutReservationKey(a.key)
 		wrong := func() error { return fmt.Errorf("Invalid %s value: %s", a.key, a.text) }
@@ -153,7 +152,7 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 			if r.EndTime != nil && r.StartTime != nil && length == 0 { // It keeps its length.
 				length = r.EndTime.AsTime().Sub(r.StartTime.AsTime())
 			}
-			r.StartTime = timestamppb.New(at)
+			r.StartTime, floatS = timestamppb.New(at), uint32(max(at.Sub(now).Round(time.Second)/time.Second, 0))
 		case "duration":
 			seconds, err := value.TimeLimit(a.text)
 			if err != nil || seconds == 0 {
@@ -211,6 +210,11 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	case r.EndTime == nil && r.StartTime != nil:
 		r.EndTime = timestamppb.New(r.StartTime.AsTime().Add(longest))
 	}
+	if r.FloatS > 0 {
+		if r.FloatS = floatS; floatS == 0 {
+			return errors.New("TIME_FLOAT needs a StartTime in the future, such as now+60minutes")
+		}
+	}
 	return nil
 }
 
@@ -237,16 +241,29 @@ func flags(r *apiv1.Reservation, a assignment) error {
 		for name := range strings.SplitSeq(record.ReservationFlagNames(), ", ") {
 			record.SetReservationFlag(r, name, false)
 		}
+		r.FloatS, r.PurgeAfterS = 0, 0
 	}
 	for name := range strings.SplitSeq(strings.ToUpper(a.text), ",") {
 		again := r.Recurrence
 		why, known := refusedFlags[name]
-		switch {
+		switch flag, after, _ := strings.Cut(name, "="); {
+		case name == "TIME_FLOAT":
+			if r.FloatS = 0; a.sign != '-' {
+				r.FloatS = 1 // assign takes the distance from StartTime.
+			}
+		case flag == "PURGE_COMP":
+			seconds, err := value.TimeLimit(cmp.Or(after, "0"))
+			if err != nil || seconds == value.Unlimited {
+				return fmt.Errorf("Invalid Flags value: %s; write PURGE_COMP=MINUTES or PURGE_COMP=HH:MM:SS", name)
+			}
+			if r.PurgeAfterS = 0; a.sign != '-' {
+				r.PurgeAfterS = cmp.Or(seconds, defaultPurgeS)
+			}
 		case known && why == "":
 		case known:
 			return fmt.Errorf("Flags=%s is not supported: %s", name, why)
 		case !record.SetReservationFlag(r, name, a.sign != '-'):
-			return fmt.Errorf("Invalid Flags value: %s; there are %s", name, record.ReservationFlagNames())
+			return fmt.Errorf("Invalid Flags value: %s; there are %s, TIME_FLOAT, PURGE_COMP", name, record.ReservationFlagNames())
 		case a.sign != '-' && again != apiv1.Recurrence_RECURRENCE_UNSPECIFIED && r.Recurrence != again:
 			return fmt.Errorf("Invalid Flags value: %s; a reservation comes again in one way only", a.text)
 		}
@@ -351,11 +368,12 @@ func reservationLines(r *apiv1.Reservation, now time.Time, times value.TimeForma
 	}
 	begin, end := r.GetStartTime().AsTime().In(time.Local), r.GetEndTime().AsTime().In(time.Local)
 	some := func(names []string) string { return value.Null(strings.Join(names, ",")) }
+	flags := strings.Replace(strings.Join(record.ReservationFlags(r), ","), "PURGE_COMP", "PURGE_COMP="+value.Padded(int64(r.GetPurgeAfterS())), 1)
 	lines := []string{
 		fmt.Sprintf("ReservationName=%s StartTime=%s EndTime=%s Duration=%s", r.GetName(), times.Stamp(begin, "Unknown"), times.Stamp(end, "Unknown"),
 			value.Padded(int64(end.Sub(begin).Seconds()))),
 		fmt.Sprintf("   Nodes=%s NodeCnt=%d Features=%s PartitionName=%s Flags=%s", r.GetNodeList(), len(r.GetNodes()), value.Null(r.GetConstraint()),
-			value.Null(r.GetPartition()), strings.Join(record.ReservationFlags(r), ",")),
+			value.Null(r.GetPartition()), flags),
 		fmt.Sprintf("   Users=%s Groups=(null) Accounts=%s Licenses=(null) State=%s BurstBuffer=(null)", some(r.GetUsers()), some(r.GetAccounts()), state),
 		"   MaxStartDelay=(null)",
 	}

@@ -35,10 +35,14 @@ var (
 	groupKeys = []limitKey{
 		{"GrpJobs", runningJobs}, {"GrpSubmitJobs GrpSubmit", submittedJobs}, {"GrpTRES", totalTres}, {"GrpTRESMins", tresMinutes},
 		{"GrpCPUs", tresFields{"": "cpus"}}, {"GrpNodes", tresFields{"": "nodes"}}, {"GrpCPUMins", tresFields{"": "cpu_minutes"}},
+		{"GrpWall", tresFields{"": "wall_s"}}, {"GrpTRESRunMins", tresFields{"cpu": "running_cpu_minutes", "gres/gpu": "running_gpu_minutes"}},
 	}
 	perJobKeys = []limitKey{
 		{"MaxWallDurationPerJob MaxWall", wallTime}, {"MaxTRESPerJob MaxTRES", jobTres},
 		{"MaxCPUsPerJob", tresFields{"": "job_cpus"}}, {"MaxNodesPerJob", tresFields{"": "job_nodes"}},
+		{"MaxTRESPerNode", tresFields{"cpu": "node_cpus", "gres/gpu": "node_gpus", "mem": "node_memory_mb"}},
+		{"MaxTRESMinsPerJob MaxTRESMins", tresFields{"cpu": "job_cpu_minutes", "gres/gpu": "job_gpu_minutes"}},
+		{"MinTRESPerJob MinTRES", tresFields{"cpu": "job_min_cpus", "node": "job_min_nodes", "gres/gpu": "job_min_gpus"}},
 	}
 	perUserKeys = []limitKey{
 		{"MaxJobsPerUser MaxJobsPU MaxJobs", runningJobs},
@@ -99,10 +103,10 @@ func (im *importer) setLimit(limits protoreflect.Message, f *field, entry string
 
 func parseLimit(name protoreflect.Name, text string) (uint64, error) {
 	switch name {
-	case "job_time_s":
+	case "job_time_s", "wall_s":
 		seconds, err := value.Seconds(text)
 		return uint64(seconds), err
-	case "memory_mb":
+	case "memory_mb", "node_memory_mb":
 		number := strings.TrimRight(text, "GT")
 		mebibytes := map[string]float64{"G": 1 << 10, "T": 1 << 20}[text[len(number):]]
 		if mb, ok := scaleNumber(number, mebibytes); ok && mebibytes > 0 { // sacctmgr prints "1.50T".

@@ -53,7 +53,9 @@ func setSwitches(a argument) error {
 }
 
 func setExclusive(a argument) error {
-	if a.text != "" {
+	if strings.EqualFold(a.text, "user") {
+		a.job.warn("--exclusive=user allocates whole nodes: not even your other jobs share them")
+	} else if a.text != "" {
 		return refused("--exclusive=%s is not supported yet: only whole nodes (--exclusive)", a.text)
 	}
 	a.job.Resources.Exclusive = true

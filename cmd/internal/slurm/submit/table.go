@@ -367,8 +367,9 @@ func failureRows() []row {
 	noKillWords := map[string]bool{"": true, "1": true, "yes": true, "off": false, "no": false, "0": false}
 	return []row{
 		{name: "requeue", implied: "yes", commands: Sbatch | musterCommands, env: "SBATCH_REQUEUE",
-			help:   "recover from node failures automatically: self-fence on lost nodes and restart on others",
-			muster: variant{name: "recover"},
+			tolerated: []string{"expedite"}, // Slurm's expedited requeue keeps the job's place and nodes, as --requeue does here.
+			help:      "recover from node failures automatically: self-fence on lost nodes and restart on others",
+			muster:    variant{name: "recover"},
 			set: store(verbatim, func(j *job, answer string) {
 				j.Requeue = answer != "no"
 				j.AutomaticRecovery = answer == "yes"

@@ -21,7 +21,8 @@ import (
 // WebhookCommand is `muster webhook`.
 func WebhookCommand(a *cli.App) *cobra.Command {
 	return cli.Group("webhook", "Deliver job and node events to HTTP endpoints",
-		"The leader posts signed events to each webhook, in order and at least once. Managing webhooks needs an admin.",
+		"The leader posts signed events to each webhook, in order and at least once. An admin's webhook gets all events. "+
+			"Another user's gets those of that user's jobs, and its URL must be in the setting user_webhook_origins.",
 		addWebhookCommand(a), listWebhooksCommand(a), removeWebhookCommand(a), testWebhookCommand(a))
 }
 
@@ -43,7 +44,7 @@ func addWebhookCommand(a *cli.App) *cobra.Command {
 Event types:
   job.submitted, job.placed, job.started, job.completing, job.ended, job.requeued, job.restarted,
   job.suspended, job.resumed, job.held, job.released, job.nodes_changed, job.straggler, job.gpus_idle,
-  node.joined, node.down, node.released, node.drained, node.resumed, node.removed`,
+  job.array_ended, job.blocked, node.joined, node.down, node.released, node.drained, node.resumed, node.removed`,
 		Example: "  muster webhook add pipeline --url https://ci.example.org/muster --events job.ended,'node.*'",
 		RunE: func(c *cobra.Command, args []string) error {
 			settings.Name = args[0]
@@ -143,12 +144,12 @@ func listWebhooksCommand(a *cli.App) *cobra.Command {
 }
 
 func printWebhooks(a *cli.App, webhooks []*apiv1.WebhookInfo) {
-	t := cli.Table{Header: []string{"NAME", "STATE", "BACKLOG", "DELIVERED", "DROPPED", "EVENTS", "URL"}, Right: map[int]bool{2: true, 3: true, 4: true}}
+	t := cli.Table{Header: []string{"NAME", "STATE", "BACKLOG", "DELIVERED", "DROPPED", "EVENTS", "URL", "USER"}, Right: map[int]bool{2: true, 3: true, 4: true}}
 	for _, w := range webhooks {
 		settings, status := w.Webhook, w.Status
 		t.Add(settings.GetName(), webhookState(status), fmt.Sprintf("%d/%d", status.GetBacklog(), settings.GetMaxBacklog()),
 			fmt.Sprint(status.GetDelivered()), fmt.Sprint(status.GetDropped()),
-			cmp.Or(strings.Join(settings.GetEventTypes(), ","), "all"), settings.GetUrl())
+			cmp.Or(strings.Join(settings.GetEventTypes(), ","), "all"), settings.GetUrl(), cmp.Or(w.Owner.GetUser(), "all"))
 	}
 	t.Write(a.Out, a.Colour)
 	for _, w := range webhooks {

@@ -100,7 +100,29 @@ type Limits struct {
 	// CPUs of one job.
 	JobCpus *uint32 `protobuf:"varint,11,opt,name=job_cpus,json=jobCpus,proto3,oneof" json:"job_cpus,omitempty"`
 	// GPUs of one job.
-	JobGpus       *uint32 `protobuf:"varint,12,opt,name=job_gpus,json=jobGpus,proto3,oneof" json:"job_gpus,omitempty"`
+	JobGpus *uint32 `protobuf:"varint,12,opt,name=job_gpus,json=jobGpus,proto3,oneof" json:"job_gpus,omitempty"`
+	// CPUs of one job on each of its nodes, on average. This and all later fields need feature level 9.
+	NodeCpus *uint32 `protobuf:"varint,13,opt,name=node_cpus,json=nodeCpus,proto3,oneof" json:"node_cpus,omitempty"`
+	// GPUs, in the same way.
+	NodeGpus *uint32 `protobuf:"varint,14,opt,name=node_gpus,json=nodeGpus,proto3,oneof" json:"node_gpus,omitempty"`
+	// Memory in MiB, in the same way.
+	NodeMemoryMb *uint32 `protobuf:"varint,15,opt,name=node_memory_mb,json=nodeMemoryMb,proto3,oneof" json:"node_memory_mb,omitempty"`
+	// CPUs of one job times its time limit in minutes.
+	JobCpuMinutes *uint64 `protobuf:"varint,16,opt,name=job_cpu_minutes,json=jobCpuMinutes,proto3,oneof" json:"job_cpu_minutes,omitempty"`
+	// GPUs, in the same way.
+	JobGpuMinutes *uint64 `protobuf:"varint,17,opt,name=job_gpu_minutes,json=jobGpuMinutes,proto3,oneof" json:"job_gpu_minutes,omitempty"`
+	// CPU-minutes that running jobs may still use until their time limits.
+	RunningCpuMinutes *uint64 `protobuf:"varint,18,opt,name=running_cpu_minutes,json=runningCpuMinutes,proto3,oneof" json:"running_cpu_minutes,omitempty"`
+	// GPU-minutes, in the same way.
+	RunningGpuMinutes *uint64 `protobuf:"varint,19,opt,name=running_gpu_minutes,json=runningGpuMinutes,proto3,oneof" json:"running_gpu_minutes,omitempty"`
+	// Total run time of jobs since the last reset, in seconds. No job starts once it is reached.
+	WallS *uint32 `protobuf:"varint,20,opt,name=wall_s,json=wallS,proto3,oneof" json:"wall_s,omitempty"`
+	// Fewest nodes that a job may ask for.
+	JobMinNodes *uint32 `protobuf:"varint,21,opt,name=job_min_nodes,json=jobMinNodes,proto3,oneof" json:"job_min_nodes,omitempty"`
+	// CPUs, in the same way.
+	JobMinCpus *uint32 `protobuf:"varint,22,opt,name=job_min_cpus,json=jobMinCpus,proto3,oneof" json:"job_min_cpus,omitempty"`
+	// GPUs, in the same way.
+	JobMinGpus    *uint32 `protobuf:"varint,23,opt,name=job_min_gpus,json=jobMinGpus,proto3,oneof" json:"job_min_gpus,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +238,83 @@ func (x *Limits) GetJobCpus() uint32 {
 func (x *Limits) GetJobGpus() uint32 {
 	if x != nil && x.JobGpus != nil {
 		return *x.JobGpus
+	}
+	return 0
+}
+
+func (x *Limits) GetNodeCpus() uint32 {
+	if x != nil && x.NodeCpus != nil {
+		return *x.NodeCpus
+	}
+	return 0
+}
+
+func (x *Limits) GetNodeGpus() uint32 {
+	if x != nil && x.NodeGpus != nil {
+		return *x.NodeGpus
+	}
+	return 0
+}
+
+func (x *Limits) GetNodeMemoryMb() uint32 {
+	if x != nil && x.NodeMemoryMb != nil {
+		return *x.NodeMemoryMb
+	}
+	return 0
+}
+
+func (x *Limits) GetJobCpuMinutes() uint64 {
+	if x != nil && x.JobCpuMinutes != nil {
+		return *x.JobCpuMinutes
+	}
+	return 0
+}
+
+func (x *Limits) GetJobGpuMinutes() uint64 {
+	if x != nil && x.JobGpuMinutes != nil {
+		return *x.JobGpuMinutes
+	}
+	return 0
+}
+
+func (x *Limits) GetRunningCpuMinutes() uint64 {
+	if x != nil && x.RunningCpuMinutes != nil {
+		return *x.RunningCpuMinutes
+	}
+	return 0
+}
+
+func (x *Limits) GetRunningGpuMinutes() uint64 {
+	if x != nil && x.RunningGpuMinutes != nil {
+		return *x.RunningGpuMinutes
+	}
+	return 0
+}
+
+func (x *Limits) GetWallS() uint32 {
+	if x != nil && x.WallS != nil {
+		return *x.WallS
+	}
+	return 0
+}
+
+func (x *Limits) GetJobMinNodes() uint32 {
+	if x != nil && x.JobMinNodes != nil {
+		return *x.JobMinNodes
+	}
+	return 0
+}
+
+func (x *Limits) GetJobMinCpus() uint32 {
+	if x != nil && x.JobMinCpus != nil {
+		return *x.JobMinCpus
+	}
+	return 0
+}
+
+func (x *Limits) GetJobMinGpus() uint32 {
+	if x != nil && x.JobMinGpus != nil {
+		return *x.JobMinGpus
 	}
 	return 0
 }
@@ -670,7 +769,9 @@ type Usage struct {
 	// Time to which billed is decayed.
 	Time *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=time,proto3" json:"time,omitempty"`
 	// Set for the total usage of a QOS; account, user and billed are then empty.
-	Qos           string `protobuf:"bytes,7,opt,name=qos,proto3" json:"qos,omitempty"`
+	Qos string `protobuf:"bytes,7,opt,name=qos,proto3" json:"qos,omitempty"`
+	// Total run time of jobs since the last reset, in seconds. It counts from feature level 9.
+	WallS         uint64 `protobuf:"varint,8,opt,name=wall_s,json=wallS,proto3" json:"wall_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -753,6 +854,13 @@ func (x *Usage) GetQos() string {
 		return x.Qos
 	}
 	return ""
+}
+
+func (x *Usage) GetWallS() uint64 {
+	if x != nil {
+		return x.WallS
+	}
+	return 0
 }
 
 // ChangeAccountsRequest changes accounts, users and QOS atomically.
@@ -1598,7 +1706,7 @@ var File_muster_api_v1_account_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/api/v1/account.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\x9c\x04\n" +
+	"\x1bmuster/api/v1/account.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xa8\t\n" +
 	"\x06Limits\x12\x17\n" +
 	"\x04jobs\x18\x01 \x01(\rH\x00R\x04jobs\x88\x01\x01\x12!\n" +
 	"\tsubmitted\x18\x02 \x01(\rH\x01R\tsubmitted\x88\x01\x01\x12\x19\n" +
@@ -1616,7 +1724,20 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	" \x01(\rH\tR\bjobNodes\x88\x01\x01\x12\x1e\n" +
 	"\bjob_cpus\x18\v \x01(\rH\n" +
 	"R\ajobCpus\x88\x01\x01\x12\x1e\n" +
-	"\bjob_gpus\x18\f \x01(\rH\vR\ajobGpus\x88\x01\x01B\a\n" +
+	"\bjob_gpus\x18\f \x01(\rH\vR\ajobGpus\x88\x01\x01\x12 \n" +
+	"\tnode_cpus\x18\r \x01(\rH\fR\bnodeCpus\x88\x01\x01\x12 \n" +
+	"\tnode_gpus\x18\x0e \x01(\rH\rR\bnodeGpus\x88\x01\x01\x12)\n" +
+	"\x0enode_memory_mb\x18\x0f \x01(\rH\x0eR\fnodeMemoryMb\x88\x01\x01\x12+\n" +
+	"\x0fjob_cpu_minutes\x18\x10 \x01(\x04H\x0fR\rjobCpuMinutes\x88\x01\x01\x12+\n" +
+	"\x0fjob_gpu_minutes\x18\x11 \x01(\x04H\x10R\rjobGpuMinutes\x88\x01\x01\x123\n" +
+	"\x13running_cpu_minutes\x18\x12 \x01(\x04H\x11R\x11runningCpuMinutes\x88\x01\x01\x123\n" +
+	"\x13running_gpu_minutes\x18\x13 \x01(\x04H\x12R\x11runningGpuMinutes\x88\x01\x01\x12\x1a\n" +
+	"\x06wall_s\x18\x14 \x01(\rH\x13R\x05wallS\x88\x01\x01\x12'\n" +
+	"\rjob_min_nodes\x18\x15 \x01(\rH\x14R\vjobMinNodes\x88\x01\x01\x12%\n" +
+	"\fjob_min_cpus\x18\x16 \x01(\rH\x15R\n" +
+	"jobMinCpus\x88\x01\x01\x12%\n" +
+	"\fjob_min_gpus\x18\x17 \x01(\rH\x16R\n" +
+	"jobMinGpus\x88\x01\x01B\a\n" +
 	"\x05_jobsB\f\n" +
 	"\n" +
 	"_submittedB\b\n" +
@@ -1631,7 +1752,20 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\n" +
 	"_job_nodesB\v\n" +
 	"\t_job_cpusB\v\n" +
-	"\t_job_gpus\"\x83\x03\n" +
+	"\t_job_gpusB\f\n" +
+	"\n" +
+	"_node_cpusB\f\n" +
+	"\n" +
+	"_node_gpusB\x11\n" +
+	"\x0f_node_memory_mbB\x12\n" +
+	"\x10_job_cpu_minutesB\x12\n" +
+	"\x10_job_gpu_minutesB\x16\n" +
+	"\x14_running_cpu_minutesB\x16\n" +
+	"\x14_running_gpu_minutesB\t\n" +
+	"\a_wall_sB\x10\n" +
+	"\x0e_job_min_nodesB\x0f\n" +
+	"\r_job_min_cpusB\x0f\n" +
+	"\r_job_min_gpus\"\x83\x03\n" +
 	"\aAccount\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12 \n" +
@@ -1676,7 +1810,7 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\fusage_factor\x18\v \x01(\rH\x01R\vusageFactor\x88\x01\x01\x12\"\n" +
 	"\rdeny_on_limit\x18\f \x01(\bR\vdenyOnLimitB\x13\n" +
 	"\x11_preempt_exempt_sB\x0f\n" +
-	"\r_usage_factor\"\xb9\x01\n" +
+	"\r_usage_factor\"\xd0\x01\n" +
 	"\x05Usage\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -1684,7 +1818,8 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"\x05gpu_s\x18\x04 \x01(\x04R\x04gpuS\x12\x13\n" +
 	"\x05cpu_s\x18\x05 \x01(\x04R\x04cpuS\x12.\n" +
 	"\x04time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
-	"\x03qos\x18\a \x01(\tR\x03qos\"\xa9\x02\n" +
+	"\x03qos\x18\a \x01(\tR\x03qos\x12\x15\n" +
+	"\x06wall_s\x18\b \x01(\x04R\x05wallS\"\xa9\x02\n" +
 	"\x15ChangeAccountsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x122\n" +

@@ -2253,9 +2253,11 @@ type Settings struct {
 	// Domain that is appended to a recipient without "@"; empty means none (feature level 8).
 	MailDomain string `protobuf:"bytes,341,opt,name=mail_domain,json=mailDomain,proto3" json:"mail_domain,omitempty"`
 	// What happens to jobs that do not use their GPUs; unset means nothing (feature level 9).
-	IdleGpus      *IdleGpuPolicy `protobuf:"bytes,40,opt,name=idle_gpus,json=idleGpus,proto3" json:"idle_gpus,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IdleGpus *IdleGpuPolicy `protobuf:"bytes,40,opt,name=idle_gpus,json=idleGpus,proto3" json:"idle_gpus,omitempty"`
+	// Origins, such as "https://ci.example.org", to which users may point webhooks of their own; at most 64 (feature level 9).
+	UserWebhookOrigins []string `protobuf:"bytes,41,rep,name=user_webhook_origins,json=userWebhookOrigins,proto3" json:"user_webhook_origins,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2656,6 +2658,13 @@ func (x *Settings) GetMailDomain() string {
 func (x *Settings) GetIdleGpus() *IdleGpuPolicy {
 	if x != nil {
 		return x.IdleGpus
+	}
+	return nil
+}
+
+func (x *Settings) GetUserWebhookOrigins() []string {
+	if x != nil {
+		return x.UserWebhookOrigins
 	}
 	return nil
 }
@@ -5269,7 +5278,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\tallow_qos\x18\x11 \x03(\tR\ballowQos\x12\x1b\n" +
 	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\x12(\n" +
 	"\x0fcontainer_image\x18\xc0\x02 \x01(\tR\x0econtainerImage\x12*\n" +
-	"\x10container_mounts\x18\xc1\x02 \x01(\tR\x0fcontainerMounts\"\xe0\x12\n" +
+	"\x10container_mounts\x18\xc1\x02 \x01(\tR\x0fcontainerMounts\"\x92\x13\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5332,7 +5341,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\fmail_program\x18\xd4\x02 \x01(\tR\vmailProgram\x12 \n" +
 	"\vmail_domain\x18\xd5\x02 \x01(\tR\n" +
 	"mailDomain\x129\n" +
-	"\tidle_gpus\x18( \x01(\v2\x1c.muster.api.v1.IdleGpuPolicyR\bidleGpusB\x17\n" +
+	"\tidle_gpus\x18( \x01(\v2\x1c.muster.api.v1.IdleGpuPolicyR\bidleGpus\x120\n" +
+	"\x14user_webhook_origins\x18) \x03(\tR\x12userWebhookOriginsB\x17\n" +
 	"\x15_user_max_active_jobsB\x15\n" +
 	"\x13_user_max_stored_mbB\x13\n" +
 	"\x11_user_calls_per_s\"\xbc\x01\n" +

@@ -3915,9 +3915,11 @@ type JobStatus struct {
 	// The latest change of the current or last attempt's nodes; unset if there was none (feature level 9).
 	NodeChange *NodeChange `protobuf:"bytes,58,opt,name=node_change,json=nodeChange,proto3" json:"node_change,omitempty"`
 	// Attempt.observations while the attempt runs (feature level 9).
-	Observations  *Observations `protobuf:"bytes,59,opt,name=observations,proto3" json:"observations,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Observations *Observations `protobuf:"bytes,59,opt,name=observations,proto3" json:"observations,omitempty"`
+	// JobSubmission.idempotency_key; empty if the job has none, or was submitted below feature level 9.
+	IdempotencyKey string `protobuf:"bytes,60,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -4306,6 +4308,13 @@ func (x *JobStatus) GetObservations() *Observations {
 		return x.Observations
 	}
 	return nil
+}
+
+func (x *JobStatus) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
 }
 
 // Obstacle refines the reason of a pending job.
@@ -6542,7 +6551,8 @@ func (x *SubmitResult) GetRepeated() bool {
 // CancelJobsRequest cancels or signals jobs.
 type CancelJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Request id: a lower-case UUIDv7. A retry with the same id is not executed twice.
+	// Request id: a lower-case UUIDv7. A retry with the same id is not executed twice. Cancelling whole jobs by their ids is safe to
+	// repeat, so there it may be empty or of any other form.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Jobs to cancel; an empty filter fails with EMPTY_FILTER. Without job ids, it selects only active jobs and, unless the caller is an
 	// operator, only the caller's.
@@ -7323,7 +7333,7 @@ type UpdateJobRequest_Top struct {
 }
 
 type UpdateJobRequest_Suspend struct {
-	// Suspend (true) or resume (false) a running job without GPUs; operators only.
+	// Suspend (true) or resume (false) a running job; operators only. A job keeps its GPUs, and below feature level 9 must have none.
 	Suspend bool `protobuf:"varint,23,opt,name=suspend,proto3,oneof"`
 }
 
@@ -7752,6 +7762,8 @@ type GetJobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Job id.
 	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Instead of job_id: the idempotency key under which the caller submitted the job.
+	IdempotencyKey string `protobuf:"bytes,3,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// Consistency of the read; unset means linearizable.
 	Read          *ReadOptions `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7794,6 +7806,13 @@ func (x *GetJobRequest) GetJobId() uint32 {
 		return x.JobId
 	}
 	return 0
+}
+
+func (x *GetJobRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
 }
 
 func (x *GetJobRequest) GetRead() *ReadOptions {
@@ -10111,7 +10130,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xc9\x11\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xf2\x11\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -10179,7 +10198,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\freplacements\x189 \x01(\rR\freplacements\x12:\n" +
 	"\vnode_change\x18: \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
 	"nodeChange\x12?\n" +
-	"\fobservations\x18; \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\"\xef\x03\n" +
+	"\fobservations\x18; \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x12'\n" +
+	"\x0fidempotency_key\x18< \x01(\tR\x0eidempotencyKey\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -10503,9 +10523,10 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0eany_dependency\x18\x02 \x01(\bR\ranyDependency\"\x80\x01\n" +
 	"\x11UpdateJobResponse\x126\n" +
 	"\brefusals\x18\x01 \x03(\v2\x1a.muster.api.v1.ErrorDetailR\brefusals\x123\n" +
-	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"V\n" +
+	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\x7f\n" +
 	"\rGetJobRequest\x12\x15\n" +
-	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12.\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12'\n" +
+	"\x0fidempotency_key\x18\x03 \x01(\tR\x0eidempotencyKey\x12.\n" +
 	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\xf4\x01\n" +
 	"\x0eGetJobResponse\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x122\n" +

@@ -30,7 +30,9 @@ type WaitJobRequest struct {
 	// Wait only for this element of the array.
 	ArrayIndex *uint32 `protobuf:"varint,2,opt,name=array_index,json=arrayIndex,proto3,oneof" json:"array_index,omitempty"`
 	// Answer after this many seconds even if the job has not ended; 0 answers at once. Unset, or more than a day, means a day.
-	TimeoutS      *uint32 `protobuf:"varint,3,opt,name=timeout_s,json=timeoutS,proto3,oneof" json:"timeout_s,omitempty"`
+	TimeoutS *uint32 `protobuf:"varint,3,opt,name=timeout_s,json=timeoutS,proto3,oneof" json:"timeout_s,omitempty"`
+	// Also answer when the job, or all that is left of an array, waits for a dependency that has failed.
+	UntilBlocked  bool `protobuf:"varint,4,opt,name=until_blocked,json=untilBlocked,proto3" json:"until_blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -87,6 +89,13 @@ func (x *WaitJobRequest) GetTimeoutS() uint32 {
 	return 0
 }
 
+func (x *WaitJobRequest) GetUntilBlocked() bool {
+	if x != nil {
+		return x.UntilBlocked
+	}
+	return false
+}
+
 // WaitJobResponse says how a job ended, or how far it has come.
 type WaitJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -101,7 +110,9 @@ type WaitJobResponse struct {
 	// The record that `state` is taken from.
 	Job *Job `protobuf:"bytes,4,opt,name=job,proto3" json:"job,omitempty"`
 	// For a whole array: the number of elements in each state, in the order of the states.
-	Elements      []*ElementCount `protobuf:"bytes,5,rep,name=elements,proto3" json:"elements,omitempty"`
+	Elements []*ElementCount `protobuf:"bytes,5,rep,name=elements,proto3" json:"elements,omitempty"`
+	// With until_blocked: the job cannot start unless the job that it depends on is requeued, or its dependency is changed.
+	Blocked       bool `protobuf:"varint,6,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +181,13 @@ func (x *WaitJobResponse) GetElements() []*ElementCount {
 		return x.Elements
 	}
 	return nil
+}
+
+func (x *WaitJobResponse) GetBlocked() bool {
+	if x != nil {
+		return x.Blocked
+	}
+	return false
 }
 
 // ElementCount is the number of an array's elements that are in one state.
@@ -498,21 +516,23 @@ var File_muster_api_v1_pipeline_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_pipeline_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmuster/api/v1/pipeline.proto\x12\rmuster.api.v1\x1a\x17muster/api/v1/job.proto\"\x8d\x01\n" +
+	"\x1cmuster/api/v1/pipeline.proto\x12\rmuster.api.v1\x1a\x17muster/api/v1/job.proto\"\xb2\x01\n" +
 	"\x0eWaitJobRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12$\n" +
 	"\varray_index\x18\x02 \x01(\rH\x00R\n" +
 	"arrayIndex\x88\x01\x01\x12 \n" +
-	"\ttimeout_s\x18\x03 \x01(\rH\x01R\btimeoutS\x88\x01\x01B\x0e\n" +
+	"\ttimeout_s\x18\x03 \x01(\rH\x01R\btimeoutS\x88\x01\x01\x12#\n" +
+	"\runtil_blocked\x18\x04 \x01(\bR\funtilBlockedB\x0e\n" +
 	"\f_array_indexB\f\n" +
 	"\n" +
-	"_timeout_s\"\xf4\x01\n" +
+	"_timeout_s\"\x8e\x02\n" +
 	"\x0fWaitJobResponse\x12\x19\n" +
 	"\x05ended\x18\x01 \x01(\bH\x00R\x05ended\x88\x01\x01\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x12 \n" +
 	"\texit_code\x18\x03 \x01(\rH\x01R\bexitCode\x88\x01\x01\x12$\n" +
 	"\x03job\x18\x04 \x01(\v2\x12.muster.api.v1.JobR\x03job\x127\n" +
-	"\belements\x18\x05 \x03(\v2\x1b.muster.api.v1.ElementCountR\belementsB\b\n" +
+	"\belements\x18\x05 \x03(\v2\x1b.muster.api.v1.ElementCountR\belements\x12\x18\n" +
+	"\ablocked\x18\x06 \x01(\bR\ablockedB\b\n" +
 	"\x06_endedB\f\n" +
 	"\n" +
 	"_exit_code\"S\n" +

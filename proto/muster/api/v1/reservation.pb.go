@@ -114,7 +114,7 @@ type Reservation struct {
 	// Choose all nodes from one block.
 	OneBlock bool `protobuf:"varint,10,opt,name=one_block,json=oneBlock,proto3" json:"one_block,omitempty"`
 	// Login names that may use it. A job must match each of users, accounts and qos that is not empty. Only a maintenance reservation
-	// may leave all three empty.
+	// may leave all three empty. Users or accounts that are all written "-name" admit everybody else (feature level 9).
 	Users []string `protobuf:"bytes,11,rep,name=users,proto3" json:"users,omitempty"`
 	// Accounts whose jobs may use it.
 	Accounts []string `protobuf:"bytes,12,rep,name=accounts,proto3" json:"accounts,omitempty"`
@@ -142,7 +142,17 @@ type Reservation struct {
 	// Create it even if running jobs may overlap its start. Those jobs continue (IGNORE_JOBS).
 	IgnoreJobs bool `protobuf:"varint,23,opt,name=ignore_jobs,json=ignoreJobs,proto3" json:"ignore_jobs,omitempty"`
 	// The creator's time zone in seconds east of UTC, which determines the days of the week.
-	UtcOffsetS    int32 `protobuf:"zigzag32,24,opt,name=utc_offset_s,json=utcOffsetS,proto3" json:"utc_offset_s,omitempty"`
+	UtcOffsetS int32 `protobuf:"zigzag32,24,opt,name=utc_offset_s,json=utcOffsetS,proto3" json:"utc_offset_s,omitempty"`
+	// Chosen nodes stay when they fail (STATIC_ALLOC). This and all later fields need feature level 9.
+	StaticNodes bool `protobuf:"varint,25,opt,name=static_nodes,json=staticNodes,proto3" json:"static_nodes,omitempty"`
+	// Idle nodes replace the chosen nodes on which jobs run, so that node_count nodes stay free (REPLACE).
+	ReplaceAllocated bool `protobuf:"varint,26,opt,name=replace_allocated,json=replaceAllocated,proto3" json:"replace_allocated,omitempty"`
+	// It has all nodes of its partition, also those that join later (PART_NODES).
+	PartitionNodes bool `protobuf:"varint,27,opt,name=partition_nodes,json=partitionNodes,proto3" json:"partition_nodes,omitempty"`
+	// Once it has begun, it is removed, or its occurrence skipped, after so many seconds without an active job; 0 means never (PURGE_COMP).
+	PurgeAfterS uint32 `protobuf:"varint,28,opt,name=purge_after_s,json=purgeAfterS,proto3" json:"purge_after_s,omitempty"`
+	// Its start stays this many seconds ahead, so that only shorter jobs start on its nodes; 0 means a fixed start (TIME_FLOAT).
+	FloatS        uint32 `protobuf:"varint,29,opt,name=float_s,json=floatS,proto3" json:"float_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -342,6 +352,41 @@ func (x *Reservation) GetIgnoreJobs() bool {
 func (x *Reservation) GetUtcOffsetS() int32 {
 	if x != nil {
 		return x.UtcOffsetS
+	}
+	return 0
+}
+
+func (x *Reservation) GetStaticNodes() bool {
+	if x != nil {
+		return x.StaticNodes
+	}
+	return false
+}
+
+func (x *Reservation) GetReplaceAllocated() bool {
+	if x != nil {
+		return x.ReplaceAllocated
+	}
+	return false
+}
+
+func (x *Reservation) GetPartitionNodes() bool {
+	if x != nil {
+		return x.PartitionNodes
+	}
+	return false
+}
+
+func (x *Reservation) GetPurgeAfterS() uint32 {
+	if x != nil {
+		return x.PurgeAfterS
+	}
+	return 0
+}
+
+func (x *Reservation) GetFloatS() uint32 {
+	if x != nil {
+		return x.FloatS
 	}
 	return 0
 }
@@ -658,7 +703,7 @@ var File_muster_api_v1_reservation_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xe6\x05\n" +
+	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\x9c\a\n" +
 	"\vReservation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\n" +
@@ -692,7 +737,12 @@ const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\vignore_jobs\x18\x17 \x01(\bR\n" +
 	"ignoreJobs\x12 \n" +
 	"\futc_offset_s\x18\x18 \x01(\x11R\n" +
-	"utcOffsetS\"\xdf\x01\n" +
+	"utcOffsetS\x12!\n" +
+	"\fstatic_nodes\x18\x19 \x01(\bR\vstaticNodes\x12+\n" +
+	"\x11replace_allocated\x18\x1a \x01(\bR\x10replaceAllocated\x12'\n" +
+	"\x0fpartition_nodes\x18\x1b \x01(\bR\x0epartitionNodes\x12\"\n" +
+	"\rpurge_after_s\x18\x1c \x01(\rR\vpurgeAfterS\x12\x17\n" +
+	"\afloat_s\x18\x1d \x01(\rR\x06floatS\"\xdf\x01\n" +
 	"\x18ChangeReservationRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x124\n" +

@@ -231,7 +231,9 @@ type WebhookInfo struct {
 	// The settings, with defaults filled in.
 	Webhook *Webhook `protobuf:"bytes,1,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	// The state of its deliveries.
-	Status        *WebhookStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	Status *WebhookStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	// The user whose jobs it is about; unset for an admin's webhook, which gets all events (feature level 9).
+	Owner         *JobOwner `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,13 @@ func (x *WebhookInfo) GetWebhook() *Webhook {
 func (x *WebhookInfo) GetStatus() *WebhookStatus {
 	if x != nil {
 		return x.Status
+	}
+	return nil
+}
+
+func (x *WebhookInfo) GetOwner() *JobOwner {
+	if x != nil {
+		return x.Owner
 	}
 	return nil
 }
@@ -476,7 +485,11 @@ type WebhookJob struct {
 	// As in JobStatus.
 	NodeChange *NodeChange `protobuf:"bytes,17,opt,name=node_change,json=nodeChange,proto3" json:"node_change,omitempty"`
 	// As in JobStatus.
-	Observations  *Observations `protobuf:"bytes,18,opt,name=observations,proto3" json:"observations,omitempty"`
+	Observations *Observations `protobuf:"bytes,18,opt,name=observations,proto3" json:"observations,omitempty"`
+	// As in JobStatus.
+	IdempotencyKey string `protobuf:"bytes,19,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	// As in JobSpec (feature level 9).
+	Comment       string `protobuf:"bytes,20,opt,name=comment,proto3" json:"comment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +649,20 @@ func (x *WebhookJob) GetObservations() *Observations {
 		return x.Observations
 	}
 	return nil
+}
+
+func (x *WebhookJob) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *WebhookJob) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
 }
 
 // WebhookNode is what an event says about a node.
@@ -927,7 +954,7 @@ func (x *RemoveWebhookResponse) GetRevision() *Revision {
 	return nil
 }
 
-// ListWebhooksRequest asks for all webhooks; there are at most 16.
+// ListWebhooksRequest asks for the webhooks that the caller may manage.
 type ListWebhooksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consistency of the read; unset means linearizable.
@@ -1155,10 +1182,11 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\tdrop_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\bdropTime\x12?\n" +
 	"\rdelivery_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\fdeliveryTime\x12?\n" +
 	"\rfailing_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\x12'\n" +
-	"\x0ffailure_message\x18\b \x01(\tR\x0efailureMessage\"u\n" +
+	"\x0ffailure_message\x18\b \x01(\tR\x0efailureMessage\"\xa4\x01\n" +
 	"\vWebhookInfo\x120\n" +
 	"\awebhook\x18\x01 \x01(\v2\x16.muster.api.v1.WebhookR\awebhook\x124\n" +
-	"\x06status\x18\x02 \x01(\v2\x1c.muster.api.v1.WebhookStatusR\x06status\"\x91\x01\n" +
+	"\x06status\x18\x02 \x01(\v2\x1c.muster.api.v1.WebhookStatusR\x06status\x12-\n" +
+	"\x05owner\x18\x03 \x01(\v2\x17.muster.api.v1.JobOwnerR\x05owner\"\x91\x01\n" +
 	"\fWebhookEvent\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x128\n" +
 	"\ttimestamp\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ttimestamp\x123\n" +
@@ -1170,7 +1198,7 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
 	"\x03job\x18\x04 \x01(\v2\x19.muster.api.v1.WebhookJobR\x03job\x12.\n" +
 	"\x04node\x18\x05 \x01(\v2\x1a.muster.api.v1.WebhookNodeR\x04node\x12\x18\n" +
-	"\adropped\x18\x06 \x01(\x04R\adropped\"\xcd\x04\n" +
+	"\adropped\x18\x06 \x01(\x04R\adropped\"\x90\x05\n" +
 	"\n" +
 	"WebhookJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -1194,7 +1222,9 @@ const file_muster_api_v1_webhook_proto_rawDesc = "" +
 	"\amessage\x18\x10 \x01(\tR\amessage\x12:\n" +
 	"\vnode_change\x18\x11 \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
 	"nodeChange\x12?\n" +
-	"\fobservations\x18\x12 \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservationsB\f\n" +
+	"\fobservations\x18\x12 \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x12'\n" +
+	"\x0fidempotency_key\x18\x13 \x01(\tR\x0eidempotencyKey\x12\x18\n" +
+	"\acomment\x18\x14 \x01(\tR\acommentB\f\n" +
 	"\n" +
 	"_exit_code\"g\n" +
 	"\vWebhookNode\x12\x12\n" +
@@ -1262,11 +1292,12 @@ var file_muster_api_v1_webhook_proto_goTypes = []any{
 	(*TestWebhookRequest)(nil),    // 13: muster.api.v1.TestWebhookRequest
 	(*TestWebhookResponse)(nil),   // 14: muster.api.v1.TestWebhookResponse
 	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*Revision)(nil),              // 16: muster.api.v1.Revision
-	(*NodeChange)(nil),            // 17: muster.api.v1.NodeChange
-	(*Observations)(nil),          // 18: muster.api.v1.Observations
-	(*ReadOptions)(nil),           // 19: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 20: muster.api.v1.ReadInfo
+	(*JobOwner)(nil),              // 16: muster.api.v1.JobOwner
+	(*Revision)(nil),              // 17: muster.api.v1.Revision
+	(*NodeChange)(nil),            // 18: muster.api.v1.NodeChange
+	(*Observations)(nil),          // 19: muster.api.v1.Observations
+	(*ReadOptions)(nil),           // 20: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 21: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_webhook_proto_depIdxs = []int32{
 	15, // 0: muster.api.v1.WebhookStatus.drop_time:type_name -> google.protobuf.Timestamp
@@ -1274,32 +1305,33 @@ var file_muster_api_v1_webhook_proto_depIdxs = []int32{
 	15, // 2: muster.api.v1.WebhookStatus.failing_since:type_name -> google.protobuf.Timestamp
 	0,  // 3: muster.api.v1.WebhookInfo.webhook:type_name -> muster.api.v1.Webhook
 	1,  // 4: muster.api.v1.WebhookInfo.status:type_name -> muster.api.v1.WebhookStatus
-	15, // 5: muster.api.v1.WebhookEvent.timestamp:type_name -> google.protobuf.Timestamp
-	4,  // 6: muster.api.v1.WebhookEvent.data:type_name -> muster.api.v1.WebhookEventData
-	16, // 7: muster.api.v1.WebhookEventData.revision:type_name -> muster.api.v1.Revision
-	5,  // 8: muster.api.v1.WebhookEventData.job:type_name -> muster.api.v1.WebhookJob
-	6,  // 9: muster.api.v1.WebhookEventData.node:type_name -> muster.api.v1.WebhookNode
-	17, // 10: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
-	18, // 11: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
-	0,  // 12: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
-	16, // 13: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	16, // 14: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
-	19, // 15: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
-	2,  // 16: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
-	20, // 17: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
-	7,  // 18: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
-	9,  // 19: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
-	11, // 20: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
-	13, // 21: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
-	8,  // 22: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
-	10, // 23: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
-	12, // 24: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
-	14, // 25: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
-	22, // [22:26] is the sub-list for method output_type
-	18, // [18:22] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	16, // 5: muster.api.v1.WebhookInfo.owner:type_name -> muster.api.v1.JobOwner
+	15, // 6: muster.api.v1.WebhookEvent.timestamp:type_name -> google.protobuf.Timestamp
+	4,  // 7: muster.api.v1.WebhookEvent.data:type_name -> muster.api.v1.WebhookEventData
+	17, // 8: muster.api.v1.WebhookEventData.revision:type_name -> muster.api.v1.Revision
+	5,  // 9: muster.api.v1.WebhookEventData.job:type_name -> muster.api.v1.WebhookJob
+	6,  // 10: muster.api.v1.WebhookEventData.node:type_name -> muster.api.v1.WebhookNode
+	18, // 11: muster.api.v1.WebhookJob.node_change:type_name -> muster.api.v1.NodeChange
+	19, // 12: muster.api.v1.WebhookJob.observations:type_name -> muster.api.v1.Observations
+	0,  // 13: muster.api.v1.AddWebhookRequest.webhook:type_name -> muster.api.v1.Webhook
+	17, // 14: muster.api.v1.AddWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	17, // 15: muster.api.v1.RemoveWebhookResponse.revision:type_name -> muster.api.v1.Revision
+	20, // 16: muster.api.v1.ListWebhooksRequest.read:type_name -> muster.api.v1.ReadOptions
+	2,  // 17: muster.api.v1.ListWebhooksResponse.webhooks:type_name -> muster.api.v1.WebhookInfo
+	21, // 18: muster.api.v1.ListWebhooksResponse.info:type_name -> muster.api.v1.ReadInfo
+	7,  // 19: muster.api.v1.WebhookService.AddWebhook:input_type -> muster.api.v1.AddWebhookRequest
+	9,  // 20: muster.api.v1.WebhookService.RemoveWebhook:input_type -> muster.api.v1.RemoveWebhookRequest
+	11, // 21: muster.api.v1.WebhookService.ListWebhooks:input_type -> muster.api.v1.ListWebhooksRequest
+	13, // 22: muster.api.v1.WebhookService.TestWebhook:input_type -> muster.api.v1.TestWebhookRequest
+	8,  // 23: muster.api.v1.WebhookService.AddWebhook:output_type -> muster.api.v1.AddWebhookResponse
+	10, // 24: muster.api.v1.WebhookService.RemoveWebhook:output_type -> muster.api.v1.RemoveWebhookResponse
+	12, // 25: muster.api.v1.WebhookService.ListWebhooks:output_type -> muster.api.v1.ListWebhooksResponse
+	14, // 26: muster.api.v1.WebhookService.TestWebhook:output_type -> muster.api.v1.TestWebhookResponse
+	23, // [23:27] is the sub-list for method output_type
+	19, // [19:23] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_webhook_proto_init) }

@@ -199,7 +199,9 @@ type WebhookRecord struct {
 	// The state of its deliveries.
 	Status *v1.WebhookStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	// Revision at which it was added. Replacing the settings keeps it.
-	Added         *v1.Revision `protobuf:"bytes,3,opt,name=added,proto3" json:"added,omitempty"`
+	Added *v1.Revision `protobuf:"bytes,3,opt,name=added,proto3" json:"added,omitempty"`
+	// As in WebhookInfo.
+	Owner         *v1.JobOwner `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -255,11 +257,18 @@ func (x *WebhookRecord) GetAdded() *v1.Revision {
 	return nil
 }
 
+func (x *WebhookRecord) GetOwner() *v1.JobOwner {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
 var File_muster_log_v1_webhook_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_webhook_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmuster/log/v1/webhook.proto\x12\rmuster.log.v1\x1a\x1amuster/api/v1/common.proto\x1a\x1bmuster/api/v1/webhook.proto\"i\n" +
+	"\x1bmuster/log/v1/webhook.proto\x12\rmuster.log.v1\x1a\x1amuster/api/v1/common.proto\x1a\x17muster/api/v1/job.proto\x1a\x1bmuster/api/v1/webhook.proto\"i\n" +
 	"\rChangeWebhook\x124\n" +
 	"\x03add\x18\x01 \x01(\v2 .muster.api.v1.AddWebhookRequestH\x00R\x03add\x12\x18\n" +
 	"\x06remove\x18\x02 \x01(\tH\x00R\x06removeB\b\n" +
@@ -269,11 +278,12 @@ const file_muster_log_v1_webhook_proto_rawDesc = "" +
 	"\x05added\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\x05added\x12\x1c\n" +
 	"\tdelivered\x18\x03 \x01(\x04R\tdelivered\x12\x18\n" +
 	"\afailing\x18\x04 \x01(\bR\afailing\x12'\n" +
-	"\x0ffailure_message\x18\x05 \x01(\tR\x0efailureMessage\"\xa6\x01\n" +
+	"\x0ffailure_message\x18\x05 \x01(\tR\x0efailureMessage\"\xd5\x01\n" +
 	"\rWebhookRecord\x120\n" +
 	"\awebhook\x18\x01 \x01(\v2\x16.muster.api.v1.WebhookR\awebhook\x124\n" +
 	"\x06status\x18\x02 \x01(\v2\x1c.muster.api.v1.WebhookStatusR\x06status\x12-\n" +
-	"\x05added\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\x05addedB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
+	"\x05added\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\x05added\x12-\n" +
+	"\x05owner\x18\x04 \x01(\v2\x17.muster.api.v1.JobOwnerR\x05ownerB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (
 	file_muster_log_v1_webhook_proto_rawDescOnce sync.Once
@@ -296,6 +306,7 @@ var file_muster_log_v1_webhook_proto_goTypes = []any{
 	(*v1.Revision)(nil),          // 4: muster.api.v1.Revision
 	(*v1.Webhook)(nil),           // 5: muster.api.v1.Webhook
 	(*v1.WebhookStatus)(nil),     // 6: muster.api.v1.WebhookStatus
+	(*v1.JobOwner)(nil),          // 7: muster.api.v1.JobOwner
 }
 var file_muster_log_v1_webhook_proto_depIdxs = []int32{
 	3, // 0: muster.log.v1.ChangeWebhook.add:type_name -> muster.api.v1.AddWebhookRequest
@@ -303,11 +314,12 @@ var file_muster_log_v1_webhook_proto_depIdxs = []int32{
 	5, // 2: muster.log.v1.WebhookRecord.webhook:type_name -> muster.api.v1.Webhook
 	6, // 3: muster.log.v1.WebhookRecord.status:type_name -> muster.api.v1.WebhookStatus
 	4, // 4: muster.log.v1.WebhookRecord.added:type_name -> muster.api.v1.Revision
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	7, // 5: muster.log.v1.WebhookRecord.owner:type_name -> muster.api.v1.JobOwner
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_webhook_proto_init() }

@@ -11,6 +11,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
+	"github.com/muster-hpc/muster/rpc/requestid"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
@@ -34,7 +35,7 @@ func (s *Service) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReque
 	if err := intake.CheckKnown(request); err != nil {
 		return nil, err
 	}
-	command, err := intake.Stamp(ctx, request.RequestId, request)
+	command, err := intake.Stamp(ctx, cancellationID(request), request)
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +65,16 @@ func (s *Service) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReque
 	}
 	s.explainArchived(ctx, response.Refusals)
 	return response, nil
+}
+
+// cancellationID returns the caller's request id, or a new one if the caller has none and repeating the request does no harm.
+func cancellationID(request *apiv1.CancelJobsRequest) string {
+	namesJobs := len(request.Filter.GetJobIds())+len(request.Filter.GetElements()) > 0
+	isRepeatable := namesJobs && request.Signal == 0 && request.Step == nil
+	if isRepeatable && intake.CheckRequestID(request.RequestId) != nil {
+		return requestid.New()
+	}
+	return request.RequestId
 }
 
 // UpdateJob holds, releases, requeues or changes jobs.

@@ -10,6 +10,8 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -47,10 +49,27 @@ func (s *Service) completeJob(ctx context.Context, view *fsm.View, job *apiv1.Jo
 	}
 	job.Spec.WorkDir = cmp.Or(job.Spec.WorkDir, home)
 	jobinput.DefaultToBatch(job)
+	fitIntoReservation(view, owner, job.Spec)
 	if err := jobinput.MergeEnv(job); err != nil {
 		return nil, intake.Malformed("env", "%v", err)
 	}
 	return warnings, nil
+}
+
+// fitIntoReservation lets a job without a time limit of its own have what is left of its reservation when it starts, if that is less than
+// its partition's default. The minimum keeps it out of short gaps between other jobs.
+func fitIntoReservation(view *fsm.View, owner *apiv1.Principal, spec *apiv1.JobSpec) {
+	r := view.Entry(state.EntryReservation.Key(spec.Reservation)).GetReservation()
+	if r == nil || r.Flex || spec.TimeLimitS != 0 || spec.TimeMinS != 0 || view.Level() < level.NodeRequests {
+		return
+	}
+	leftS := r.EndTime.Seconds - max(r.StartTime.Seconds, view.Now().Seconds)
+	if r.Recurrence != apiv1.Recurrence_RECURRENCE_UNSPECIFIED {
+		leftS = r.EndTime.Seconds - r.StartTime.Seconds
+	}
+	if draft := fsm.Draft(view, spec, owner); draft != nil && int64(draft.Status.TimeLimitS) > leftS {
+		spec.TimeMinS = uint32(min(max(leftS/10, 60), 3600))
+	}
 }
 
 func (s *Service) applyDirectives(view *fsm.View, owner *apiv1.Principal, job *apiv1.JobSubmission, home string) ([]string, error) {

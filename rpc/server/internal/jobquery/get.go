@@ -25,15 +25,19 @@ func (s *Service) GetJob(ctx context.Context, request *apiv1.GetJobRequest) (*ap
 	if err != nil {
 		return nil, err
 	}
-	if view, err = s.archived.ViewWithJob(ctx, view, request.JobId); err != nil {
+	id, err := findJobID(view, rpc.PrincipalOf(ctx), request)
+	if err != nil {
 		return nil, err
 	}
-	if err := s.gate.CheckJob(ctx, view, request.JobId); err != nil {
+	if view, err = s.archived.ViewWithJob(ctx, view, id); err != nil {
 		return nil, err
 	}
-	job := jobview.VisibleJob(ctx, view, request.JobId)
+	if err := s.gate.CheckJob(ctx, view, id); err != nil {
+		return nil, err
+	}
+	job := jobview.VisibleJob(ctx, view, id)
 	if job == nil {
-		return nil, jobview.JobUnknown(request.JobId)
+		return nil, jobview.JobUnknown(id)
 	}
 	viewer := jobview.ViewerOf(ctx, view)
 	response := &apiv1.GetJobResponse{Job: viewer.Job(presentPriorities(view)(job)), Info: s.core.ReadInfo(view)}
@@ -206,4 +210,21 @@ func presentPriorities(view *fsm.View) func(*apiv1.Job) *apiv1.Job {
 		shown.Status.Priority = scale.Of(job)
 		return shown
 	}
+}
+
+// findJobID returns the id that a request names, directly or by one of the caller's idempotency keys.
+func findJobID(view *fsm.View, caller *apiv1.Principal, request *apiv1.GetJobRequest) (uint32, error) {
+	key := request.IdempotencyKey
+	if key == "" {
+		return request.JobId, nil
+	}
+	if request.JobId != 0 {
+		return 0, intake.Malformed("idempotency_key", "give a job id or an idempotency key, not both")
+	}
+	record := view.Entry(state.IdempotencyEntryKey(caller.GetUid(), key)).GetIdempotency()
+	if record == nil || caller.GetKind() != apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
+		return 0, rpc.Refuse(connect.CodeNotFound, "JOB_UNKNOWN", "idempotency_key",
+			fmt.Sprintf("you have no job with the idempotency key %.256q; a key expires 7 days after its job ends", key))
+	}
+	return record.JobId, nil
 }

@@ -47,20 +47,31 @@ func (s waitService) WaitJob(ctx context.Context, request *apiv1.WaitJobRequest)
 			return nil, err
 		}
 	}
-	return s.summarizeJob(ctx, view, request)
+	response, err := s.summarizeJob(ctx, view, request)
+	if err != nil {
+		return nil, err
+	}
+	response.Blocked = request.UntilBlocked && !response.GetEnded() && findActiveRecord(view, request) == nil
+	return response, nil
 }
 
 // findActiveRecord returns a record that must end before the wait does, or nil.
 func findActiveRecord(view *fsm.View, request *apiv1.WaitJobRequest) *apiv1.Job {
+	isAwaited := func(job *apiv1.Job) bool {
+		isBlocked := job.Status.Reason == apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED
+		return !fsm.Ended(job.Status.State) && !(request.UntilBlocked && isBlocked)
+	}
 	job := view.Job(request.JobId)
 	if request.ArrayIndex != nil {
 		job = view.Element(request.JobId, *request.ArrayIndex)
 	} else {
 		for element := range view.ArrayRecords(request.JobId, true) {
-			return element
+			if isAwaited(element) {
+				return element
+			}
 		}
 	}
-	if job == nil || fsm.Ended(job.Status.State) {
+	if job == nil || !isAwaited(job) {
 		return nil
 	}
 	return job

@@ -93,6 +93,9 @@ const (
 func Alarms(view *fsm.View, now time.Time) []string {
 	var alarms []string
 	for record := range view.Webhooks() {
+		if record.Owner != nil {
+			continue // A user's receiver is no fault of the cluster.
+		}
 		name, status := record.Webhook.Name, record.Status
 		droppedRecently := status.DropTime != nil && now.Sub(status.DropTime.AsTime()) < dropAlarmFor
 		if status.UnreportedDrops > 0 || droppedRecently {

@@ -128,9 +128,17 @@ func (m *Mirror) followQuotaUse(v *fsm.View) {
 }
 
 func quotaOf(v *fsm.View, q *quota.Quota) sched.Quota {
-	each, bounded := q.Each()
-	return sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Most: useOf(q.Most()), Used: useOf(q.Used(v.Sums().Of(q.Key))),
-		Each: useOf(each), BoundsEach: bounded}
+	limits, sum := perJobLimits(q), v.Sums().Of(q.Key)
+	limits.Most, limits.Used, limits.Exhausted = useOf(q.Most()), useOf(q.Used(sum)), q.Exhausted(sum)
+	return limits
+}
+
+func perJobLimits(q *quota.Quota) sched.Quota {
+	each, boundsEach := q.Each()
+	eachNode, boundsEachNode := q.EachNode()
+	return sched.Quota{
+		Name: q.Name, Code: codeOf[q.Reason()], Each: useOf(each), BoundsEach: boundsEach, EachNode: useOf(eachNode), BoundsEachNode: boundsEachNode,
+	}
 }
 
 // limitKinds leaves out licences, which have a reason of their own.
@@ -230,8 +238,8 @@ func JobLimits(v *fsm.View, job *apiv1.Job, partition string) []sched.Quota {
 	}
 	var limits []sched.Quota
 	for _, q := range quota.Of(v, v.Sums().SubjectIn(job, partition)) {
-		if each, bounded := q.Each(); bounded {
-			limits = append(limits, sched.Quota{Name: q.Name, Code: codeOf[q.Reason()], Each: useOf(each), BoundsEach: true})
+		if each := perJobLimits(&q); each.BoundsEach || each.BoundsEachNode {
+			limits = append(limits, each)
 		}
 	}
 	return limits
