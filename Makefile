@@ -130,6 +130,11 @@ test-gpu: ## GPU tests, also on this machine's own GPUs (needs a C compiler)
 	CGO_ENABLED=1 MUSTER_GPU_PROBE=$(CURDIR)/bin/muster-gpu $(GO) test -count 1 -tags gpu -v -run Hardware ./cmd/muster-gpu
 	CGO_ENABLED=1 $(GO) test -count 1 ./node/gpu/... ./cmd/muster-gpu
 
+.PHONY: test-airflow
+test-airflow: build ## the Airflow operator under a real scheduler (needs micromamba); not part of CI
+	.ci/install-frameworks airflow
+	MUSTER_TEST_AIRFLOW=1 $(GO) test -count 1 -v -run Airflow ./e2e/python
+
 .PHONY: ageing
 ageing: build ## check that memory, tables and files level off: six virtual weeks, and real processes for DURATION (30m); RUN=Virtual or Real selects
 	MUSTER_TEST_AGEING=1 $(TEST) -count 1 -timeout 0 -v -run '$(RUN)' ./e2e/ageing
@@ -191,13 +196,13 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	@$(MAKE) --no-print-directory compatibility
 
 # Older examples and test programs are checked for errors only.
-TYPED_PYTHON = examples/pytorch/groups.py
+TYPED_PYTHON = examples/pytorch/groups.py rpc/python/muster_client
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
 .PHONY: lint-python
 lint-python: ## ruff and mypy (needs .ci/install-frameworks)
 	$(PYTHON_LINT)/ruff check --no-cache --select E9,F $$(git ls-files '*.py')
-	$(PYTHON_LINT)/ruff check --no-cache --select E,F,B,UP,ANN --line-length 160 --target-version py310 $(TYPED_PYTHON)
+	$(PYTHON_LINT)/ruff check --no-cache --select E,F,B,UP,ANN --line-length 160 --target-version py310 $(TYPED_PYTHON) rpc/python/tests
 	$(PYTHON_LINT)/mypy --cache-dir /dev/null --disallow-untyped-defs --ignore-missing-imports --follow-imports silent $(TYPED_PYTHON)
 
 .PHONY: compatibility

@@ -1,0 +1,7 @@
+# The Airflow that the operator in rpc/python is tested with, for make test-airflow.
+channels: [conda-forge, nodefaults]
+dependencies:
+  - python=3.12
+  - apache-airflow=3.1.8
+  - pip
+  - setuptools

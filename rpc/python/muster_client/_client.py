@@ -1,0 +1,150 @@
+"""The operations that a pipeline needs."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import json
+import math
+import os
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from pathlib import Path
+
+from ._records import JSON, Checkpoint, Job, Message, MusterError, Outcome, read_checkpoint, read_job, read_outcome
+from ._transport import Failover, Transport, logger
+
+# How long one call waits at the controller: well below the transport's timeout.
+POLL_S = 10
+
+
+class Client:
+    """A cluster, as one user. Every call is retried on the next controller, for up to `give_up_after_s` of failures."""
+
+    def __init__(self, controllers: Sequence[str], ca_pem: str, token: str, *, give_up_after_s: float = 600) -> None:
+        self._transport = Transport(controllers, ca_pem, token, give_up_after_s)
+
+    @classmethod
+    def from_credentials(cls, path: str | os.PathLike[str], *, give_up_after_s: float = 600) -> Client:
+        """Reads a file with the output of `muster token create --json`."""
+        try:
+            credentials = json.loads(Path(path).read_bytes())
+            controllers, ca_pem, token = credentials["controllers"], credentials["caPem"], credentials["token"]
+        except (ValueError, KeyError, TypeError) as error:
+            raise ValueError(f"{path} is not the output of `muster token create --json`: {error!r}") from None
+        return cls(controllers, ca_pem, token, give_up_after_s=give_up_after_s)
+
+    def submit(
+        self,
+        key: str,
+        script: str,
+        *,
+        name: str = "",
+        args: Sequence[str] = (),
+        env: Mapping[str, str] | None = None,
+        work_dir: str = "",
+        after_ok: Sequence[int] = (),
+        spec: Mapping[str, JSON] | None = None,
+    ) -> int:
+        """Submits a batch script with its #SBATCH lines, and returns the job's id. A repeated key returns the first job.
+
+        The job's environment is `env` alone. `spec` sets further fields of the API's JobSpec, by their JSON names.
+        """
+        if not key:
+            raise ValueError("a job needs a key, such as 'run-7/train', so that a retry cannot submit it twice")
+        dependencies: list[JSON] = [{"kind": "DEPENDENCY_KIND_AFTER_OK", "jobId": job_id} for job_id in after_ok]
+        fields: dict[str, JSON] = {"name": name, "args": list(args), "workDir": work_dir, "dependencies": dependencies, **(spec or {})}
+        job: JSON = {"idempotencyKey": key, "scriptText": script, "applyDirectives": True, "env": dict(env or {}), "spec": fields}
+        result = self._transport.call("JobService/SubmitJobs", {"jobs": [job]}).children("results")[0]
+        if (refusal := result.child("refusal")).fields:
+            raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
+        for warning in result.items("warnings"):
+            logger.warning("%s: %s", key, warning)
+        return result.read("jobId", int)
+
+    def find(self, key: str) -> Job | None:
+        """Returns the job that this user has submitted under a key, if there is one."""
+        try:
+            return read_job(self._transport.call("JobService/GetJob", {"idempotencyKey": key}).child("job"))
+        except MusterError as error:
+            if error.code != "not_found":
+                raise
+            return None
+
+    def wait(self, job_id: int, timeout_s: float = math.inf) -> Outcome:
+        """Returns when a job or a whole array has ended or is blocked, or when the time is up. A restart is no end."""
+        deadline = time.monotonic() + timeout_s
+        while True:
+            poll_s = math.ceil(min(max(deadline - time.monotonic(), 0), POLL_S))
+            outcome = read_outcome(self._transport.call("WaitService/WaitJob", {"jobId": job_id, "timeoutS": poll_s, "untilBlocked": True}))
+            if outcome.ended or outcome.blocked or time.monotonic() >= deadline:
+                return outcome
+
+    def watch(self, job_ids: Sequence[int]) -> Iterator[Job]:
+        """Yields the present state of some jobs and then every change, without end. Quick changes may be merged, and a state repeated."""
+        if not job_ids:
+            raise ValueError("name the jobs to watch")
+        job_filter: JSON = {"jobIds": list(job_ids)}
+        revision: JSON = None
+        failover = Failover(self._transport)
+        while True:
+            if revision is None:  # A list also has the jobs that were archived.
+                jobs, revision = self._list_jobs(job_filter)
+                yield from jobs
+            try:
+                with closing(self._transport.stream("JobService/WatchJobs", {"filter": job_filter, "after": revision})) as messages:
+                    for message in messages:
+                        failover = Failover(self._transport)
+                        if message.read("relist", bool):
+                            revision = None
+                            break
+                        yield from map(read_job, message.children("jobs"))
+                        revision = message.fields.get("revision", revision)
+            except MusterError as error:
+                failover.recover(error)
+
+    def _list_jobs(self, job_filter: JSON) -> tuple[list[Job], JSON]:
+        """Returns the jobs, and the revision of the first page: no later change is missed from there."""
+        pages = [self._transport.call("JobService/ListJobs", {"filter": job_filter})]
+        while token := pages[-1].read("nextToken", str):
+            pages.append(self._transport.call("JobService/ListJobs", {"filter": job_filter, "page": {"token": token}}))
+        return [read_job(job) for page in pages for job in page.children("jobs")], pages[0].child("info").child("revision").fields
+
+    def logs(self, job_id: int, *, follow: bool = False, stderr: bool = False, array_index: int | None = None) -> Iterator[str]:
+        """Yields the script's output in pieces. With `follow` it waits for more until the job has ended, through restarts."""
+        decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
+        offset = 0
+        while True:
+            request: dict[str, JSON] = {"jobId": job_id, "arrayIndex": array_index, "stderr": stderr, "offset": offset, "raw": True}
+            piece = self._transport.call("LogService/ReadLog", {**request, "waitS": POLL_S if follow else 0})
+            offset = piece.read("nextOffset", int)
+            is_last = piece.read("end", bool) or (not follow and offset >= piece.read("size", int))
+            if text := decoder.decode(base64.b64decode(piece.read("data", str)), final=is_last):
+                yield text
+            if is_last:
+                return
+
+    def cancel(self, job_id: int) -> None:
+        """Cancels a job or a whole array. One that has ended is left as it is."""
+        for refusal in self._transport.call("JobService/CancelJobs", {"filter": {"jobIds": [job_id]}}).children("refusals"):
+            if refusal.read("reason", str) != "JOB_ENDED":
+                raise MusterError(refusal.read("reason", str), refusal.read("sentence", str))
+
+    def outputs(self, job_id: int, *, array_index: int | None = None) -> Mapping[str, JSON]:
+        """Returns what a completed job has published with `muster output set`."""
+        encoded = self._transport.call("JobService/GetOutputs", {"jobId": job_id, "arrayIndex": array_index}).read("json", str)
+        outputs: Mapping[str, JSON] = json.loads(base64.b64decode(encoded) or b"{}")
+        return outputs
+
+    def checkpoints(self, job_id: int) -> list[Checkpoint]:
+        """Returns a job's checkpoints, oldest first."""
+        return [read_checkpoint(entry) for entry in self._list_checkpoints(job_id).children("checkpoints")]
+
+    def resume_point(self, job_id: int) -> Checkpoint | None:
+        """Returns the checkpoint from which the job would resume."""
+        entry = self._list_checkpoints(job_id).child("resume")
+        return read_checkpoint(entry) if entry.fields else None
+
+    def _list_checkpoints(self, job_id: int) -> Message:
+        return self._transport.call("CheckpointService/ListCheckpoints", {"jobId": job_id})

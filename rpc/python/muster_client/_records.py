@@ -1,0 +1,124 @@
+"""What the client returns, and how it is read from the API's JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TypeAlias, TypeVar
+
+JSON: TypeAlias = "Mapping[str, JSON] | Sequence[JSON] | str | int | float | bool | None"
+
+_T = TypeVar("_T", str, int, bool)
+_ACTIVE_STATES = ("PENDING", "CONFIGURING", "RUNNING")
+
+
+class MusterError(Exception):
+    """A failed call. `code` is Connect's, such as "not_found", or the reason of a refused job, such as "PARTITION_UNKNOWN"."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+@dataclass(frozen=True)
+class Message:
+    """A protobuf message in JSON, which leaves out empty fields and writes 64-bit numbers as strings."""
+
+    fields: Mapping[str, JSON]
+
+    def read(self, name: str, kind: type[_T]) -> _T:
+        value = self.fields.get(name)
+        return kind(value) if isinstance(value, str | int) else kind()
+
+    def child(self, name: str) -> Message:
+        value = self.fields.get(name)
+        return Message(value if isinstance(value, Mapping) else {})
+
+    def items(self, name: str) -> Sequence[JSON]:
+        value = self.fields.get(name)
+        return value if isinstance(value, list) else []
+
+    def children(self, name: str) -> list[Message]:
+        return [Message(item) for item in self.items(name) if isinstance(item, Mapping)]
+
+
+@dataclass(frozen=True)
+class Job:
+    """A job, or some elements of an array. `state` is Slurm's name, and `record` the API's whole Job message."""
+
+    id: int
+    name: str
+    key: str
+    state: str
+    message: str
+    restarts: int
+    is_array: bool
+    record: Mapping[str, JSON] = field(repr=False)
+
+    @property
+    def ended(self) -> bool:
+        return self.state not in _ACTIVE_STATES
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """How far a job or a whole array has come. `blocked` means that a job that it depends on has failed."""
+
+    state: str
+    ended: bool
+    blocked: bool
+    exit_code: int | None
+    job: Job
+
+    @property
+    def succeeded(self) -> bool:
+        return self.state == "COMPLETED"
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """An entry of a job's checkpoint ledger. `usable` means complete, and neither torn, pruned nor another job's."""
+
+    step: int
+    path: str
+    size_bytes: int
+    usable: bool
+
+
+def read_job(message: Message) -> Job:
+    status = message.child("status")
+    return Job(
+        id=message.read("id", int),
+        name=message.child("spec").read("name", str),
+        key=status.read("idempotencyKey", str),
+        state=status.read("state", str).removeprefix("JOB_STATE_"),
+        message=status.read("sentence", str),
+        restarts=status.read("restarts", int),
+        is_array=status.read("arrayJobId", int) != 0,
+        record=message.fields,
+    )
+
+
+def read_outcome(message: Message) -> Outcome:
+    ended = message.read("ended", bool)
+    return Outcome(
+        state=message.read("state", str).removeprefix("JOB_STATE_"),
+        ended=ended,
+        blocked=message.read("blocked", bool),
+        exit_code=message.read("exitCode", int) if ended else None,
+        job=read_job(message.child("job")),
+    )
+
+
+def read_checkpoint(message: Message) -> Checkpoint:
+    is_spoiled = any(message.read(flag, bool) for flag in ("torn", "pruned", "excluded"))
+    return Checkpoint(
+        step=message.read("step", int),
+        path=message.read("path", str),
+        size_bytes=message.read("bytes", int),
+        usable=message.read("verdict", str) == "CHECKPOINT_VERDICT_COMPLETE" and not is_spoiled,
+    )
