@@ -39,6 +39,7 @@ func TestSlurmREST(t *testing.T) {
 	}{
 		{"AJobRunsAndIsAccounted", aJobRunsAndIsAccounted},
 		{"ListingsAreTheDocumentsOfTheCommands", listingsAreTheDocumentsOfTheCommands},
+		{"AccountsAreListed", accountsAreListed},
 		{"ASignalDoesNotCancel", aSignalDoesNotCancel},
 		{"MistakesHaveSlurmsStatusesAndNumbers", mistakesHaveSlurmsStatusesAndNumbers},
 		{"CallersHaveOnlyTheirTokensRights", callersHaveOnlyTheirTokensRights},
@@ -160,6 +161,27 @@ func listingsAreTheDocumentsOfTheCommands(t *testing.T, s site) {
 			t.Errorf("%s lack %s: %s", path, want, got)
 		}
 	}
+}
+
+func accountsAreListed(t *testing.T, s site) {
+	s.Must(s.Dir, "sacctmgr", "-i", "add", "qos", "high")
+	s.Must(s.Dir, "sacctmgr", "-i", "add", "account", "physics")
+	s.Must(s.Dir, "sacctmgr", "-i", "add", "user", "daemon", "account=physics")
+	for _, test := range []struct{ path, member, want string }{
+		{"/qos/", "qos", `"name":"high"`},
+		{"/qos/nosuch", "qos", `[]`},
+		{"/accounts?WithCoordinators=true", "accounts", `"name":"physics"`},
+		{"/account/physics", "accounts", `[{"name":"physics"`},
+		{"/user/daemon", "users", `"default":{"account":"physics"`},
+		{"/associations?user=daemon", "associations", `[{"account":"physics"`},
+		{"/associations?cluster=other", "associations", `[]`},
+	} {
+		got := memberOf(t, s.owner.get(slurmdb+test.path).text, test.member)
+		if !strings.Contains(got, test.want) || (test.want == "[]" && got != "[]") {
+			t.Errorf("%s: want %s in %s", test.path, test.want, got)
+		}
+	}
+	s.owner.call(400, "GET", slurmdb+"/associations?partition=main", "")
 }
 
 func aSignalDoesNotCancel(_ *testing.T, s site) {

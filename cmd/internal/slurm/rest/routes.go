@@ -2,6 +2,7 @@ package rest
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -12,29 +13,63 @@ import (
 // operation answers an authenticated request. It adds its result to the reply.
 type operation func(context.Context, *call) *failure
 
+type route struct {
+	method, path string
+	run          operation
+}
+
+const specificationPath = "/openapi/v3"
+
+// versions are the versions of the API that are served.
+var versions = []string{document.Parser}
+
+func routesOf(version string) []route {
+	slurm, slurmdb := "/slurm/"+version, "/slurmdb/"+version
+	return []route{
+		{"GET", slurm + "/ping", ping},
+		{"GET", slurm + "/diag", showDiagnostics},
+		{"GET", slurm + "/jobs", show("job", "")},
+		{"GET", slurm + "/job/{name}", showJob},
+		{"GET", slurm + "/jobs/state", showJobStates},
+		{"GET", slurm + "/licenses", show("license", "")},
+		{"GET", slurm + "/shares", showShares},
+		{"POST", slurm + "/job/submit", submitJob},
+		{"DELETE", slurm + "/job/{name}", cancelJob},
+		{"GET", slurm + "/nodes", show("node", "")},
+		{"GET", slurm + "/node/{name}", show("node", "NODE_UNKNOWN")},
+		{"GET", slurm + "/partitions", show("partition", "")},
+		{"GET", slurm + "/partition/{name}", show("partition", "PARTITION_UNKNOWN")},
+		{"GET", slurm + "/reservations", show("reservation", "")},
+		{"GET", slurm + "/reservation/{name}", show("reservation", "RESERVATION_UNKNOWN")},
+		{"GET", slurmdb + "/jobs", listAccountingJobs},
+		{"GET", slurmdb + "/job/{name}", showAccountingJob},
+		{"GET", slurmdb + "/qos", listQos},
+		{"GET", slurmdb + "/qos/{name}", listQos},
+		{"GET", slurmdb + "/accounts", listAccounts},
+		{"GET", slurmdb + "/account/{name}", listAccounts},
+		{"GET", slurmdb + "/users", listUsers},
+		{"GET", slurmdb + "/user/{name}", listUsers},
+		{"GET", slurmdb + "/associations", listAssociations},
+	}
+}
+
 func (s *Server) newHandler() http.Handler {
-	const slurm, slurmdb = " /slurm/" + document.Parser, " /slurmdb/" + document.Parser
 	mux := http.NewServeMux()
-	for pattern, run := range map[string]operation{
-		"GET" + slurm + "/ping":               ping,
-		"GET" + slurm + "/diag":               showDiagnostics,
-		"GET" + slurm + "/jobs":               show("job", ""),
-		"GET" + slurm + "/job/{name}":         showJob,
-		"GET" + slurm + "/jobs/state":         showJobStates,
-		"GET" + slurm + "/licenses":           show("license", ""),
-		"GET" + slurm + "/shares":             showShares,
-		"POST" + slurm + "/job/submit":        submitJob,
-		"DELETE" + slurm + "/job/{name}":      cancelJob,
-		"GET" + slurm + "/nodes":              show("node", ""),
-		"GET" + slurm + "/node/{name}":        show("node", "NODE_UNKNOWN"),
-		"GET" + slurm + "/partitions":         show("partition", ""),
-		"GET" + slurm + "/partition/{name}":   show("partition", "PARTITION_UNKNOWN"),
-		"GET" + slurm + "/reservations":       show("reservation", ""),
-		"GET" + slurm + "/reservation/{name}": show("reservation", "RESERVATION_UNKNOWN"),
-		"GET" + slurmdb + "/jobs":             listAccountingJobs,
-		"GET" + slurmdb + "/job/{name}":       showAccountingJob,
-	} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { s.serveOperation(w, r, run) })
+	var routes []route
+	for _, version := range versions {
+		for _, route := range routesOf(version) {
+			routes = append(routes, route)
+			mux.HandleFunc(route.method+" "+route.path, func(w http.ResponseWriter, r *http.Request) { s.serveOperation(w, r, route.run) })
+		}
+	}
+	specification := newSpecification(routes)
+	mux.Handle("GET "+specificationPath, specification)
+	// byPath passes known paths to mux, which answers a wrong method with 405.
+	byPath := http.NewServeMux()
+	byPath.HandleFunc("/", refuseUnknownPath)
+	byPath.Handle(specificationPath, mux)
+	for path := range specification.Paths {
+		byPath.Handle(path, mux)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Slurm's specification ends the paths of listings with a slash, and clients use both forms.
@@ -42,8 +77,15 @@ func (s *Server) newHandler() http.Handler {
 			r.URL.Path, r.URL.RawPath = strings.TrimSuffix(r.URL.Path, "/"), strings.TrimSuffix(r.URL.RawPath, "/")
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
-		mux.ServeHTTP(w, r)
+		byPath.ServeHTTP(w, r)
 	})
+}
+
+func refuseUnknownPath(w http.ResponseWriter, r *http.Request) {
+	failed := invalidQuery("path", fmt.Sprintf("%.100q is not served; the versions are %s, and GET %s lists their paths",
+		r.URL.Path, strings.Join(versions, ", "), specificationPath))
+	failed.status = http.StatusNotFound
+	(&call{request: r}).writeReply(w, failed)
 }
 
 func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request, run operation) {
