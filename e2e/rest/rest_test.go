@@ -105,6 +105,18 @@ func aJobRunsAndIsAccounted(t *testing.T, s site) {
 			t.Errorf("%s: want %d jobs, and a warning if none: %s", path, want, got.text)
 		}
 	}
+	for path, want := range map[string]string{
+		"/slurm/v0.0.41/job/" + id:   `"minimum_switches":0`,
+		"/slurm/v0.0.41/shares":      `"fairshare":{"factor":0`,
+		"/slurm/v0.0.43/job/" + id:   `"stdout_expanded":"` + filepath.Join(s.Dir, "first.out"),
+		"/slurmdb/v0.0.43/job/" + id: `"limit":{"set":false`,
+		"/slurm/v0.0.44/jobs/state":  `"step_id":"entire"`,
+		"/slurm/v0.0.44/ping":        `"data_parser/v0.0.44"`,
+	} {
+		if got := s.owner.get(path).text; !strings.Contains(got, want) {
+			t.Errorf("%s lacks %s: %s", path, want, got)
+		}
+	}
 	if got := s.owner.call(200, "DELETE", slurm+"/job/"+id, ""); len(got.Warnings) != 1 {
 		t.Errorf("cancelling a job that has ended must warn: %s", got.text)
 	}

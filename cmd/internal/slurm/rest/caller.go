@@ -22,6 +22,8 @@ const (
 type call struct {
 	request *http.Request
 	query   url.Values
+	// version is that of the API, such as "v0.0.42".
+	version string
 	// cluster sends the caller's token.
 	cluster *client.Client
 	// caller is nil until the cluster has accepted the token.

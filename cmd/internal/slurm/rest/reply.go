@@ -35,6 +35,10 @@ func (c *call) writeReply(w http.ResponseWriter, failed *failure) int {
 		document.Pair{Key: "errors", Value: failed.errors},
 		document.Pair{Key: "warnings", Value: append([]warning{}, c.reply.warnings...)})
 	text, err := json.Marshal(whole)
+	if err == nil {
+		api, _, _ := strings.Cut(strings.TrimPrefix(c.request.URL.Path, "/"), "/")
+		text, err = convert(text, c.version, api)
+	}
 	if err != nil {
 		http.Error(w, "cannot encode the response: "+err.Error(), http.StatusInternalServerError)
 		return http.StatusInternalServerError
@@ -65,7 +69,7 @@ func (c *call) describe() document.Object {
 		{Key: "plugin", Value: document.Object{
 			{Key: "type", Value: "openapi/" + daemon},
 			{Key: "name", Value: "Slurm OpenAPI " + daemon},
-			{Key: "data_parser", Value: "data_parser/" + document.Parser},
+			{Key: "data_parser", Value: "data_parser/" + c.version},
 			{Key: "accounting_storage", Value: "accounting_storage/slurmdbd"},
 		}},
 		{Key: "client", Value: document.Object{{Key: "source", Value: c.request.RemoteAddr}, {Key: "user", Value: user}, {Key: "group", Value: group}}},

@@ -20,9 +20,6 @@ type route struct {
 
 const specificationPath = "/openapi/v3"
 
-// versions are the versions of the API that are served.
-var versions = []string{document.Parser}
-
 func routesOf(version string) []route {
 	slurm, slurmdb := "/slurm/"+version, "/slurmdb/"+version
 	return []route{
@@ -59,7 +56,7 @@ func (s *Server) newHandler() http.Handler {
 	for _, version := range versions {
 		for _, route := range routesOf(version) {
 			routes = append(routes, route)
-			mux.HandleFunc(route.method+" "+route.path, func(w http.ResponseWriter, r *http.Request) { s.serveOperation(w, r, route.run) })
+			mux.HandleFunc(route.method+" "+route.path, func(w http.ResponseWriter, r *http.Request) { s.serveOperation(w, r, version, route.run) })
 		}
 	}
 	specification := newSpecification(routes)
@@ -85,14 +82,14 @@ func refuseUnknownPath(w http.ResponseWriter, r *http.Request) {
 	failed := invalidQuery("path", fmt.Sprintf("%.100q is not served; the versions are %s, and GET %s lists their paths",
 		r.URL.Path, strings.Join(versions, ", "), specificationPath))
 	failed.status = http.StatusNotFound
-	(&call{request: r}).writeReply(w, failed)
+	(&call{request: r, version: document.Parser}).writeReply(w, failed)
 }
 
-func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request, run operation) {
+func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request, version string, run operation) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(r.Context(), s.config.Timeout)
 	defer cancel()
-	c := &call{request: r}
+	c := &call{request: r, version: version}
 	var failed *failure
 	select {
 	case s.active <- struct{}{}:

@@ -31,7 +31,7 @@ func TestAnUnknownPathNamesTheVersions(t *testing.T) {
 		response := get(path)
 		var got struct{ Errors []slurmError }
 		err := json.Unmarshal(response.Body.Bytes(), &got)
-		if err != nil || response.Code != 404 || len(got.Errors) != 1 || !strings.Contains(got.Errors[0].Description, "are v0.0.42,") {
+		if err != nil || response.Code != 404 || len(got.Errors) != 1 || !strings.Contains(got.Errors[0].Description, "v0.0.41, v0.0.42, v0.0.43, v0.0.44,") {
 			t.Errorf("%s: status %d, %v: %s", path, response.Code, err, response.Body)
 		}
 	}

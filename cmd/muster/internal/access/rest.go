@@ -29,7 +29,7 @@ type restOptions struct {
 func RESTCommand(a *cli.App) *cobra.Command {
 	var options restOptions
 	c := &cobra.Command{
-		Use: "rest [flags]", Short: "Serve Slurm's REST API (slurmrestd v0.0.42)", Args: cli.NoArguments,
+		Use: "rest [flags]", Short: "Serve Slurm's REST API (slurmrestd v0.0.41 to v0.0.44)", Args: cli.NoArguments,
 		Long: `Serve Slurm's REST API until SIGINT or SIGTERM. Each request is made with the token that it carries, so the server needs no
 privileges and keeps no state. It finds the cluster through the local agent, or through --controllers and --ca-file.`,
 		Example: "  muster rest\n  muster rest --listen :6820 --tls-cert rest.pem --tls-key rest.key",
