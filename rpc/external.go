@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/tokentext"
 )
 
@@ -41,6 +42,8 @@ func (g *Guard) isExternalToken(token string) bool {
 	return g.External != nil && (tokentext.IsServiceToken(token) || tokentext.IsJWT(token))
 }
 
+func bearerToken(header string) string { return jwtform.Unwrap(strings.TrimPrefix(header, "Bearer ")) }
+
 // authenticateBearer returns the caller whom an Authorization header names; nobody if it is empty.
 func (g *Guard) authenticateBearer(ctx context.Context, header, procedure string) (*apiv1.Principal, Credential, error) {
 	if header == "" {
@@ -51,7 +54,7 @@ func (g *Guard) authenticateBearer(ctx context.Context, header, procedure string
 		return nil, Credential{}, Refuse(connect.CodeUnauthenticated, ReasonUnauthenticated, "", "the Authorization header is not of the form “Bearer TOKEN”")
 	}
 	if g.isExternalToken(token) {
-		principal, err := g.External.Authenticate(ctx, token, procedure)
+		principal, err := g.External.Authenticate(ctx, jwtform.Unwrap(token), procedure)
 		return principal, Credential{}, Local(err)
 	}
 	principal, signer, err := g.Verifier.verifySigned(token)
@@ -85,7 +88,7 @@ func (g *Guard) AuthenticateRequest(request *http.Request) (*apiv1.Principal, er
 // WhileTokenHolds returns a context that is cancelled, with the refusal as its cause, soon after the service token or OIDC token
 // in an Authorization header has ended. stop must be called.
 func (g *Guard) WhileTokenHolds(parent context.Context, header string) (ctx context.Context, stop func()) {
-	token := strings.TrimPrefix(header, "Bearer ")
+	token := bearerToken(header)
 	ctx, cancel := context.WithCancelCause(parent)
 	var watcher sync.WaitGroup
 	if g.isExternalToken(token) {
@@ -123,7 +126,7 @@ func (g *Guard) endWithToken(next connect.ServerFunc) connect.ServerFunc {
 		}
 		info, _ := connect.CallInfoForServerContext(ctx) // the token came from there
 		header := info.RequestHeader().Get("Authorization")
-		token := strings.TrimPrefix(header, "Bearer ")
+		token := bearerToken(header)
 		held, stop := g.WhileTokenHolds(ctx, header)
 		defer stop()
 		check := func() error { return g.External.Recheck(ctx, token) }

@@ -116,7 +116,7 @@ var rules = []rule{
 	{"rpc/internal/jobsteps", []string{"proto"}},
 	{"rpc/internal/jobwait", []string{"proto", "fsm/state"}},
 	{"rpc/client", []string{"proto", "rpc", "ops/hostlayout", "ops/clustertime"}},
-	{"rpc/login", []string{"rpc/agentsocket", "rpc/tokentext", "ops/hostlayout"}},
+	{"rpc/login", []string{"rpc/agentsocket", "rpc/tokentext", "rpc/internal/jwtform", "ops/hostlayout"}},
 	{"rpc/agentsocket", []string{"proto", "rpc/errdetail", "ops/hostlayout"}},
 	{"rpc/internal/oidcauth", []string{"proto", "ops/oidcclient"}},
 	{"rpc", []string{"proto", "rpc", "ops/clustertime"}},

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/rpc/login"
 )
 
@@ -32,7 +34,7 @@ func TestSlurmREST(t *testing.T) {
 	}
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	url := startServer(t, c.Env)
-	token := login.ExtractToken(c.Must(c.Dir, "scontrol", "token"))
+	token := strings.TrimPrefix(c.Must(c.Dir, "scontrol", "token"), "SLURM_JWT=")
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, site)
@@ -43,6 +45,7 @@ func TestSlurmREST(t *testing.T) {
 		{"ASignalDoesNotCancel", aSignalDoesNotCancel},
 		{"MistakesHaveSlurmsStatusesAndNumbers", mistakesHaveSlurmsStatusesAndNumbers},
 		{"CallersHaveOnlyTheirTokensRights", callersHaveOnlyTheirTokensRights},
+		{"ATokenIsAJWTWhoseClaimsGrantNothing", aTokenIsAJWTWhoseClaimsGrantNothing},
 		{"TLSWorksOnAHostWithoutAnAgent", tlsWorksOnAHostWithoutAnAgent},
 		{"ALostClusterIsAGatewayError", aLostClusterIsAGatewayError}, // last: it stops the controller
 	} {
@@ -261,6 +264,43 @@ func callersHaveOnlyTheirTokensRights(t *testing.T, s site) {
 	}
 	s.Must(s.Dir, "muster", "token", "revoke", "--all", "--user", "nobody")
 	guest.call(401, "GET", job, "")
+}
+
+func aTokenIsAJWTWhoseClaimsGrantNothing(t *testing.T, s site) {
+	token := strings.TrimPrefix(s.Must(s.Dir, "scontrol", "token", "username=nobody", "lifespan=600"), "SLURM_JWT=")
+	segments := strings.Split(token, ".")
+	if len(segments) != 3 {
+		t.Fatalf("the token has %d segments", len(segments))
+	}
+	var claims struct {
+		Exp int64
+		Sun string
+	}
+	text, err := base64.RawURLEncoding.DecodeString(segments[1])
+	if err == nil {
+		err = json.Unmarshal(text, &claims)
+	}
+	if left := claims.Exp - time.Now().Unix(); err != nil || claims.Sun != "nobody" || left < 500 || left > 600 {
+		t.Errorf("the claims are %s: %v", text, err)
+	}
+	segments[1] = base64.RawURLEncoding.EncodeToString([]byte(`{"exp":9999999999,"sun":"root"}`))
+	edited := s.anonymous.withToken(strings.Join(segments, "."))
+	if user := edited.get(slurm + "/ping").Meta.Client.User; user != "nobody" {
+		t.Errorf("a token with edited claims acts as %q", user)
+	}
+
+	direct, ca := s.createToken(t, "direct"), filepath.Join(t.TempDir(), "ca")
+	if err := os.WriteFile(ca, []byte(direct.CAPEM), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	answer, err := exec.Command("curl", "-sS", "--noproxy", "*", "--cacert", ca, "-H", "Authorization: Bearer "+token, "--json", "{}",
+		"https://"+direct.Controllers[0]+apiv1connect.TokenServiceGetCallerProcedure).CombinedOutput()
+	if err != nil || !strings.Contains(string(answer), `"nobody"`) || !strings.Contains(string(answer), `"tokenId"`) {
+		t.Errorf("the controller must accept the JWT itself: %v: %s", err, answer)
+	}
+
+	s.Must(s.Dir, "muster", "token", "revoke", token)
+	edited.call(401, "GET", slurm+"/ping", "")
 }
 
 func tlsWorksOnAHostWithoutAnAgent(t *testing.T, s site) {

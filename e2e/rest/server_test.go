@@ -34,7 +34,7 @@ func startServer(t *testing.T, env []string, flags ...string) string {
 	}
 	t.Cleanup(func() {
 		_ = server.Process.Signal(syscall.SIGTERM) // Wait reports a server that has ended already
-		if err := server.Wait(); err != nil || strings.Contains(log.String(), "muster_") {
+		if err := server.Wait(); err != nil || strings.Contains(log.String(), "muster_") || strings.Contains(log.String(), "eyJ") {
 			t.Errorf("muster rest must end cleanly and log no token: %v\n%s", err, &log)
 		}
 	})

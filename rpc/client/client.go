@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/login"
 	"github.com/muster-hpc/muster/rpc/requestid"
 )
@@ -152,7 +153,7 @@ func OpenDirect(direct Direct) *Client {
 	}
 	direct.Timeout = timeout
 	c := build(direct)
-	c.credentials.tokens = tokens{direct.Token, direct.AgentToken}
+	c.credentials.tokens = tokens{jwtform.Unwrap(direct.Token), direct.AgentToken}
 	return c
 }
 

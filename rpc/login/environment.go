@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/tokentext"
 )
 
@@ -14,7 +15,7 @@ func IsCredential(name, value string) bool {
 	case TokenVariable, TokenFileVariable, FileVariable:
 		return true
 	case SlurmTokenVariable:
-		return tokentext.IsServiceToken(value)
+		return tokentext.IsServiceToken(jwtform.Unwrap(value))
 	}
 	return false
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/hostlayout"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
+	"github.com/muster-hpc/muster/rpc/internal/jwtform"
 	"github.com/muster-hpc/muster/rpc/tokentext"
 )
 
@@ -82,6 +83,7 @@ func hasTokenVariable() bool {
 }
 
 // ExtractToken returns the token in a text: the token alone, or the saved output of `scontrol token` or `muster token create --json`.
+// Of the JWT that `scontrol token` prints, it returns the service token inside.
 func ExtractToken(text string) string {
 	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	var created struct {
@@ -90,14 +92,14 @@ func ExtractToken(text string) string {
 	if json.Unmarshal([]byte(text), &created) == nil {
 		return created.Token
 	}
-	return strings.TrimPrefix(text, SlurmTokenVariable+"=")
+	return jwtform.Unwrap(strings.TrimPrefix(text, SlurmTokenVariable+"="))
 }
 
 func tokenFromVariable() string {
 	if token := os.Getenv(TokenVariable); token != "" {
 		return token
 	}
-	if token := os.Getenv(SlurmTokenVariable); tokentext.IsServiceToken(token) {
+	if token := jwtform.Unwrap(os.Getenv(SlurmTokenVariable)); tokentext.IsServiceToken(token) {
 		return token
 	}
 	return ""

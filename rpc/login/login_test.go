@@ -98,8 +98,21 @@ func TestAnEmptyTokenIsNotTheLocalUser(t *testing.T) {
 	}
 }
 
+// wrapped is "muster_x" as `scontrol token` prints it, with an empty header and no claims.
+const wrapped = "e30.e30.bXVzdGVyX3g"
+
+func TestOnlyMustersJWTIsACredential(t *testing.T) {
+	for value, want := range map[string]bool{wrapped: true, "muster_x": true, "e30.e30.c2lnbmF0dXJl": false} {
+		t.Setenv(TokenVariable, "")
+		t.Setenv(SlurmTokenVariable, value)
+		if IsCredential(SlurmTokenVariable, value) != want || (tokenFromVariable() == "muster_x") != want {
+			t.Errorf("%q gives the token %q; want it used and kept from jobs: %v", value, tokenFromVariable(), want)
+		}
+	}
+}
+
 func TestATokenIsFoundInSavedOutput(t *testing.T) {
-	for _, text := range []string{"muster_x", "\ufeffmuster_x\r\n", "SLURM_JWT=muster_x\n", `{"token": "muster_x", "caPem": "CA"}`} {
+	for _, text := range []string{"muster_x", "\ufeffmuster_x\r\n", "SLURM_JWT=muster_x\n", "SLURM_JWT=" + wrapped, `{"token": "muster_x", "caPem": "CA"}`} {
 		if token := ExtractToken(text); token != "muster_x" {
 			t.Errorf("%q gives %q", text, token)
 		}

@@ -2,6 +2,8 @@ package scontrol
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -42,9 +44,25 @@ func token(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	if _, err := session.Tokens(cluster).CreateToken(ctx, request); err != nil {
+	created, err := session.Tokens(cluster).CreateToken(ctx, request)
+	if err != nil {
 		return errors.New(c.s.Sentence(err))
 	}
-	_, err = fmt.Fprintf(c.s.Stdout, "SLURM_JWT=%s\n", text)
+	jwt, err := wrapInJWT(text, created.Token)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(c.s.Stdout, "SLURM_JWT=%s\n", jwt)
 	return err
+}
+
+// wrapInJWT gives a token the form of Slurm's, for clients that read its user and expiry. The token's text stands where the signature
+// belongs, and is all that Muster reads: see rpc/internal/jwtform. There is no "iat", which clients refuse if their clock is behind.
+func wrapInJWT(text string, stored *apiv1.ServiceToken) (string, error) {
+	claims, err := json.Marshal(struct {
+		Expiry int64  `json:"exp"`
+		User   string `json:"sun"`
+	}{stored.GetExpireTime().GetSeconds(), stored.GetUser()})
+	encode := base64.RawURLEncoding.EncodeToString
+	return encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(claims) + "." + encode([]byte(text)), err
 }

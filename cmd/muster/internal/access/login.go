@@ -70,7 +70,7 @@ Without a login, $MUSTER_TOKEN (or $MUSTER_TOKEN_FILE), $MUSTER_CONTROLLERS and 
 
 func gatherLogin(ctx context.Context, a *cli.App, args []string, options loginOptions) (login.Login, error) {
 	addresses := login.SplitAddresses(strings.Join(args, ","))
-	if slices.ContainsFunc(addresses, tokentext.IsServiceToken) {
+	if slices.ContainsFunc(addresses, func(word string) bool { return tokentext.IsServiceToken(login.ExtractToken(word)) }) {
 		return login.Login{}, cli.Usagef("give the token on stdin or with --token-file: other users can see a command line")
 	}
 	if options.caFile != "" && len(options.fingerprints) > 0 {
@@ -127,7 +127,7 @@ func readLoginInput(a *cli.App, path string) (given login.Login, err error) {
 	}
 	text := strings.TrimSpace(string(content))
 	if !strings.HasPrefix(text, "{") {
-		given.Token = strings.TrimPrefix(text, login.SlurmTokenVariable+"=")
+		given.Token = login.ExtractToken(text)
 	} else if json.Unmarshal([]byte(text), &given) != nil {
 		return given, errors.New("the input is not the output of `muster token create --json`")
 	}

@@ -177,8 +177,8 @@ func chooseTokens(tokens []*apiv1.ServiceToken, words []string) ([]string, error
 	var ids []string
 	for _, word := range words {
 		isName := slices.ContainsFunc(tokens, func(token *apiv1.ServiceToken) bool { return token.Name == word })
-		if tokentext.IsServiceToken(word) && !isName {
-			word = fsm.ServiceTokenID(tokentext.Hash(word))
+		if text := login.ExtractToken(word); tokentext.IsServiceToken(text) && !isName {
+			word = fsm.ServiceTokenID(tokentext.Hash(text))
 		}
 		var matches []string
 		for _, token := range tokens {
