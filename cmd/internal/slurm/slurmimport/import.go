@@ -22,7 +22,7 @@ import (
 // Sources are the paths of Slurm's files. Only SlurmConf is required.
 type Sources struct {
 	SlurmConf string
-	// GresConf and TopologyConf default to the files of those names beside SlurmConf.
+	// GresConf and TopologyConf default to the files of those names beside SlurmConf. TopologyConf may be a topology.yaml.
 	GresConf, TopologyConf string
 	// Dump is the file that "sacctmgr dump" writes.
 	Dump string
@@ -79,15 +79,13 @@ func Import(sources Sources) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	topology, err := im.readOptional(sources.TopologyConf, "topology.conf", topologyScope)
-	if err != nil {
-		return nil, err
-	}
 	im.collectGlobals(statements)
 	im.convertNodes(statements, gres)
 	im.convertPartitions(statements)
 	im.convertPools()
-	im.convertTopology(topology)
+	if err := im.importTopology(); err != nil {
+		return nil, err
+	}
 	im.convertSettings()
 	if err := im.convertAccounting(); err != nil {
 		return nil, err

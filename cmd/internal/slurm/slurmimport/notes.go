@@ -2,7 +2,6 @@ package slurmimport
 
 import (
 	"fmt"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -119,10 +118,14 @@ func (im *importer) noteDefaults() {
 	if len(c.Partitions) == 0 {
 		im.note(NotCarried, &field{key: "PartitionName", file: im.sources.SlurmConf}, "no partition was converted; applying the file keeps the cluster's")
 	}
-	for _, name := range []string{"cgroup.conf", "plugstack.conf", "job_submit.lua", "job_container.conf", "oci.conf", "topology.yaml", "mpi.conf"} {
-		other := filepath.Join(im.directory, name)
-		if _, err := os.Stat(other); err == nil {
-			im.note(NotCarried, &field{key: name, file: other}, "this file is not converted")
-		}
+	for _, name := range []string{"cgroup.conf", "plugstack.conf", "job_submit.lua", "job_container.conf", "oci.conf", "mpi.conf"} {
+		im.noteUnread(name, NotCarried, "this file is not converted")
+	}
+}
+
+// noteUnread reports a file beside slurm.conf, if it exists.
+func (im *importer) noteUnread(name string, kind Kind, reason string) {
+	if other := filepath.Join(im.directory, name); exists(other) {
+		im.note(kind, &field{key: name, file: other}, "%s", reason)
 	}
 }

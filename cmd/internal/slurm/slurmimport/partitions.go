@@ -149,14 +149,17 @@ func (im *importer) convertTopology(statements []statement) {
 			continue
 		}
 		s[0].taken = true
-		entry := &apiv1.Switch{Name: s[0].value, Nodes: s.take("Nodes").text(), Switches: s.take("Switches").text(), Block: isBlock}
-		if isBlock && entry.Nodes == "" {
-			im.note(NotNeeded, s[0], "the block has no nodes")
-			continue
-		}
-		im.cluster.Topology = append(im.cluster.Topology, entry)
-		if im.origins["switches"] == nil {
-			im.origins["switches"] = s[0]
-		}
+		im.addSwitch(s[0], &apiv1.Switch{Name: s[0].value, Nodes: s.take("Nodes").text(), Switches: s.take("Switches").text(), Block: isBlock})
+	}
+}
+
+func (im *importer) addSwitch(origin *field, entry *apiv1.Switch) {
+	if entry.Block && entry.Nodes == "" {
+		im.note(NotNeeded, origin, "the block has no nodes")
+		return
+	}
+	im.cluster.Topology = append(im.cluster.Topology, entry)
+	if im.origins["switches"] == nil {
+		im.origins["switches"] = origin
 	}
 }

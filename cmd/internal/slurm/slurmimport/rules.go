@@ -110,7 +110,8 @@ var rules = map[scope][]rule{
 	},
 	topologyScope: {
 		{keys: "LinkSpeed", kind: NotNeeded, reason: "Slurm does not use it either"},
-		{keys: "BlockSizes", kind: NotCarried, reason: "blocks have one level; jobs ask for sizes with --segment"},
+		{keys: "BlockSizes block_sizes", kind: NotCarried, reason: "blocks have one level; jobs ask for sizes with --segment"},
+		{keys: "ring torus3d", kind: NotCarried, reason: "only trees and blocks are supported"},
 	},
 	accountScope: {
 		{keys: "Coordinator", kind: NotCarried, reason: "add coordinators with `sacctmgr add coordinator`"},

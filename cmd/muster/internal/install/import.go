@@ -18,7 +18,7 @@ func importSlurmCommand(a *cli.App) *cobra.Command {
 	var sources slurmimport.Sources
 	c := &cobra.Command{
 		Use: "slurm SLURM_CONF", Short: "Convert Slurm's configuration into a file for \"muster apply\"", Args: cli.ExactlyOne("the path of slurm.conf"),
-		Long: `Convert slurm.conf with its includes, gres.conf, topology.conf and Slurm's accounts into a cluster file.
+		Long: `Convert slurm.conf with its includes, gres.conf, the topology and Slurm's accounts into a cluster file.
 The file goes to standard output. Every key that is not carried over exactly is listed on standard error,
 with its file, its line and the reason. The command needs no cluster and changes nothing.
 See docs/operator/migrate-from-slurm.md for the procedure.`,
@@ -45,6 +45,6 @@ See docs/operator/migrate-from-slurm.md for the procedure.`,
 	flags.StringVar(&sources.Dump, "sacctmgr-dump", "", "`file` that \"sacctmgr dump CLUSTER file=FILE\" wrote")
 	flags.StringVar(&sources.Qos, "qos", "", "`file` with the output of \"sacctmgr -P show qos\"; needed if the dump has no QOS lines")
 	flags.StringVar(&sources.GresConf, "gres-conf", "", "`path` of gres.conf (default: beside slurm.conf)")
-	flags.StringVar(&sources.TopologyConf, "topology-conf", "", "`path` of topology.conf (default: beside slurm.conf)")
+	flags.StringVar(&sources.TopologyConf, "topology-conf", "", "`path` of topology.conf or topology.yaml (default: beside slurm.conf)")
 	return c
 }
