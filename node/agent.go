@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/activity"
 	"github.com/muster-hpc/muster/node/internal/binding"
 	"github.com/muster-hpc/muster/node/internal/blobs"
+	"github.com/muster-hpc/muster/node/internal/blockname"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/extension"
@@ -164,6 +165,7 @@ type Agent struct {
 	blobs       *blobs.Fetcher
 	paths       jobPaths
 	binder      binding.Binder
+	block       blockname.Finder
 	isolation   confine.Node
 	sessions    sessions.Manager
 	supervisors *run.Pool

@@ -401,6 +401,7 @@ func (a *Agent) plan(s *step, src source, who account, l *binding.Layout, in env
 	cluster, _ := a.Cluster()
 	environments := environ.Tasks(environ.Request{
 		Node: a.cfg.Spec.GetName(), Cluster: cluster, AgentSocket: a.SocketPath(), Home: who.home, Shell: "/bin/sh",
+		Block:      a.block.Find(a.cfg.Spec, a.Settings()),
 		NoticeFile: a.records.noticeFile(order.GetJob().GetId(), order.GetFence().GetAttempt()),
 		Order:      order, Step: order.GetSteps()[0], Commands: a.cfg.Commands, OutputsFile: in.OutputsFile, OutputValues: in.OutputValues,
 		Bindings: l.Bindings, GPUs: a.cfg.Spec.GetGpus(), Reachable: a.binder.Reachable(gpus), GPUFailed: a.health.hasFailedGPU(),

@@ -26,6 +26,8 @@ const Unlimited uint32 = 4294967295
 type Request struct {
 	// Node is the name of the node.
 	Node string
+	// Block is the name of its topology block; empty if it is in none.
+	Block string
 	// Cluster is the name of the cluster.
 	Cluster string
 	// AgentSocket is the path of the local agent's socket.
@@ -227,8 +229,12 @@ func (r Request) job(v *vars, submitDir, submitHost string) {
 	v.setIf("SLURM_SUBMIT_DIR", submitDir)
 	v.setIf("SLURM_SUBMIT_HOST", submitHost)
 	v.set("SLURMD_NODENAME", r.Node)
-	v.set("SLURM_TOPOLOGY_ADDR", r.Node)
-	v.set("SLURM_TOPOLOGY_ADDR_PATTERN", "node")
+	address, pattern := r.Node, "node"
+	if r.Block != "" {
+		address, pattern = r.Block+"."+r.Node, "block.node"
+	}
+	v.set("SLURM_TOPOLOGY_ADDR", address)
+	v.set("SLURM_TOPOLOGY_ADDR_PATTERN", pattern)
 	v.set("SLURM_PRIO_PROCESS", "0")
 	res := spec.GetResources()
 	switch memory(v, res); {

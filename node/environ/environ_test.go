@@ -75,6 +75,13 @@ func TestElementsOfArraysKnowTheirIndex(t *testing.T) {
 	}
 }
 
+func TestTheTopologyAddressHasTheBlock(t *testing.T) {
+	got := environment(Tasks(Request{Node: "n1", Block: "b8", Order: job(0), Step: batchStep()})[0])
+	if address, pattern := got["SLURM_TOPOLOGY_ADDR"], got["SLURM_TOPOLOGY_ADDR_PATTERN"]; address != "b8.n1" || pattern != "block.node" {
+		t.Errorf("the address is %q, and its pattern %q", address, pattern)
+	}
+}
+
 func environment(list []string) map[string]string {
 	m := map[string]string{}
 	for _, s := range list {
