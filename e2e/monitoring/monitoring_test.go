@@ -60,7 +60,8 @@ func TestAMonitoredCluster(t *testing.T) {
 	s.Dev("kill", deposed)
 	p.await(t, fmt.Sprintf(`muster_recoveries_total{class="hardware", instance!=%q} == 1`, s.process(deposed).Address))
 	s.Dev("start", deposed)
-	s.Must(s.Dir, "sbatch", "--gpus=1", "--wrap", "sleep 600")
+	s.Must(s.Dir, "sbatch", "--gpus=1", "--requeue", "--local-dir=1M", "--wrap", "sleep 600")
+	s.Must(s.Dir, "sbatch", "--nodes=2", "--requeue", "--group-size=1", "--wrap", "sleep 600")
 	s.Must(s.Dir, "sbatch", "--nodes=3", "--exclusive", "--wrap", "true")
 	p.await(t, "sum(up) == 6 and count(muster_feature_level) == 1 and sum(muster_pending_jobs) == 1")
 
@@ -85,7 +86,7 @@ func testDashboards(t *testing.T, p *prometheus, job string) {
 	expand := strings.NewReplacer("$cluster", chosen["cluster"], "$job", job, "$__rate_interval", "10m", "$__range", "6h").Replace
 	// A recovery and a leader change have happened, and three controllers are scraped.
 	expected := map[string]string{
-		"Recoveries in this period": "1", "Running jobs": "2", "Pending jobs": "1", "GPUs allocated": "0.125", "Restarts": "1", "Voters": "3",
+		"Recoveries in this period": "1", "Running jobs": "3", "Pending jobs": "1", "GPUs allocated": "0.125", "Restarts": "1", "Voters": "3",
 	}
 	deadline := time.Now().Add(cluster.Slack(10 * time.Second))
 	for _, board := range readDashboards(t) {
@@ -142,9 +143,15 @@ func describeFamilies(page string) []string {
 	return families
 }
 
+// onlyOfSlowJobs are metrics that take minutes of a slow or idle job to appear. The tests of controllermetrics produce them.
+var onlyOfSlowJobs = []string{"muster_job_straggler_excess_ratio", "muster_job_gpus_idle_seconds"}
+
 func testReference(t *testing.T, s *site) {
 	var documented, names, exported []string
 	for _, row := range regexp.MustCompile("(?m)^\\| `(muster_\\w+)` \\| (\\w+) \\|([^|]*)\\|").FindAllStringSubmatch(readFile(t, referencePage), -1) {
+		if slices.Contains(onlyOfSlowJobs, row[1]) {
+			continue
+		}
 		documented = append(documented, fmt.Sprint(row[1], " ", row[2], " ", findAll("`(\\w+)`", row[3])))
 		names = append(names, row[1])
 	}

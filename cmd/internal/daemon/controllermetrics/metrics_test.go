@@ -344,3 +344,15 @@ func TestOnlyAJobWithAStragglerHasItsSeries(t *testing.T) {
 	c.apply(`observe_attempt{job_id:1 ` + fence(1) + ` stragglers{node:"n1" excess_percent:12}}`)
 	requireLines(t, c.scrape(), `muster_job_straggler_excess_ratio{job_id="1",node="n1"} 0.12`)
 }
+
+func TestAJobThatIsFlaggedForIdleGPUsHasItsSeries(t *testing.T) {
+	c := newCluster(t, level.Suspects)
+	c.apply(`configure{configuration{cluster_name:"t" partitions{name:"main" nodes:"ALL" is_default:true} settings{idle_gpus{flag_after_s:60}}}}`)
+	c.join(1, "h100")
+	c.submit("")
+	c.run(1, 1, 1, 0)
+	c.apply(`observe_attempt{job_id:1 ` + fence(1) + ` gpus_idle_s:90}`)
+	if page := c.scrape(); !strings.Contains(page, `muster_job_gpus_idle_seconds{job_id="1"}`) {
+		t.Errorf("the series is missing:\n%s", page)
+	}
+}
