@@ -69,6 +69,7 @@ type rule struct {
 var rules = []rule{
 	{"proto/internal/lazyproto", nil},
 	{"proto/internal/copygen", []string{"proto/muster"}}, // It must run while its output in fsm/state does not compile.
+	{"proto/internal/openapigen", nil},
 	{"proto/notation", nil},
 	{"proto/wiring", nil},
 	{"proto/constraint", nil},

@@ -5,12 +5,17 @@ import (
 	"os/exec"
 	"os/user"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
 )
 
 var patience = cluster.Slack(30 * time.Second)
@@ -72,6 +77,28 @@ func (s *site) cancel(ids ...string) {
 	}
 }
 
+// createPurgedAfterASecond uses the API, because scontrol counts in minutes.
+func (s *site) createPurgedAfterASecond() {
+	r := &apiv1.Reservation{
+		Name: "r", StartTime: timestamppb.Now(), EndTime: timestamppb.New(time.Now().Add(time.Hour)), NodeList: "n1", Users: []string{s.user},
+		IgnoreJobs: true, PurgeAfterS: 1,
+	}
+	request := &apiv1.ChangeReservationRequest{RequestId: client.NewRequestID(), Change: &apiv1.ChangeReservationRequest_Create{Create: r}}
+	_, err := s.Client().Reservations().ChangeReservation(s.t.Context(), request)
+	fatal.On(s.t, err)
+}
+
+// limitRunTimeToASecond uses the API, because sacctmgr counts in minutes.
+func (s *site) limitRunTimeToASecond(name string) {
+	accounts := s.Client().Accounts()
+	all, err := accounts.ListAccounts(s.t.Context(), &apiv1.ListAccountsRequest{})
+	fatal.On(s.t, err)
+	account := all.Accounts[slices.IndexFunc(all.Accounts, func(a *apiv1.Account) bool { return a.Name == name })]
+	account.Limits.WallS = new(uint32(1))
+	_, err = accounts.ChangeAccounts(s.t.Context(), &apiv1.ChangeAccountsRequest{RequestId: client.NewRequestID(), Accounts: []*apiv1.Account{account}})
+	fatal.On(s.t, err)
+}
+
 func TestReservations(t *testing.T) {
 	s := newSite(t)
 	const create, show, remove = "scontrol create reservation ReservationName=r ", "scontrol show reservation r", "scontrol delete reservation r"
@@ -83,7 +110,10 @@ func TestReservations(t *testing.T) {
 	if limit := s.run(`srun --reservation=r sh -c 'squeue -h -j $SLURM_JOB_ID -o %l'`); !regexp.MustCompile(`^5[5-9]:`).MatchString(limit) {
 		t.Errorf("a job without --time has the limit %s in a reservation of an hour", limit)
 	}
-	s.run("scontrol update ReservationName=r Flags=PURGE_COMP=0:01")
+	s.run("scontrol update ReservationName=r Flags=PURGE_COMP=10")
+	s.await(show, "PURGE_COMP=00:10:00")
+	s.run(remove)
+	s.createPurgedAfterASecond()
 	s.await(show, "not found")
 
 	s.run(create + "Start=now Duration=60 NodeCnt=1 Users=ME Flags=REPLACE")
@@ -137,7 +167,9 @@ func TestLimits(t *testing.T) {
 	s.cancel(id)
 	s.WaitState(patience, long, "RUNNING")
 
-	s.run("sacctmgr -i modify account lab set GrpWall=0:01")
+	s.run("sacctmgr -i modify account lab set GrpWall=10:00:00")
+	s.await("sacctmgr -nP show assoc account=lab format=GrpWall", "10:00:00")
+	s.limitRunTimeToASecond("lab")
 	late := s.submit(job + "-t1 --gpus=1")
 	s.await("muster why "+late, "account lab has used up")
 	s.run("sacctmgr -i modify account lab set RawUsage=0")

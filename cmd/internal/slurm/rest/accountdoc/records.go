@@ -53,12 +53,16 @@ func describeQos(q *apiv1.Qos) object {
 		{Key: "limits.max.tres.per.account", Value: tresInUse(account)},
 		{Key: "limits.max.tres.per.user", Value: tresInUse(user)},
 		{Key: "limits.max.tres.per.job", Value: tresPerJob(all)},
-		{Key: "limits.max.wall_clock.per.job", Value: wallMinutes(all)},
+		{Key: "limits.max.wall_clock.per.job", Value: wallMinutes(all.JobTimeS)},
+		{Key: "limits.max.wall_clock.per.qos", Value: wallMinutes(all.WallS)},
+		{Key: "limits.max.tres.per.node", Value: tresPerNode(all)},
+		{Key: "limits.max.tres.minutes.per.job", Value: tresMinutesPerJob(all)},
+		{Key: "limits.max.tres.minutes.per.qos", Value: tresRunningMinutes(all)},
+		{Key: "limits.min.tres.per.job", Value: tresInUse(&apiv1.Limits{Cpus: all.JobMinCpus, Nodes: all.JobMinNodes, Gpus: all.JobMinGpus})},
 	},
 		unlimited("usage_threshold", "limits.factor", "limits.min.priority_threshold", "limits.max.active_jobs.accruing",
-			"limits.max.accruing.per.account", "limits.max.accruing.per.user", "limits.max.wall_clock.per.qos"),
-		emptyLists("limits.min.tres.per.job", "limits.max.tres.per.node", "limits.max.tres.minutes.per.qos",
-			"limits.max.tres.minutes.per.job", "limits.max.tres.minutes.per.account", "limits.max.tres.minutes.per.user")))
+			"limits.max.accruing.per.account", "limits.max.accruing.per.user"),
+		emptyLists("limits.max.tres.minutes.per.account", "limits.max.tres.minutes.per.user")))
 }
 
 // Associations returns the associations of the selected accounts and users.
@@ -85,15 +89,19 @@ func (t *Tree) describeAssociation(a association) object {
 		{Key: "default.qos", Value: a.defaultQos},
 		{Key: "max.jobs.per.count", Value: limit(groupJobs)},
 		{Key: "max.jobs.per.submitted", Value: limit(groupSubmitted)},
-		{Key: "max.jobs.per.wall_clock", Value: wallMinutes(a.userLimits)},
+		{Key: "max.jobs.per.wall_clock", Value: wallMinutes(a.userLimits.JobTimeS)},
 		{Key: "max.jobs.active", Value: limit(a.userLimits.Jobs)},
 		{Key: "max.jobs.total", Value: limit(a.userLimits.Submitted)},
 		{Key: "max.tres.total", Value: tresInUse(group)},
 		{Key: "max.tres.group.minutes", Value: tresMinutes(group)},
 		{Key: "max.tres.per.job", Value: tresPerJob(a.userLimits)},
+		{Key: "max.tres.per.node", Value: tresPerNode(a.userLimits)},
+		{Key: "max.tres.minutes.per.job", Value: tresMinutesPerJob(a.userLimits)},
+		{Key: "max.tres.group.active", Value: tresRunningMinutes(group)},
+		{Key: "max.per.account.wall_clock", Value: wallMinutes(group.WallS)},
 	},
-		unlimited("priority", "min.priority_threshold", "max.jobs.accruing", "max.jobs.per.accruing", "max.per.account.wall_clock"),
-		emptyLists("accounting", "flags", "max.tres.group.active", "max.tres.minutes.total", "max.tres.minutes.per.job", "max.tres.per.node")))
+		unlimited("priority", "min.priority_threshold", "max.jobs.accruing", "max.jobs.per.accruing"),
+		emptyLists("accounting", "flags", "max.tres.minutes.total")))
 }
 
 // identify returns the short form of an association.
@@ -176,11 +184,11 @@ func limit(n *uint32) object {
 	return document.Number(*n)
 }
 
-func wallMinutes(l *apiv1.Limits) object {
-	if l.JobTimeS == nil {
+func wallMinutes(seconds *uint32) object {
+	if seconds == nil {
 		return document.Infinite()
 	}
-	return document.Number((uint64(*l.JobTimeS) + 59) / 60)
+	return document.Number((uint64(*seconds) + 59) / 60)
 }
 
 func tresInUse(l *apiv1.Limits) []object {
@@ -193,6 +201,18 @@ func tresPerJob(l *apiv1.Limits) []object {
 
 func tresMinutes(l *apiv1.Limits) []object {
 	return append(tres("cpu", l.CpuMinutes), tres("gres/gpu", l.GpuMinutes)...)
+}
+
+func tresMinutesPerJob(l *apiv1.Limits) []object {
+	return append(tres("cpu", l.JobCpuMinutes), tres("gres/gpu", l.JobGpuMinutes)...)
+}
+
+func tresRunningMinutes(l *apiv1.Limits) []object {
+	return append(tres("cpu", l.RunningCpuMinutes), tres("gres/gpu", l.RunningGpuMinutes)...)
+}
+
+func tresPerNode(l *apiv1.Limits) []object {
+	return append([]object{}, slices.Concat(tres("cpu", l.NodeCpus), tres("mem", l.NodeMemoryMb), tres("gres/gpu", l.NodeGpus))...)
 }
 
 func tres[N uint32 | uint64](resource string, count *N) []object {

@@ -117,6 +117,7 @@ accounts:
     limits:
       jobs: 5
       submitted: 50
+      wall: 1000m
     qos: [high, normal, scav]
     users:
       - user: ann
