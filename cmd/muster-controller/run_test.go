@@ -196,21 +196,25 @@ func (s *site) voters(n int) {
 	s.t.Fatalf("there should be %d voters: %v\n%s", n, last, s.log(s.processes[0]))
 }
 
+// leader waits out an election.
 func (s *site) leader() *process {
 	s.t.Helper()
-	answer, err := s.client(0, "root").Cluster().GetCluster(s.t.Context(), &apiv1.GetClusterRequest{})
-	if err != nil {
-		s.t.Fatal(rpc.Sentence(err))
-	}
-	for _, m := range answer.Members {
-		for _, p := range s.processes {
-			if m.Leader && m.Name == p.name {
-				return p
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		answer, err := s.client(0, "root").Cluster().GetCluster(s.t.Context(), &apiv1.GetClusterRequest{})
+		if err != nil {
+			s.t.Fatal(rpc.Sentence(err))
+		}
+		for _, m := range answer.Members {
+			for _, p := range s.processes {
+				if m.Leader && m.Name == p.name {
+					return p
+				}
 			}
 		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("no leader among %v", answer.Members)
+		}
 	}
-	s.t.Fatalf("no leader among %v", answer.Members)
-	return nil
 }
 
 func submit(ctx context.Context, c *client.Client, name string) (uint32, error) {
