@@ -115,8 +115,12 @@ func TestOperatorsSuspendAndTheTimeIsNotCharged(t *testing.T) {
 	job := r.submit(alice, spec)
 	r.start(job, r.placement(1, 0, 1))
 	gpus, _ := r.training(2)
-	if len(r.do(alice, byOperator(job, true)).Refusals) != 1 || len(r.do(root, byOperator(gpus, true)).Refusals) != 1 {
-		t.Error("a user suspends, or a job with GPUs is suspended")
+	if len(r.do(alice, byOperator(job, true)).Refusals) != 1 {
+		t.Error("a user suspends")
+	}
+	held := r.m.s.Node(2).GpusAllocatedMask
+	if len(r.do(root, byOperator(gpus, true)).Refusals) != 0 || len(held) == 0 || !slices.Equal(r.m.s.Node(2).GpusAllocatedMask, held) {
+		t.Error("a job with GPUs is not suspended, or has lost them")
 	}
 	r.ms += 10_000
 	r.must(root, byOperator(job, true))

@@ -233,8 +233,9 @@ func TestAnUpdateIsRefusedLikeTheSameSubmission(t *testing.T) {
 			"reservation too short": {func(s *apiv1.JobSpec) { s.Reservation = "r" },
 				&apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Reservation{Reservation: "r"}}},
 		} {
-			want := g.submit(g.ann, func(j *apiv1.JobSubmission) { test.inSpec(j.Spec) }).Refusal.GetReason()
-			if got := g.update(g.ann, test.update, submitOne(t, g.ann, "plain")); got != want || want == "" {
+			twoHours := func(j *apiv1.JobSubmission) { j.Spec.TimeLimitS = 7200 }
+			want := g.submit(g.ann, func(j *apiv1.JobSubmission) { twoHours(j); test.inSpec(j.Spec) }).Refusal.GetReason()
+			if got := g.update(g.ann, test.update, g.submit(g.ann, twoHours).JobId); got != want || want == "" {
 				t.Errorf("%s: the submission gets %q, the update %q", what, want, got)
 			}
 		}
