@@ -117,10 +117,10 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.peer.v1.RestoreService/ReportInventory":         {"member"},
 
 		"/muster.api.v1.UsageService/GetUsageReport":  people,
-		"/muster.api.v1.WebhookService/AddWebhook":    users,
-		"/muster.api.v1.WebhookService/RemoveWebhook": users,
-		"/muster.api.v1.WebhookService/ListWebhooks":  users,
-		"/muster.api.v1.WebhookService/TestWebhook":   users,
+		"/muster.api.v1.WebhookService/AddWebhook":    people,
+		"/muster.api.v1.WebhookService/RemoveWebhook": people,
+		"/muster.api.v1.WebhookService/ListWebhooks":  people,
+		"/muster.api.v1.WebhookService/TestWebhook":   people,
 
 		"/muster.query.v1.SummaryService/GetSummary":            people,
 		"/muster.query.v1.JobSearchService/SearchJobs":          people,
