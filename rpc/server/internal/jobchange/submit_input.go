@@ -68,7 +68,7 @@ func fitIntoReservation(view *fsm.View, owner *apiv1.Principal, spec *apiv1.JobS
 		leftS = r.EndTime.Seconds - r.StartTime.Seconds
 	}
 	if draft := fsm.Draft(view, spec, owner); draft != nil && int64(draft.Status.TimeLimitS) > leftS {
-		spec.TimeMinS = uint32(min(max(leftS/10, 60), 3600))
+		spec.TimeMinS = uint32(min(max(leftS/10, 1), 3600))
 	}
 }
 
