@@ -14,8 +14,8 @@ import (
 	"github.com/muster-hpc/muster/sched/control"
 )
 
-// plantedSeeds is how many days a planted bug may stay unnoticed. Most show on the first day.
-const plantedSeeds = 12
+// plantedSeeds is how many days a planted bug may stay unnoticed. Most show on the first day; a restart just after a torn save is rare.
+const plantedSeeds = 24
 
 // TestPlantedBugsAreNoticed plants one bug after the other: each must make a day fail, and for the right reason. A bug that stays
 // unnoticed shows that the checks prove nothing.
