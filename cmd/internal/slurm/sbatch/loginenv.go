@@ -39,7 +39,7 @@ func withLoginEnvironment(ctx context.Context, s *session.Session, env []byte, t
 		s.Line("warning: the job gets no login environment (--get-user-env): %v", err)
 		return env
 	}
-	exported := map[string]bool{}
+	exported := map[string]bool{"HOME": true} // The node takes it from the user database; the caller's may be stale, as under sudo.
 	for pair := range bytes.SplitSeq(env, []byte{0}) {
 		name, _, _ := bytes.Cut(pair, []byte("="))
 		exported[string(name)] = true
