@@ -20,6 +20,8 @@ import (
 const (
 	// maxSignals bounds the signals of one attempt, because the list is sent to every node.
 	maxSignals = 1000
+	// maxBeforeNotification keeps the texts in that list to 32 KiB.
+	maxBeforeNotification = 32
 	// maxExitCode is the highest exit code of a process.
 	maxExitCode = 255
 	sigkill     = 9
@@ -49,6 +51,9 @@ func (m *Machine) cancelJobs(c *logv1.CancelJobs) *logv1.Result {
 	if c.Complete && (c.Signal != 0 || c.Step != nil || c.ExitCode > maxExitCode || c.ExitSignal > bounds.MaxSignal) {
 		return txn.Refused(txn.Refuse("SIGNAL_INVALID", "complete", "an allocation is given back as a whole, with an exit code up to %d and a signal up to %d", maxExitCode, bounds.MaxSignal))
 	}
+	if c.Notification != "" && (c.Signal != 0 || c.Complete || c.Full || len(c.Notification) > bounds.MaxNameBytes) {
+		return txn.Refused(txn.Refuse("SIGNAL_INVALID", "notification", "a notification has at most %d bytes, and comes without a signal", bounds.MaxNameBytes))
+	}
 	if c.MissedDeadline && m.cmd.Principal.Kind != memberKind {
 		return txn.Refused(txn.Refuse("PERMISSION_DENIED", "missed_deadline", "only controllers find out that deadlines are missed"))
 	}
@@ -73,6 +78,8 @@ func (m *Machine) cancelJobs(c *logv1.CancelJobs) *logv1.Result {
 
 func (m *Machine) cancel(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail {
 	switch {
+	case c.Notification != "":
+		return m.signal(c, job)
 	case c.Complete:
 		return m.giveBack(c, job)
 	case c.Step != nil && c.Signal == 0:
@@ -190,10 +197,16 @@ func (m *Machine) signal(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail
 	if len(attempt.Signals) >= maxSignals {
 		return txn.Refuse("SIGNALS_TOO_MANY", txn.JobSubject(job.Id), "job %d has been sent %d signals in this attempt; no more are kept", job.Id, maxSignals)
 	}
+	if c.Notification != "" && len(attempt.Signals) >= maxBeforeNotification {
+		return txn.Refuse("SIGNALS_TOO_MANY", txn.JobSubject(job.Id), "job %d has had %d signals and notifications in this attempt; it gets no more notifications",
+			job.Id, maxBeforeNotification)
+	}
 	next := state.CopyAttempt(attempt)
 	next.Revision = m.rev
+	notifiesScript := c.Notification != "" && c.Step == nil && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH
 	next.Signals = append(slices.Clone(attempt.Signals), &apiv1.SignalOrder{
-		Ordinal: uint32(len(attempt.Signals)) + 1, Signal: c.Signal, Step: c.Step, BatchOnly: c.BatchOnly, Full: c.Full,
+		Ordinal: uint32(len(attempt.Signals)) + 1, Signal: c.Signal, Step: c.Step, BatchOnly: c.BatchOnly || notifiesScript, Full: c.Full,
+		Notification: c.Notification,
 	})
 	m.s.PutAttempt(next)
 	m.touchPlacement(next.Placement)

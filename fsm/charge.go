@@ -22,6 +22,9 @@ func (m *Machine) chargeUse(a *apiv1.Attempt, until *timestamppb.Timestamp, over
 	if m.s.Level() < level.Accounts || a.State != attemptRunning || a.StartTime == nil {
 		return a
 	}
+	if over {
+		m.reservations.CountEnd(m.tx(), a, until.Seconds)
+	}
 	ran := suspension.Ran(a, until.AsTime()).Nanoseconds()
 	due := ran / 1e9
 	if over && ran%1e9 != 0 {

@@ -413,6 +413,17 @@ func ChooseNodes(v *View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDetail) {
 	return reservations.ChooseNodes(v, r)
 }
 
+// CheckReservation says why Apply would refuse to store a reservation with the nodes of ChooseNodes.
+func CheckReservation(v *View, r *apiv1.Reservation, chosen []uint32) *apiv1.ErrorDetail {
+	_, refusal := reservations.Complete(v, reservations.BookOf(v), r, chosen)
+	return refusal
+}
+
+// ReservationUsage reports by name how reservations were used in a period, up to now in seconds since 1970.
+func ReservationUsage(v *View, period reserve.Span, now int64) []*apiv1.ReservationUsage {
+	return reservations.Usage(v, period, now)
+}
+
 // ReservationRevision is that of a reservation, nil if there is none.
 func ReservationRevision(v *View, name string) *apiv1.Revision {
 	return reservations.ReservationRevision(v, name)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
 	"github.com/muster-hpc/muster/fsm/internal/records"
+	"github.com/muster-hpc/muster/fsm/internal/reservations"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/pools"
@@ -275,6 +276,9 @@ func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
 	m.reservations.Advance(m.tx())
 	if t.GetCharge() {
 		m.chargeRunning()
+		if m.reservations.Book(&m.s.View).Len() > 0 {
+			reservations.CountUsage(m.tx())
+		}
 	}
 	if t.GetOutage() {
 		m.recordOutage(m.now())

@@ -60,6 +60,7 @@ func (m *Machine) joinNode(j *logv1.JoinNode) *logv1.Result {
 	if j.HighestJobId < maxJobID {
 		m.s.ReserveJobIDs(j.HighestJobId)
 	}
+	n, j = m.keepOperatorFeatures(n, j)
 	switch {
 	case n == nil:
 		n = m.registerNode(j)
@@ -331,6 +332,12 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 		change, on = func(n *apiv1.Node) { m.changeNode(n, func(n *apiv1.Node) { n.Comment = c.Comment }) }, true
 	case *apiv1.UpdateNodesRequest_Extra:
 		change, on = func(n *apiv1.Node) { m.changeNode(n, func(n *apiv1.Node) { n.Extra = c.Extra }) }, true
+	case *apiv1.UpdateNodesRequest_Features:
+		change, on = func(n *apiv1.Node) {
+			if refusal := m.setFeatures(n, c.Features.GetNames()); refusal != nil {
+				result.Refusals = append(result.Refusals, refusal)
+			}
+		}, true
 	}
 	if isBySiteScript(&m.s.View, m.cmd) {
 		change = func(n *apiv1.Node) {

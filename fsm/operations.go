@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/ledger"
 	"github.com/muster-hpc/muster/fsm/internal/notify"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/internal/usergroups"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -75,6 +76,7 @@ var operations = map[protoreflect.Name]operation{
 	"configure":          {apply: method((*Machine).configure), callers: operators, role: adminTo("change the configuration"), forward: forUsers},
 	"change_accounts":    {apply: function(clusterconfig.ChangeAccounts), callers: coordinators, role: managerOfAccounts, forward: forUsers},
 	"change_reservation": {apply: method((*Machine).changeReservation), callers: operators, forward: forUsers},
+	"record_groups":      {apply: function(usergroups.Record), callers: controllers, audited: never, forward: forSender},
 	"change_backups":     {apply: function(backups.Change), callers: operators, forward: forUsersAndSender},
 
 	// Identities. Hosts and join tokens are audited also when a controller asks, as it does for a host that joins.

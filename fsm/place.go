@@ -178,8 +178,7 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 		}
 	}
 	check := placementCheck{
-		m: m, members: m.s.PartitionNodes(p.Partition), partition: p.Partition,
-		exclusive: m.s.Partition(p.Partition).Exclusive, components: shape.Components(job.Spec.Resources),
+		m: m, job: job, partition: m.s.Partition(p.Partition), components: shape.Components(job.Spec.Resources),
 		seen: make(map[uint32]bool, nodes), suspends: p.Suspends,
 	}
 	if replacing {
@@ -192,6 +191,11 @@ func (m *Machine) checkPlacement(p *logv1.Place, job *apiv1.Job, current *apiv1.
 	}
 	if refusal := check.nodes(p.Placement); refusal != nil {
 		return refusal
+	}
+	if !replacing {
+		if refusal := check.reserved.CheckLicenses(job); refusal != nil {
+			return refusal
+		}
 	}
 	if spares := len(records.NodesOf(p.Spares)); spares != len(p.Spares.GetEpochs()) {
 		return invalid("has %d spare nodes and %d epochs of them", spares, len(p.Spares.GetEpochs()))
@@ -208,9 +212,8 @@ type placementCheck struct {
 	kept      map[uint32]*apiv1.Leftover
 	spares    bool            // it looks at spare nodes
 	busy      map[uint32]bool // nodes that have yet to account for an earlier attempt of the job
-	members   *NodeSet
-	partition string
-	exclusive bool // the partition gives whole nodes
+	job       *apiv1.Job
+	partition *apiv1.Partition
 	// components are what the job asks for; each group is for one of them.
 	components []*apiv1.ResourceRequest
 	seen       map[uint32]bool // only looked up, never ranged over
@@ -258,6 +261,10 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 		return txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
 	}
 	name, subject := n.Spec.Name, "node "+n.Spec.Name
+	partition := c.partitionOf(g)
+	if partition == nil || partition.Down {
+		return txn.Refuse("PARTITION_DOWN", txn.JobSubject(c.job.Id), "the partition of component %d is down or was removed", g.Component)
+	}
 	stays := false
 	if c.own != nil {
 		_, index := holding(c.own, number)
@@ -282,8 +289,8 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 		return txn.Refuse("NODE_UNPREPARED", subject, "node %s could not prepare this attempt before", name)
 	case n.Epoch != epoch:
 		return txn.Refuse("NODE_EPOCH", subject, "node %s is in epoch %d, not %d", name, n.Epoch, epoch)
-	case !c.members.Has(number):
-		return txn.Refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", name, c.partition)
+	case !c.m.s.PartitionNodes(partition.Name).Has(number):
+		return txn.Refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", name, partition.Name)
 	case shape.Count(g.CpuMask) == 0:
 		return txn.Refuse("PLACEMENT_INVALID", subject, "the placement takes no CPU of node %s", name)
 	case shape.Beyond(g.CpuMask, n.Spec.Cpus), shape.Beyond(g.GpuMask, uint32(len(n.Spec.Gpus))):
@@ -291,7 +298,7 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 	}
 	c.seen[number] = true
 	if !stays {
-		if refusal := c.reserved.CheckNode(n); refusal != nil {
+		if refusal := cmp.Or(c.reserved.CheckNode(n), c.reserved.CheckShares(n, g), gang.CheckNeighbours(&c.m.s.View, c.job, partition, n, g)); refusal != nil {
 			return refusal
 		}
 	}
@@ -302,6 +309,14 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 		return refusal
 	}
 	return c.free(n, g)
+}
+
+// partitionOf returns the partition of a group's component; nil if it was removed.
+func (c *placementCheck) partitionOf(g *apiv1.NodeGroup) *apiv1.Partition {
+	if int(g.Component) < len(c.components) && c.components[g.Component].GetComponentPartition() != "" {
+		return c.m.s.Partition(c.components[g.Component].ComponentPartition)
+	}
+	return c.partition
 }
 
 // free checks that what the placement takes is nobody else's.
@@ -338,7 +353,7 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 	case memory+g.MemoryMb > n.Spec.MemoryMb || memory+g.MemoryMb < memory:
 		return txn.Refuse("MEMORY_TAKEN", subject, "node %s has %d MiB of memory, %d are taken, %d more are asked for",
 			name, n.Spec.MemoryMb, memory, g.MemoryMb)
-	case (c.exclusive || int(g.Component) < len(c.components) && c.components[g.Component].GetExclusive()) && len(others) > 0:
+	case (c.partitionOf(g).GetExclusive() || int(g.Component) < len(c.components) && c.components[g.Component].GetExclusive()) && len(others) > 0:
 		return txn.Refuse("NODE_SHARED", subject, "the job wants node %s for itself, and another job is there", name)
 	}
 	for _, o := range others {
@@ -486,19 +501,19 @@ func (m *Machine) exclusiveOn(job *apiv1.Job, node uint32) bool {
 	if job == nil {
 		return false
 	}
-	if m.s.Partition(job.Status.Partition).GetExclusive() {
-		return true
+	isExclusive := func(r *apiv1.ResourceRequest) bool {
+		return r.GetExclusive() || m.s.Partition(cmp.Or(r.GetComponentPartition(), job.Status.Partition)).GetExclusive()
 	}
 	components := job.Spec.Resources.GetComponents()
 	if len(components) == 0 {
-		return job.Spec.Resources.GetExclusive()
+		return isExclusive(job.Spec.Resources)
 	}
 	for _, g := range m.s.Attempt(job.Id, job.Status.Attempt).GetPlacement().GetGroups() {
 		if slices.Contains(g.Nodes, node) {
-			return int(g.Component) < len(components) && components[g.Component].GetExclusive()
+			return int(g.Component) < len(components) && isExclusive(components[g.Component])
 		}
 	}
-	return false
+	return isExclusive(nil)
 }
 
 // checkQuotas says which limit a placement would exceed.

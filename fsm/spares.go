@@ -76,7 +76,7 @@ func (m *Machine) checkJoining(a *apiv1.Attempt, joining *apiv1.Placement, spare
 		return refusal
 	}
 	check := placementCheck{
-		m: m, members: m.s.PartitionNodes(p.Partition), partition: p.Partition, exclusive: m.s.Partition(p.Partition).Exclusive,
+		m: m, job: job, partition: m.s.Partition(p.Partition),
 		components: shape.Components(job.Spec.Resources), seen: map[uint32]bool{}, busy: setOf(a.Unaccounted),
 		keeper: state.PackAttempt(a.JobId, a.Number), kept: map[uint32]*apiv1.Leftover{},
 	}

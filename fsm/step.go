@@ -61,6 +61,9 @@ func (m *Machine) createStep(c *logv1.CreateStep) *logv1.Result {
 	if refusal := admission.CheckPrograms(step.Spec.TaskOptions, uint64(step.NumTasks)); refusal != nil {
 		return txn.Refused(refusal)
 	}
+	if refusal := m.limitToComponents(job, a, step); refusal != nil {
+		return txn.Refused(refusal)
+	}
 	step.Containers = containers.OfStep(job, a, step)
 	if refusal := containers.CheckStep(&m.s.View, step); refusal != nil {
 		return txn.Refused(refusal)

@@ -51,6 +51,7 @@ func (m *Machine) changeJob(job *apiv1.Job, change func(*apiv1.JobStatus)) *apiv
 	if next.Status.Reason != job.Status.Reason && next.Status.Obstacle == job.Status.Obstacle {
 		next.Status.Obstacle = nil // It belongs to the old reason.
 	}
+	next.Status.SpecialExit = next.Status.SpecialExit && next.Status.Held != 0
 	showRestoreHold(job.Status, next.Status)
 	m.forgetEarlierStart(job.Status, next.Status)
 	m.restoreTimeLimit(job, next)

@@ -51,7 +51,11 @@ func (m *Machine) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 		if !change.Requeue {
 			return txn.Refuse("CHANGE_MISSING", txn.JobSubject(job.Id), "requeue is false: there is nothing to do")
 		}
-		return m.requeue(job, r)
+		refusal := m.requeue(job, r)
+		if held := m.s.Job(job.Id); refusal == nil && r.SpecialExit && held.GetStatus().GetHeld() != 0 {
+			m.changeJob(held, func(s *apiv1.JobStatus) { s.SpecialExit = true })
+		}
+		return refusal
 	}
 	if state.Ended(job.Status.State) {
 		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
@@ -303,15 +307,17 @@ func (m *Machine) setPriority(job *apiv1.Job, priority uint32) *apiv1.ErrorDetai
 	if !access.IsOperator(&m.s.View, m.cmd.Principal) {
 		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "only an operator can set the priority of job %d", job.Id)
 	}
-	if job.Status.State != jobPending {
+	if job.Status.State != jobPending && m.s.Level() < level.JobControls {
 		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; its priority means nothing", job.Id)
 	}
 	// As in Slurm, priority 0 holds a job, and any other releases it.
 	if priority == 0 {
 		return m.hold(job)
 	}
-	if refusal := m.release(job); refusal != nil {
-		return refusal
+	if job.Status.State == jobPending {
+		if refusal := m.release(job); refusal != nil {
+			return refusal
+		}
 	}
 	if released := m.s.Job(job.Id); released != nil { // nil: some elements of an array, which nothing has changed yet
 		job = released

@@ -54,7 +54,7 @@ func (w *world) measure(into measurements) {
 	records := gauge{warmUp: virtualWarmUp, slack: 10}
 	record := func(name string, length int) { into.add(name, records, w.elapsed, int64(length)) }
 	visitCollections("state", reflect.ValueOf(w.machine).Elem().FieldByName("s"), map[uintptr]bool{}, record)
-	for kind := state.EntryAccount; kind <= state.EntryPool; kind++ {
+	for kind := state.EntryAccount; kind <= state.EntryReservationUsage; kind++ {
 		record("entries."+kind.String(), len(slices.Collect(w.view.Entries(kind))))
 	}
 

@@ -209,4 +209,22 @@ const (
 	GPUSuspension = 9
 	// ReservationFlags adds denied users and accounts, and reservations that float, follow a partition, stay free or end when unused.
 	ReservationFlags = 9
+	// PartialReservations reserves cores, GPUs and licences, and lends nodes to jobs that leave within a start delay.
+	PartialReservations = 9
+	// ReservationUsage records how much of each reservation was used and lent.
+	ReservationUsage = 9
+	// UserGroups records users' groups, by which partitions and reservations can admit them.
+	UserGroups = 9
+	// PartitionKeys lets a partition be empty or hidden, deny QOS, and limit its CPUs on a node.
+	PartitionKeys = 9
+	// NodeSharing lets a job share nodes only with its owner's jobs, and pack its tasks.
+	NodeSharing = 9
+	// OwnComponents gives the components of a heterogeneous job their own partition, name and time limit.
+	OwnComponents = 9
+	// OperatorFeatures lets an operator set a node's features.
+	OperatorFeatures = 9
+	// JobControls adds notifications, SPECIAL_EXIT, and the priority of a running job.
+	JobControls = 9
+	// RootAccount gives root's jobs the account root, whether or not accounts are enforced.
+	RootAccount = 9
 )

@@ -186,10 +186,13 @@ func (r *Rules) Yield(a *apiv1.Attempt) *Yield {
 		Cancelled: mode == cancel || !job.Spec.Requeue || job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION,
 	}
 	if r.lends {
-		if y.Loans = r.lenders(a); len(y.Loans) > 0 {
+		y.Loans = r.lenders(a, job.Spec.WarnSignal)
+		if slices.ContainsFunc(y.Loans, func(name string) bool { return r.book.Named(name).Lend }) {
 			y.GraceS = min(y.GraceS, loanGraceS)
+		} else if len(y.Loans) > 0 {
+			y.GraceS = max(job.Spec.WarnSignal.LeadS, 1)
 		}
-		if r.v.Level() >= level.Suspension && r.book.Named(a.Reservation).GetLend() {
+		if r.v.Level() >= level.Suspension && r.Lend([]string{a.Reservation}) {
 			y.Within = a.Reservation
 		}
 	}
@@ -233,13 +236,18 @@ func (y *Yield) To(kinds, may []string) bool {
 }
 
 // lenders are the reservations of which an attempt has nodes on loan.
-func (r *Rules) lenders(a *apiv1.Attempt) []string {
+func (r *Rules) lenders(a *apiv1.Attempt, signal *apiv1.WarnSignal) []string {
 	var names []string
 	in := r.book.Named(a.Reservation)
 	for _, g := range a.Placement.GetGroups() {
 		for _, n := range g.Nodes {
 			if lender := r.book.Lender(n, in); lender != nil && !slices.Contains(names, lender.Name) {
 				names = append(names, lender.Name)
+			}
+			for _, other := range r.book.On(n) {
+				if !other.Lend && reserve.Lends(other, signal) && other != in && !slices.Contains(names, other.Name) {
+					names = append(names, other.Name)
+				}
 			}
 		}
 	}
@@ -249,7 +257,8 @@ func (r *Rules) lenders(a *apiv1.Attempt) []string {
 // Preempts returns the kinds of attempts that make way for a waiting job; nil if none does, or its budget is used up. A job that may run in several
 // partitions has the right of the lowest.
 func (r *Rules) Preempts(j *apiv1.Job) []string {
-	if r.Left(j) == 0 {
+	inOtherPartition := func(c *apiv1.ResourceRequest) bool { return c.ComponentPartition != "" }
+	if r.Left(j) == 0 || slices.ContainsFunc(j.Spec.Resources.GetComponents(), inOtherPartition) { // Its tier would reach into that one.
 		return nil
 	}
 	var kinds []string // Of jobs of a tier it is one list, which nobody changes.
@@ -272,7 +281,9 @@ func (r *Rules) Preempts(j *apiv1.Job) []string {
 
 // Lend reports whether any of some reservations lends.
 func (r *Rules) Lend(names []string) bool {
-	return r.lends && slices.ContainsFunc(names, func(name string) bool { return r.book.Named(name).GetLend() })
+	return r.lends && slices.ContainsFunc(names, func(name string) bool {
+		return r.book.Named(name).GetLend() || r.book.Named(name).GetMaxStartDelayS() > 0
+	})
 }
 
 // Left returns how many GPU-seconds of others may still be ended for a job.

@@ -20,7 +20,7 @@ func DefaultAccount(v *state.View, p *apiv1.Principal) string {
 	if account != "" {
 		return account
 	}
-	if p.GetUid() == 0 && Enforced(v) {
+	if p.GetUid() == 0 && (Enforced(v) || v.Level() >= level.RootAccount) {
 		return state.RootAccount
 	}
 	return ""
@@ -124,5 +124,5 @@ func PartitionAdmits(v *state.View, p *apiv1.Partition, account, qos string) (ac
 // PartitionAllows is PartitionAdmits below level.ClosedLists: it compares the account's own name only.
 func PartitionAllows(p *apiv1.Partition, account, qos string) (accountOK, qosOK bool) {
 	accountOK = (len(p.AllowAccounts) == 0 || slices.Contains(p.AllowAccounts, account)) && !slices.Contains(p.DenyAccounts, account)
-	return accountOK, len(p.AllowQos) == 0 || slices.Contains(p.AllowQos, qos)
+	return accountOK, (len(p.AllowQos) == 0 || slices.Contains(p.AllowQos, qos)) && !slices.Contains(p.DenyQos, qos)
 }

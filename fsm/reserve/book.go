@@ -22,7 +22,7 @@ func Open(all iter.Seq[*apiv1.Reservation]) *Book {
 	b := &Book{named: map[string]*apiv1.Reservation{}, on: map[uint32][]*apiv1.Reservation{}}
 	for r := range all {
 		b.named[r.Name] = r
-		b.lends = b.lends || r.Lend
+		b.lends = b.lends || r.Lend || r.MaxStartDelayS > 0
 		if r.Magnetic {
 			b.magnetic = append(b.magnetic, r)
 		}
@@ -54,12 +54,13 @@ func (b *Book) Has(r *apiv1.Reservation, node uint32) bool {
 }
 
 // Keeper returns the reservation that keeps a node from a job which runs for a span of time, or nil. in is the one that the job runs in, nil if it
-// runs in none. What is free in a reservation that lends is nobody's.
+// runs in none. It passes over reservations that lend to all or to some jobs, and those that have only a part of the node.
 func (b *Book) Keeper(node uint32, in *apiv1.Reservation, run Span) *apiv1.Reservation {
 	shares := in != nil && b.Has(in, node)
 	for _, r := range b.on[node] {
 		switch {
 		case in != nil && r.Name == in.Name:
+		case r.MaxStartDelayS > 0, len(r.Shares) > 0:
 		case !r.Maintenance && (r.Lend || shares): // Two that have a node in common agreed to that.
 		case Meets(r, run):
 			return r
@@ -78,6 +79,11 @@ func (b *Book) Lender(node uint32, in *apiv1.Reservation) *apiv1.Reservation {
 	return nil
 }
 
+// Lends reports whether a reservation lends its idle nodes to a job with a signal, which may be nil.
+func Lends(r *apiv1.Reservation, signal *apiv1.WarnSignal) bool {
+	return r.Lend || r.MaxStartDelayS > 0 && signal.GetOverlapsReservations() && signal.LeadS <= r.MaxStartDelayS
+}
+
 // Job is what decides whether a job may use a reservation.
 type Job struct {
 	// User is the login name of its owner.
@@ -85,14 +91,16 @@ type Job struct {
 	// Accounts are its account and those above.
 	Accounts []string
 	Qos      string
+	// Groups are those of its owner.
+	Groups []string
 }
 
 // Allows reports whether a job may use a reservation: it matches each list that is not empty.
 func Allows(r *apiv1.Reservation, j Job) bool {
-	if len(r.Users)+len(r.Accounts)+len(r.Qos) == 0 {
+	if len(r.Users)+len(r.Groups)+len(r.Accounts)+len(r.Qos) == 0 {
 		return false
 	}
-	return admits(r.Users, j.User) && admits(r.Accounts, j.Accounts...) && admits(r.Qos, j.Qos)
+	return admits(r.Users, j.User) && admits(r.Groups, j.Groups...) && admits(r.Accounts, j.Accounts...) && admits(r.Qos, j.Qos)
 }
 
 // admits reports whether a list is empty, has one of some names, or consists of "-name" entries and denies none of them.

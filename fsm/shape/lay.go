@@ -391,6 +391,15 @@ func (w *want) deal(nodes []*node, tasks uint64) ([]uint64, error) {
 		return nil, fmt.Errorf("asks for %d tasks of %d %s each; the %d nodes of the allocation have room for %d",
 			tasks, w.need.CPUsPerTask, w.cpuWord(), len(nodes), total)
 	}
+	if w.r.GetPackTasks() {
+		left := tasks
+		for i := range nodes {
+			oneForEachOther := min(uint64(len(nodes)-1-i), max(left, 1)-1)
+			counts[i] = min(room[i], left-oneForEachOther)
+			left -= counts[i]
+		}
+		return counts, nil
+	}
 	turn := max(1, uint64(w.distribution.Plane))
 	if _, perGPU, follows := w.byTask(); follows {
 		turn = max(turn, perGPU) // the tasks of a GPU stay together

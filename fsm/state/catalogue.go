@@ -40,6 +40,8 @@ const (
 	EntryArrayMail
 	EntryMailTimer
 	EntryPool
+	EntryUserGroups
+	EntryReservationUsage
 	entryKinds
 )
 
@@ -54,6 +56,7 @@ var entryNames = [entryKinds]string{
 	"idempotency",
 	"mailqueue", "mail", "arraymail", "mailtimer",
 	"pool",
+	"groups", "reservationusage",
 }
 
 // String returns the kind as it is written in keys.
@@ -184,6 +187,10 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryMailTimer
 	case *logv1.Entry_PoolStatus:
 		return EntryPool
+	case *logv1.Entry_UserGroups:
+		return EntryUserGroups
+	case *logv1.Entry_ReservationUsage:
+		return EntryReservationUsage
 	default:
 		return entryKinds
 	}

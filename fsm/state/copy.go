@@ -83,6 +83,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		NodeChange:            from.NodeChange,
 		Observations:          from.Observations,
 		IdempotencyKey:        from.IdempotencyKey,
+		SpecialExit:           from.SpecialExit,
 	}
 }
 
@@ -269,6 +270,7 @@ func CopyNode(from *apiv1.Node) *apiv1.Node {
 		Extra:               from.Extra,
 		Power:               from.Power,
 		WitnessSets:         from.WitnessSets,
+		AgentFeatures:       from.AgentFeatures,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/access"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/internal/usergroups"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/shape"
@@ -62,7 +63,10 @@ func checkAccess(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.
 
 // admitted says why a partition does not take jobs with an account and a quality of service.
 func admitted(v *state.View, p *apiv1.Partition, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
-	if len(p.AllowAccounts)+len(p.DenyAccounts)+len(p.AllowQos) == 0 && p.MinNodes == 0 {
+	if refusal := checkGroups(v, p, owner); refusal != nil {
+		return refusal
+	}
+	if len(p.AllowAccounts)+len(p.DenyAccounts)+len(p.AllowQos)+len(p.DenyQos) == 0 && p.MinNodes == 0 {
 		return nil
 	}
 	account, qos := quota.Named(v, spec, owner)
@@ -78,6 +82,14 @@ func admitted(v *state.View, p *apiv1.Partition, spec *apiv1.JobSpec, owner *api
 	default:
 		return nil
 	}
+}
+
+// checkGroups says why a partition does not take a user's jobs. It admits root, and callers who are no users.
+func checkGroups(v *state.View, p *apiv1.Partition, owner *apiv1.Principal) *apiv1.ErrorDetail {
+	if owner.GetKind() != apiv1.PrincipalKind_PRINCIPAL_KIND_USER || owner.Uid == 0 || usergroups.Admits(v, p.AllowGroups, owner.Name) {
+		return nil
+	}
+	return txn.Refuse("GROUP_INVALID", "partition "+p.Name, "partition %s is for the groups %s, and user %s is in none of them", p.Name, strings.Join(p.AllowGroups, ", "), owner.Name)
 }
 
 // CheckSubmission says which limit a job exceeds by being submitted.
@@ -104,7 +116,8 @@ func ChoosePartition(v *state.View, job *apiv1.Job, counted ...tally.Key) (refus
 	names := []string{job.Status.Partition}
 	if v.Level() >= level.LimitsPerPartition && len(job.Spec.Partitions) > 1 {
 		open := slices.DeleteFunc(slices.Clone(job.Spec.Partitions), func(name string) bool {
-			return admitted(v, v.Partition(name), job.Spec, nil) != nil || checkPartition(v, job.Spec, v.Partition(name)) != nil
+			p := v.Partition(name)
+			return admitted(v, p, job.Spec, nil) != nil || checkGroups(v, p, records.OwnerOf(job)) != nil || checkPartition(v, job.Spec, p) != nil
 		})
 		// A job should not count against the limits of a partition that is too small for it. The estimate only chooses; it refuses nothing.
 		likely := slices.DeleteFunc(slices.Clone(open), func(name string) bool { return estimateCapacity(v, job.Spec, v.Partition(name)) != nil })
@@ -161,7 +174,7 @@ func Barred(v *state.View, job *apiv1.Job, partition string) *apiv1.ErrorDetail 
 			return txn.Refuse("LIMIT_EXCEEDED", "limits", "%s", why)
 		}
 	}
-	return admitted(v, p, job.Spec, nil)
+	return cmp.Or(admitted(v, p, job.Spec, nil), checkGroups(v, p, records.OwnerOf(job)))
 }
 
 // CheckRights says why a user may not have a job's account or quality of service, or use any of its partitions.

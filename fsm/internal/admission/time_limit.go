@@ -76,5 +76,5 @@ func FirstTimeLimit(v *state.View, spec *apiv1.JobSpec, first *apiv1.Partition) 
 			limit = max(limit, TimeLimitIn(spec, v.Partition(name)))
 		}
 	}
-	return limit
+	return limitToComponents(v, spec, limit)
 }

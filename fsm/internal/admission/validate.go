@@ -67,6 +67,9 @@ func ValidateSpec(v *state.View, spec *apiv1.JobSpec, owner *apiv1.Principal) (*
 	if refusal != nil {
 		return refusal, nil
 	}
+	if refusal := checkComponents(v, spec, owner, candidates[0]); refusal != nil {
+		return refusal, nil
+	}
 	if refusal := checkArray(v, spec); refusal != nil {
 		return refusal, nil
 	}

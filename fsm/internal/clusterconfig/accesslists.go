@@ -36,11 +36,13 @@ func CheckPartitionLists(v *state.View, c *apiv1.Configuration) (*apiv1.ErrorDet
 		lists = append(lists,
 			accessList{"allow_accounts of partition " + p.Name, state.EntryAccount, p.AllowAccounts},
 			accessList{"deny_accounts of partition " + p.Name, state.EntryAccount, p.DenyAccounts},
-			accessList{"allow_qos of partition " + p.Name, state.EntryQos, p.AllowQos})
+			accessList{"allow_qos of partition " + p.Name, state.EntryQos, p.AllowQos},
+			accessList{"deny_qos of partition " + p.Name, state.EntryQos, p.DenyQos},
+			accessList{"allow_groups of partition " + p.Name, state.EntryUser, p.AllowGroups})
 		if p.Qos != "" {
 			lists = append(lists, accessList{"qos of partition " + p.Name, state.EntryQos, []string{p.Qos}})
 		}
-		if len(p.AllowAccounts)+len(p.DenyAccounts)+len(p.AllowQos) > 0 && !c.Settings.GetEnforceAccounts() {
+		if len(p.AllowAccounts)+len(p.DenyAccounts)+len(p.AllowQos)+len(p.DenyQos) > 0 && !c.Settings.GetEnforceAccounts() {
 			warnings = append(warnings, unenforced("partition "+p.Name))
 		}
 	}
@@ -52,10 +54,11 @@ func CheckPartitionLists(v *state.View, c *apiv1.Configuration) (*apiv1.ErrorDet
 func CheckReservationLists(v *state.View, r *apiv1.Reservation) (*apiv1.ErrorDetail, []string) {
 	refusal, warnings := checkLists(v, "RESERVATION_INVALID", []accessList{
 		{"users of reservation " + r.Name, state.EntryUser, withoutSigns(r.Users)},
+		{"groups of reservation " + r.Name, state.EntryUser, r.Groups},
 		{"accounts of reservation " + r.Name, state.EntryAccount, withoutSigns(r.Accounts)},
 		{"QOS of reservation " + r.Name, state.EntryQos, r.Qos},
 	})
-	if len(r.Users) == 0 && len(r.Accounts)+len(r.Qos) > 0 && !quota.Enforced(v) {
+	if len(r.Users)+len(r.Groups) == 0 && len(r.Accounts)+len(r.Qos) > 0 && !quota.Enforced(v) {
 		warnings = append(warnings, unenforced("reservation "+r.Name))
 	}
 	return refusal, firstWarnings(warnings)

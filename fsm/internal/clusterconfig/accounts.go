@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/accounts"
 	"github.com/muster-hpc/muster/fsm/internal/records"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -44,7 +45,7 @@ func CheckConfigure(v *state.View, c *logv1.Configure) *apiv1.ErrorDetail {
 	if c.Expected != nil && records.CompareRevisions(c.Expected, v.ConfigurationRevision()) != 0 {
 		return txn.Refuse("CONFIGURATION_CHANGED", "cluster", "the configuration was changed meanwhile; read it again and repeat the change")
 	}
-	return CheckConfiguration(c.Configuration)
+	return checkConfiguration(c.Configuration, v.Level() >= level.PartitionKeys)
 }
 
 // CheckAccountChange judges a change of accounts against the configuration that will be in force with it. r may be nil.

@@ -33,6 +33,11 @@ const (
 // CheckConfiguration says what is wrong with a configuration, or returns nil. It needs no state, so that a command can check a
 // file before it sends it.
 func CheckConfiguration(c *apiv1.Configuration) *apiv1.ErrorDetail {
+	return checkConfiguration(c, false)
+}
+
+// checkConfiguration is CheckConfiguration, which may allow partitions without nodes.
+func checkConfiguration(c *apiv1.Configuration, allowsEmpty bool) *apiv1.ErrorDetail {
 	bad := func(subject, sentence string, args ...any) *apiv1.ErrorDetail {
 		return txn.Refuse("CONFIGURATION_INVALID", subject, sentence, args...)
 	}
@@ -72,7 +77,7 @@ func CheckConfiguration(c *apiv1.Configuration) *apiv1.ErrorDetail {
 		if err != nil {
 			return bad(subject, "%s", err.Error())
 		}
-		if !all && len(names) == 0 {
+		if !all && len(names) == 0 && !allowsEmpty {
 			return bad(subject, "partition %s has no nodes; name them, or write %s", p.Name, state.AllNodes)
 		}
 	}

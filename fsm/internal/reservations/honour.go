@@ -52,7 +52,7 @@ func (h *honour) look(node uint32) bool {
 		}
 		return false
 	}
-	if h.r.Maintenance || h.r.IgnoreJobs || h.had(node) {
+	if h.r.Maintenance || h.r.IgnoreJobs || h.had(node) && !isPartial(h.old) || isPartial(h.r) { // See offerOf for the last.
 		return true
 	}
 	free := true
@@ -85,7 +85,7 @@ func (h *honour) had(node uint32) bool {
 // other returns another reservation that has the node at a time of this one and does not share it, or nil.
 func (h *honour) other(node uint32) *apiv1.Reservation {
 	for _, o := range h.book.On(node) {
-		if o.Name != h.r.Name && !h.r.Overlap && !h.r.Maintenance && !o.Overlap && reserve.Clash(o, h.r, h.now) {
+		if o.Name != h.r.Name && !(isPartial(o) && isPartial(h.r)) && !h.r.Overlap && !h.r.Maintenance && !o.Overlap && reserve.Clash(o, h.r, h.now) {
 			return o
 		}
 	}
@@ -162,10 +162,16 @@ func suitable(r *apiv1.Reservation) (func(*apiv1.Node) bool, *apiv1.ErrorDetail)
 	return func(n *apiv1.Node) bool { return c.Fits(n.Spec.Features) }, nil
 }
 
+// hasGPUType reports whether all of a node's GPUs are of a type, which may be empty.
+func hasGPUType(n *apiv1.Node, gpuType string) bool {
+	return gpuType == "" || !slices.ContainsFunc(n.Spec.Gpus, func(g *apiv1.Gpu) bool { return g.Type != gpuType })
+}
+
 // ChooseNodes chooses the nodes of a reservation that says how many it is to have: those that it has already and that work, then idle ones, and as few
 // blocks as can be. A refusal says with numbers why there are not so many. nil and no refusal where the reservation names its nodes.
 func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDetail) {
-	if r.NodeCount == 0 && r.Constraint == "" || r.NodeList != "" && len(r.Nodes) == 0 {
+	isCounted := r.NodeCount > 0 || r.Constraint != "" || isPartial(r) && r.NodeList == ""
+	if !isCounted || r.NodeList != "" && len(r.Nodes) == 0 {
 		return nil, nil
 	}
 	suits, refusal := suitable(r)
@@ -182,7 +188,7 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 	total := 0
 	allowance := newPoolAllowance(v, h.old)
 	for n := range v.Nodes() {
-		if members != nil && !members.Has(n.Number) || !suits(n) {
+		if members != nil && !members.Has(n.Number) || !suits(n) || !hasGPUType(n, r.GpuType) {
 			continue
 		}
 		total++
@@ -203,6 +209,9 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 		}
 		blocks[n.Spec.Block] = append(blocks[n.Spec.Block], n)
 	}
+	if isPartial(r) {
+		return h.chooseShares(blocks, total)
+	}
 	count := cmp.Or(int(r.NodeCount), total) // All that have the features.
 	if r.OneBlock {
 		delete(blocks, "")
@@ -221,6 +230,20 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 	}
 	return nil, txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s asks for %d nodes%s; %d of %d can be had from %s on%s", r.Name, count, where,
 		len(chosen), total, txn.FormatTime(h.begin), why)
+}
+
+// chooseShares is the end of ChooseNodes for a partial reservation. Complete finds out whether the nodes offer enough.
+func (h *honour) chooseShares(blocks map[string][]*apiv1.Node, total int) ([]uint32, *apiv1.ErrorDetail) {
+	var nodes []*apiv1.Node
+	for _, name := range slices.Sorted(maps.Keys(blocks)) {
+		nodes = append(nodes, blocks[name]...)
+	}
+	chosen := h.pickShares(nodes)
+	if wanted := max(int(h.r.NodeCount), len(h.r.Cores), 1); len(chosen) < wanted {
+		return nil, txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+h.r.Name, "reservation %s needs %d nodes with such cores or GPUs free from %s on; "+
+			"%d of %d have some; choose another time, or set IGNORE_JOBS", h.r.Name, wanted, txn.FormatTime(h.begin), len(chosen), total)
+	}
+	return chosen, nil
 }
 
 // pick takes nodes from blocks: first those that the reservation has already, then from the smallest block with room for the rest, else from the
@@ -302,7 +325,7 @@ func ReservationRevision(v *state.View, name string) *apiv1.Revision {
 func StillThere(v *state.View, r *apiv1.Reservation) []*apiv1.Attempt {
 	now := v.StateTime().Unix()
 	first, more := reserve.At(r, now)
-	if !more || r.FloatS > 0 {
+	if !more || r.FloatS > 0 || isPartial(r) {
 		return nil
 	}
 	seen := map[uint32]bool{}

@@ -3,7 +3,6 @@ package reservations
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -56,11 +55,13 @@ func (t *Table) Book(v *state.View) *reserve.Book {
 }
 
 func (t *Table) putReservation(tx txn.Tx, r *apiv1.Reservation) {
+	CountUsage(tx)
 	t.book = nil
 	tx.State.PutEntry(&logv1.Entry{Key: state.EntryReservation.Key(r.Name), Revision: tx.Revision, Item: &logv1.Entry_Reservation{Reservation: r}})
 }
 
 func (t *Table) removeReservation(tx txn.Tx, name string) {
+	CountUsage(tx)
 	t.book = nil
 	tx.State.RemoveEntry(state.EntryReservation.Key(name))
 }
@@ -115,40 +116,52 @@ func copyReservation(r *apiv1.Reservation) *apiv1.Reservation {
 		Constraint: r.Constraint, Partition: r.Partition, OneBlock: r.OneBlock, Users: r.Users, Accounts: r.Accounts, Qos: r.Qos, Maintenance: r.Maintenance,
 		Overlap: r.Overlap, Flex: r.Flex, Magnetic: r.Magnetic, Spares: r.Spares, Lend: r.Lend, Licenses: r.Licenses, Owner: r.Owner, Comment: r.Comment,
 		IgnoreJobs: r.IgnoreJobs, UtcOffsetS: r.UtcOffsetS, StaticNodes: r.StaticNodes, ReplaceAllocated: r.ReplaceAllocated,
-		PartitionNodes: r.PartitionNodes, PurgeAfterS: r.PurgeAfterS, FloatS: r.FloatS,
+		PartitionNodes: r.PartitionNodes, PurgeAfterS: r.PurgeAfterS, FloatS: r.FloatS, Groups: r.Groups, MaxStartDelayS: r.MaxStartDelayS,
+		AnyNodes: r.AnyNodes, Cores: r.Cores, Gpus: r.Gpus, GpuType: r.GpuType, Shares: r.Shares,
 	}
 }
 
 // setReservation stores a reservation that can be honoured. chosen are its nodes if it does not name them.
 func (t *Table) setReservation(tx txn.Tx, asked, old *apiv1.Reservation, chosen []uint32) *logv1.Result {
-	if asked.GetStartTime().CheckValid() != nil || asked.GetEndTime().CheckValid() != nil {
-		return txn.Refused(txn.Refuse("RESERVATION_INVALID", "reservation "+asked.Name, "reservation %s needs a begin and an end", asked.Name))
+	r, refusal := Complete(tx.View(), t.Book(tx.View()), asked, chosen)
+	if refusal != nil {
+		return txn.Refused(refusal)
 	}
-	r := copyReservation(asked)
-	r.StartTime = &timestamppb.Timestamp{Seconds: asked.GetStartTime().GetSeconds()}
-	r.EndTime = &timestamppb.Timestamp{Seconds: asked.GetEndTime().GetSeconds()}
 	if old == nil || r.Owner == "" {
 		r.Owner = tx.Caller().Name
 	}
-	if refusal := cmp.Or(checkReservation(r, tx.Now().Seconds, tx.State.Level()), checkEntitled(tx.View(), r)); refusal != nil {
-		return txn.Refused(refusal)
+	t.putReservation(tx, r)
+	return &logv1.Result{}
+}
+
+// Complete returns a reservation as it would be stored, or why it cannot be honoured.
+func Complete(v *state.View, book *reserve.Book, asked *apiv1.Reservation, chosen []uint32) (*apiv1.Reservation, *apiv1.ErrorDetail) {
+	if asked.GetStartTime().CheckValid() != nil || asked.GetEndTime().CheckValid() != nil {
+		return nil, txn.Refuse("RESERVATION_INVALID", "reservation "+asked.Name, "reservation %s needs a begin and an end", asked.Name)
 	}
-	if old == nil && t.Book(tx.View()).Len() >= maxReservations {
-		return txn.Refused(txn.Refuse("RESERVATIONS_TOO_MANY", "reservation "+r.Name, "there are %d reservations, which is the limit; delete some", maxReservations))
+	r, old := during(asked, reserve.First(asked)), book.Named(asked.Name)
+	r.Shares = nil
+	if refusal := cmp.Or(checkReservation(r, v.Now().Seconds, v.Level()), checkEntitled(v, r)); refusal != nil {
+		return nil, refusal
 	}
-	if refusal := setNodes(tx.View(), r, chosen); refusal != nil {
-		return txn.Refused(refusal)
+	if old == nil && book.Len() >= maxReservations {
+		return nil, txn.Refuse("RESERVATIONS_TOO_MANY", "reservation "+r.Name, "there are %d reservations, which is the limit; delete some", maxReservations)
 	}
-	h := newHonour(tx.View(), t.Book(tx.View()), r, old)
+	if refusal := setNodes(v, r, chosen); refusal != nil {
+		return nil, refusal
+	}
+	h := newHonour(v, book, r, old)
 	for _, n := range r.Nodes {
 		h.look(n)
 	}
 	if h.hindered > 0 {
-		return txn.Refused(txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s has %d nodes from %s on: %s; %s", r.Name, len(r.Nodes),
-			txn.FormatTime(h.begin), h.why(), h.remedy()))
+		return nil, txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s has %d nodes from %s on: %s; %s", r.Name, len(r.Nodes),
+			txn.FormatTime(h.begin), h.why(), h.remedy())
 	}
-	t.putReservation(tx, r)
-	return &logv1.Result{}
+	if isPartial(r) {
+		return r, cmp.Or(h.setShares(), h.checkLicenses())
+	}
+	return r, h.checkLicenses()
 }
 
 // checkEntitled refuses accounts and qualities of service that the cluster does not have, if it has any: a slip of the pen would keep everybody out.
@@ -193,19 +206,19 @@ func checkReservation(r *apiv1.Reservation, now int64, clusterLevel uint32) *api
 		return bad("reservation %s does not begin on a day on which it comes again: %s", r.Name, txn.FormatTime(first.Begin))
 	case r.UtcOffsetS < -86_400 || r.UtcOffsetS > 86_400:
 		return bad("an offset of %d s from UTC is more than a day", r.UtcOffsetS)
-	case r.Maintenance && len(r.Users)+len(r.Accounts)+len(r.Qos) > 0 && clusterLevel < level.MaintenanceUsers:
+	case r.Maintenance && audience(r) != "" && clusterLevel < level.MaintenanceUsers:
 		return bad("nobody may use nodes during maintenance; leave out users, accounts and QOS, or the flag MAINT")
 	case r.Maintenance && (r.Magnetic || r.Flex || r.Lend || r.Spares > 0):
 		return bad("nothing runs during maintenance: MAGNETIC, FLEX, lending and spares mean nothing there")
-	case !r.Maintenance && len(r.Users)+len(r.Accounts)+len(r.Qos) == 0:
+	case !r.Maintenance && audience(r) == "":
 		return bad("nobody could use reservation %s: name users, accounts or QOS, or give it the flag MAINT", r.Name)
-	case len(r.Licenses) > 0:
+	case len(r.Licenses) > 0 && clusterLevel < level.PartialReservations:
 		return bad("licences can't be reserved yet; leave them out")
 	}
 	if problem := findFlagConflict(r); problem != "" {
 		return bad("%s", problem)
 	}
-	for i, list := range [][]string{r.Users, r.Accounts, r.Qos} {
+	for i, list := range [][]string{r.Users, r.Accounts, r.Qos, r.Groups} {
 		mayDeny := i < 2 && clusterLevel >= level.ReservationFlags
 		if len(list) > maxEntitled {
 			return bad("a list of who may use a reservation has %d names; at most %d are possible", len(list), maxEntitled)
@@ -234,6 +247,16 @@ func findFlagConflict(r *apiv1.Reservation) string {
 		return "PART_NODES needs PartitionName, and excludes NodeCnt and Features"
 	case r.FloatS > 0 && (reserve.Period(r) > 0 || r.Flex || r.Magnetic || r.Lend):
 		return "a TIME_FLOAT reservation never begins: it cannot repeat, or be FLEX, MAGNETIC or LEND"
+	case len(r.Users) > 0 && len(r.Groups) > 0:
+		return "Users and Groups exclude each other; clear one of them"
+	case isPartial(r) && (r.Maintenance || r.Lend || r.MaxStartDelayS > 0 || r.Spares > 0 || r.ReplaceAllocated || r.PartitionNodes || r.OneBlock):
+		return "MAINT, LEND, MaxStartDelay, Spares, REPLACE, PART_NODES and ONE_BLOCK need whole nodes; leave out the cores and GPUs"
+	case r.GpuType != "" && r.Gpus == 0, slices.Contains(r.Cores, 0):
+		return "a number of cores or GPUs must be at least 1"
+	case r.MaxStartDelayS > 0 && (r.Maintenance || r.ReplaceAllocated || r.FloatS > 0 || r.MaxStartDelayS > bounds.MaxLeadS):
+		return "MaxStartDelay is at most 7 days, and excludes MAINT, REPLACE and TIME_FLOAT"
+	case r.AnyNodes && r.Maintenance:
+		return "ANY_NODES and MAINT exclude each other"
 	}
 	return ""
 }
@@ -249,6 +272,9 @@ func setNodes(v *state.View, r *apiv1.Reservation, chosen []uint32) *apiv1.Error
 	}
 	whole := r.PartitionNodes || r.NodeList == state.AllNodes || r.NodeList == "" && r.NodeCount == 0 && r.Constraint == ""
 	switch {
+	case hasOnlyLicenses(r):
+		r.Nodes = nil
+		return nil
 	case len(chosen) > 0:
 		r.Nodes = slices.Clone(chosen)
 	case whole && members != nil:
@@ -279,6 +305,11 @@ func setNodes(v *state.View, r *apiv1.Reservation, chosen []uint32) *apiv1.Error
 	return checkNodes(v, r, members)
 }
 
+// hasOnlyLicenses reports whether a reservation asks for no node.
+func hasOnlyLicenses(r *apiv1.Reservation) bool {
+	return r.AnyNodes && len(r.Licenses) > 0 && r.NodeList == "" && r.NodeCount == 0 && r.Constraint == "" && !r.PartitionNodes && !isPartial(r)
+}
+
 // checkNodes checks that the nodes of a reservation are what it asks for, and names them.
 func checkNodes(v *state.View, r *apiv1.Reservation, members *state.NodeSet) *apiv1.ErrorDetail {
 	subject := "reservation " + r.Name
@@ -295,6 +326,8 @@ func checkNodes(v *state.View, r *apiv1.Reservation, members *state.NodeSet) *ap
 			return txn.Refuse("NODE_UNKNOWN", fmt.Sprintf("node %d", number), "there is no node with the number %d", number)
 		case members != nil && !members.Has(number):
 			return txn.Refuse("NODE_NOT_IN_PARTITION", subject, "node %s is not in partition %s", n.Spec.Name, r.Partition)
+		case !hasGPUType(n, r.GpuType):
+			return txn.Refuse("RESERVATION_INVALID", subject, "not all GPUs of node %s are of type %s", n.Spec.Name, r.GpuType)
 		case !suits(n):
 			return txn.Refuse("RESERVATION_INVALID", subject, "node %s does not have the features %s", n.Spec.Name, r.Constraint)
 		case r.OneBlock && (n.Spec.Block == "" || i > 0 && n.Spec.Block != block):
@@ -343,188 +376,4 @@ func (t *Table) Advance(tx txn.Tx) {
 			t.removeReservation(tx, r.Name)
 		}
 	}
-}
-
-// accountsAbove returns an account and those above it.
-func accountsAbove(v *state.View, name string) []string {
-	return slices.Collect(iter.Seq[string](v.Sums().Above(name)))
-}
-
-// JobIn says who a job is for reservations.
-func JobIn(v *state.View, j *apiv1.Job) reserve.Job {
-	return reserve.Job{User: j.Owner.User, Accounts: accountsAbove(v, j.Spec.Account), Qos: qosInLists(v, j.Spec.Qos)}
-}
-
-// qosInLists returns the name by which a reservation lists a job's QOS.
-func qosInLists(v *state.View, qos string) string {
-	if v.Level() < level.ClosedLists {
-		return qos
-	}
-	return quota.Called(v, qos)
-}
-
-// Scope tells which nodes a job may have, as far as reservations matter.
-type Scope struct {
-	book *reserve.Book
-	in   *apiv1.Reservation
-	run  reserve.Span
-}
-
-// ScopeOf says in which reservation a job is placed, or refuses it. old is the attempt if it gets another placement: that stays where it was.
-func (t *Table) ScopeOf(v *state.View, p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) (*Scope, *apiv1.ErrorDetail) {
-	if v.Level() < level.Reservations {
-		return nil, nil
-	}
-	subject := txn.JobSubject(job.Id)
-	c := &Scope{book: t.Book(v), run: runOf(v.Now().Seconds, job.Status.TimeLimitS)}
-	c.in = c.book.Named(p.Reservation)
-	wanted := WantedReservations(job.Spec)
-	switch {
-	case old != nil && p.Reservation != old.Reservation:
-		return nil, txn.Refuse("RESERVATION_FOREIGN", subject, "attempt %d of job %d is in reservation %q and stays there", old.Number, job.Id, old.Reservation)
-	case old != nil:
-		return c, nil
-	case p.Reservation == "" && len(wanted) > 0:
-		return nil, txn.Refuse("RESERVATION_MISSING", subject, "job %d runs in reservation %s only", job.Id, job.Spec.Reservation)
-	case p.Reservation == "":
-		return c, nil
-	case c.in == nil:
-		return nil, txn.Refuse("RESERVATION_UNKNOWN", "reservation "+p.Reservation, "there is no reservation %s", p.Reservation)
-	case len(wanted) == 0 && !c.in.Magnetic || len(wanted) > 0 && !slices.Contains(wanted, p.Reservation):
-		return nil, txn.Refuse("RESERVATION_FOREIGN", subject, "job %d did not ask for reservation %s", job.Id, p.Reservation)
-	case !reserve.Allows(c.in, JobIn(v, job)):
-		return nil, txn.Refuse("RESERVATION_FOREIGN", subject, "job %d may not use reservation %s", job.Id, p.Reservation)
-	}
-	c.run = limitToReservation(v, job, c.in, c.run)
-	if !reserve.Fits(c.in, c.run) {
-		return nil, txn.Refuse("RESERVATION_TIME", subject, "job %d would not run within the time of reservation %s", job.Id, p.Reservation)
-	}
-	return c, nil
-}
-
-// limitToReservation is the time that a job has which begins now in a reservation. One that ran there before has what is left of the reservation, though its
-// limit may be longer: after a failure it would not find its way back otherwise.
-func limitToReservation(v *state.View, job *apiv1.Job, r *apiv1.Reservation, run reserve.Span) reserve.Span {
-	last := v.Attempt(job.Id, job.Status.Attempt)
-	if r == nil || r.Flex || last == nil || last.Reservation != r.Name {
-		return run
-	}
-	if s, more := reserve.At(r, run.Begin); more && s.Begin <= run.Begin && s.End < run.End {
-		run.End = s.End
-	}
-	return run
-}
-
-// TimeLimitOf is the time limit of an attempt in seconds that is placed now.
-func (t *Table) TimeLimitOf(v *state.View, p *logv1.Place, job *apiv1.Job, old *apiv1.Attempt) uint32 {
-	if p.Reservation == "" || v.Level() < level.Reservations {
-		return job.Status.TimeLimitS
-	}
-	if old != nil {
-		return old.TimeLimitS
-	}
-	run := runOf(v.Now().Seconds, job.Status.TimeLimitS)
-	if within := limitToReservation(v, job, t.Book(v).Named(p.Reservation), run); within != run {
-		return uint32(min(within.End-within.Begin, int64(state.Unlimited)-1))
-	}
-	return job.Status.TimeLimitS
-}
-
-// WantedReservations returns the names of the reservations that a job asks for, in its order.
-func WantedReservations(spec *apiv1.JobSpec) []string {
-	if spec.GetReservation() == "" {
-		return nil
-	}
-	return strings.Split(spec.Reservation, ",")
-}
-
-// runOf is the longest time that a job may run which begins now.
-func runOf(now int64, limitS uint32) reserve.Span {
-	if limitS == state.Unlimited || limitS == 0 {
-		return reserve.Span{Begin: now, End: reserve.Ever}
-	}
-	return reserve.Span{Begin: now, End: now + int64(limitS)}
-}
-
-// CheckNode says why a job may not have a node; nil if it may. A nil Scope allows every node.
-func (c *Scope) CheckNode(n *apiv1.Node) *apiv1.ErrorDetail {
-	if c == nil {
-		return nil
-	}
-	subject := "node " + n.Spec.Name
-	// A job that restarts in place keeps nodes that a REPLACE reservation has given up since.
-	if c.in != nil && !c.in.Flex && !c.in.ReplaceAllocated && !c.book.Has(c.in, n.Number) {
-		return txn.Refuse("NODE_NOT_IN_RESERVATION", subject, "node %s is not in reservation %s", n.Spec.Name, c.in.Name)
-	}
-	if keeper := c.book.Keeper(n.Number, c.in, c.run); keeper != nil {
-		at, _ := reserve.At(keeper, c.run.Begin)
-		return txn.Refuse("NODE_RESERVED", subject, "node %s is in reservation %s from %s to %s", n.Spec.Name, keeper.Name, txn.FormatTime(at.Begin), txn.FormatTime(at.End))
-	}
-	return nil
-}
-
-// CheckWanted checks that the reservations which a job asks for exist, and that its owner may use them.
-func CheckWanted(v *state.View, spec *apiv1.JobSpec, owner *apiv1.Principal) *apiv1.ErrorDetail {
-	wanted := WantedReservations(spec)
-	if len(wanted) == 0 {
-		return nil
-	}
-	if refusal := bounds.CheckText("reservation", spec.Reservation, bounds.MaxNameBytes); refusal != nil {
-		return refusal
-	}
-	account, qos := quota.Named(v, spec, owner)
-	who := reserve.Job{User: owner.GetName(), Accounts: accountsAbove(v, account), Qos: qosInLists(v, qos)}
-	for _, name := range wanted {
-		r := v.Entry(state.EntryReservation.Key(name)).GetReservation()
-		switch {
-		case r == nil:
-			return txn.Refuse("RESERVATION_UNKNOWN", "reservation "+name, "there is no reservation %q; `scontrol show reservation` lists them", name)
-		case r.Maintenance && audience(r) == "":
-			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "reservation %s is for maintenance: nothing runs there", name)
-		case r.FloatS > 0:
-			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "reservation %s is TIME_FLOAT and never begins: submit without --reservation", name)
-		case owner.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER && !reserve.Allows(r, who):
-			return txn.Refuse("RESERVATION_FOREIGN", "reservation "+name, "the job may not use reservation %s: it is for %s", name, audience(r))
-		}
-	}
-	return nil
-}
-
-// audience says who may use a reservation.
-func audience(r *apiv1.Reservation) string {
-	var parts []string
-	for _, list := range []struct {
-		what  string
-		names []string
-	}{{"users", r.Users}, {"accounts", r.Accounts}, {"QOS", r.Qos}} {
-		if len(list.names) > 0 {
-			parts = append(parts, list.what+" "+listed(list.names))
-		}
-	}
-	return strings.Join(parts, " with ")
-}
-
-// CheckLonger checks that a job with nodes may run for longer without meeting a reservation there.
-func (t *Table) CheckLonger(v *state.View, job *apiv1.Job, a *apiv1.Attempt, limitS uint32) *apiv1.ErrorDetail {
-	if v.Level() < level.Reservations || !records.IsLive(a) || limitS <= a.TimeLimitS {
-		return nil
-	}
-	longer := &apiv1.Attempt{PlaceTime: a.PlaceTime, StartTime: a.StartTime, TimeLimitS: limitS, Suspension: a.Suspension}
-	c := &Scope{book: t.Book(v), run: reserve.Span{Begin: v.Now().Seconds, End: endOfRun(longer)}}
-	c.in = c.book.Named(a.Reservation)
-	before := reserve.Span{Begin: c.run.Begin, End: endOfRun(a)}
-	for _, number := range records.NodesOf(a.Placement) {
-		if c.book.Keeper(number, c.in, before) != nil { // It was there first.
-			continue
-		}
-		if keeper := c.book.Keeper(number, c.in, c.run); keeper != nil {
-			at, _ := reserve.At(keeper, c.run.Begin)
-			return txn.Refuse("NODE_RESERVED", txn.JobSubject(job.Id), "job %d would still run on node %s when reservation %s begins there, at %s", job.Id,
-				v.Node(number).Spec.Name, keeper.Name, txn.FormatTime(at.Begin))
-		}
-	}
-	if c.in != nil && !reserve.Fits(c.in, c.run) && reserve.Fits(c.in, before) {
-		return txn.Refuse("RESERVATION_TIME", txn.JobSubject(job.Id), "job %d would still run when the time of reservation %s ends", job.Id, c.in.Name)
-	}
-	return nil
 }

@@ -1304,7 +1304,9 @@ type ListSharesRequest struct {
 	// Only these users; empty means all.
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	// Consistency of the read; unset means linearizable.
-	Read          *ReadOptions `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	Read *ReadOptions `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	// Also fill ListSharesResponse.limits.
+	Limits        bool `protobuf:"varint,4,opt,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1361,13 +1363,22 @@ func (x *ListSharesRequest) GetRead() *ReadOptions {
 	return nil
 }
 
+func (x *ListSharesRequest) GetLimits() bool {
+	if x != nil {
+		return x.Limits
+	}
+	return false
+}
+
 // ListSharesResponse has the fair-share tree.
 type ListSharesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Rows in depth-first order from the root. An account's users follow the account.
 	Shares []*Share `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`
 	// Revision and age of the answer.
-	Info          *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
+	Info *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
+	// One entry for each row, and then one for each QOS and for each of its users and accounts that has jobs.
+	Limits        []*LimitUse `protobuf:"bytes,3,rep,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1417,6 +1428,96 @@ func (x *ListSharesResponse) GetInfo() *ReadInfo {
 	return nil
 }
 
+func (x *ListSharesResponse) GetLimits() []*LimitUse {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+// LimitUse sets the limits of an association or a QOS beside what its jobs have now.
+type LimitUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Account; empty for a QOS as a whole, or for one of its users.
+	Account string `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	// User; empty for an account or a QOS as a whole.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// QOS; empty for an association.
+	Qos string `protobuf:"bytes,3,opt,name=qos,proto3" json:"qos,omitempty"`
+	// The limits in force, inherited ones included.
+	Limits *Limits `protobuf:"bytes,4,opt,name=limits,proto3" json:"limits,omitempty"`
+	// What counts against each limit on a total.
+	Used          *Limits `protobuf:"bytes,5,opt,name=used,proto3" json:"used,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitUse) Reset() {
+	*x = LimitUse{}
+	mi := &file_muster_api_v1_account_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitUse) ProtoMessage() {}
+
+func (x *LimitUse) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_account_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
+func (*LimitUse) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *LimitUse) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *LimitUse) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *LimitUse) GetQos() string {
+	if x != nil {
+		return x.Qos
+	}
+	return ""
+}
+
+func (x *LimitUse) GetLimits() *Limits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *LimitUse) GetUsed() *Limits {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
 // PriorityFactors are the components of a pending job's priority (sprio). Each component is weight times factor.
 type PriorityFactors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1456,7 +1557,7 @@ type PriorityFactors struct {
 
 func (x *PriorityFactors) Reset() {
 	*x = PriorityFactors{}
-	mi := &file_muster_api_v1_account_proto_msgTypes[13]
+	mi := &file_muster_api_v1_account_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1570,7 @@ func (*PriorityFactors) ProtoMessage() {}
 
 func (x *PriorityFactors) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_account_proto_msgTypes[13]
+	mi := &file_muster_api_v1_account_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1583,7 @@ func (x *PriorityFactors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PriorityFactors.ProtoReflect.Descriptor instead.
 func (*PriorityFactors) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PriorityFactors) GetJobId() uint32 {
@@ -1603,7 +1704,7 @@ type ListPrioritiesRequest struct {
 
 func (x *ListPrioritiesRequest) Reset() {
 	*x = ListPrioritiesRequest{}
-	mi := &file_muster_api_v1_account_proto_msgTypes[14]
+	mi := &file_muster_api_v1_account_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1717,7 @@ func (*ListPrioritiesRequest) ProtoMessage() {}
 
 func (x *ListPrioritiesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_account_proto_msgTypes[14]
+	mi := &file_muster_api_v1_account_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1730,7 @@ func (x *ListPrioritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrioritiesRequest.ProtoReflect.Descriptor instead.
 func (*ListPrioritiesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListPrioritiesRequest) GetJobIds() []uint32 {
@@ -1659,7 +1760,7 @@ type ListPrioritiesResponse struct {
 
 func (x *ListPrioritiesResponse) Reset() {
 	*x = ListPrioritiesResponse{}
-	mi := &file_muster_api_v1_account_proto_msgTypes[15]
+	mi := &file_muster_api_v1_account_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1773,7 @@ func (*ListPrioritiesResponse) ProtoMessage() {}
 
 func (x *ListPrioritiesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_account_proto_msgTypes[15]
+	mi := &file_muster_api_v1_account_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1786,7 @@ func (x *ListPrioritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrioritiesResponse.ProtoReflect.Descriptor instead.
 func (*ListPrioritiesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_account_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListPrioritiesResponse) GetJobs() []*PriorityFactors {
@@ -1855,14 +1956,22 @@ const file_muster_api_v1_account_proto_rawDesc = "" +
 	"factor_ppm\x18\t \x01(\rR\tfactorPpm\x12\x13\n" +
 	"\x05gpu_s\x18\n" +
 	" \x01(\x04R\x04gpuS\x12\x13\n" +
-	"\x05cpu_s\x18\v \x01(\x04R\x04cpuS\"u\n" +
+	"\x05cpu_s\x18\v \x01(\x04R\x04cpuS\"\x8d\x01\n" +
 	"\x11ListSharesRequest\x12\x1a\n" +
 	"\baccounts\x18\x01 \x03(\tR\baccounts\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12.\n" +
-	"\x04read\x18\x03 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"o\n" +
+	"\x04read\x18\x03 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12\x16\n" +
+	"\x06limits\x18\x04 \x01(\bR\x06limits\"\xa0\x01\n" +
 	"\x12ListSharesResponse\x12,\n" +
 	"\x06shares\x18\x01 \x03(\v2\x14.muster.api.v1.ShareR\x06shares\x12+\n" +
-	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\"\x9d\x03\n" +
+	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x12/\n" +
+	"\x06limits\x18\x03 \x03(\v2\x17.muster.api.v1.LimitUseR\x06limits\"\xa4\x01\n" +
+	"\bLimitUse\x12\x18\n" +
+	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
+	"\x03qos\x18\x03 \x01(\tR\x03qos\x12-\n" +
+	"\x06limits\x18\x04 \x01(\v2\x15.muster.api.v1.LimitsR\x06limits\x12)\n" +
+	"\x04used\x18\x05 \x01(\v2\x15.muster.api.v1.LimitsR\x04used\"\x9d\x03\n" +
 	"\x0fPriorityFactors\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x1a\n" +
 	"\bpriority\x18\x02 \x01(\rR\bpriority\x12\x10\n" +
@@ -1913,7 +2022,7 @@ func file_muster_api_v1_account_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_account_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_api_v1_account_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_muster_api_v1_account_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_muster_api_v1_account_proto_goTypes = []any{
 	(AdminLevel)(0),                // 0: muster.api.v1.AdminLevel
 	(*Limits)(nil),                 // 1: muster.api.v1.Limits
@@ -1929,13 +2038,14 @@ var file_muster_api_v1_account_proto_goTypes = []any{
 	(*Share)(nil),                  // 11: muster.api.v1.Share
 	(*ListSharesRequest)(nil),      // 12: muster.api.v1.ListSharesRequest
 	(*ListSharesResponse)(nil),     // 13: muster.api.v1.ListSharesResponse
-	(*PriorityFactors)(nil),        // 14: muster.api.v1.PriorityFactors
-	(*ListPrioritiesRequest)(nil),  // 15: muster.api.v1.ListPrioritiesRequest
-	(*ListPrioritiesResponse)(nil), // 16: muster.api.v1.ListPrioritiesResponse
-	(*timestamppb.Timestamp)(nil),  // 17: google.protobuf.Timestamp
-	(*Revision)(nil),               // 18: muster.api.v1.Revision
-	(*ReadOptions)(nil),            // 19: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 20: muster.api.v1.ReadInfo
+	(*LimitUse)(nil),               // 14: muster.api.v1.LimitUse
+	(*PriorityFactors)(nil),        // 15: muster.api.v1.PriorityFactors
+	(*ListPrioritiesRequest)(nil),  // 16: muster.api.v1.ListPrioritiesRequest
+	(*ListPrioritiesResponse)(nil), // 17: muster.api.v1.ListPrioritiesResponse
+	(*timestamppb.Timestamp)(nil),  // 18: google.protobuf.Timestamp
+	(*Revision)(nil),               // 19: muster.api.v1.Revision
+	(*ReadOptions)(nil),            // 20: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 21: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_account_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Account.limits:type_name -> muster.api.v1.Limits
@@ -1946,37 +2056,40 @@ var file_muster_api_v1_account_proto_depIdxs = []int32{
 	1,  // 5: muster.api.v1.Qos.limits:type_name -> muster.api.v1.Limits
 	1,  // 6: muster.api.v1.Qos.user_limits:type_name -> muster.api.v1.Limits
 	1,  // 7: muster.api.v1.Qos.account_limits:type_name -> muster.api.v1.Limits
-	17, // 8: muster.api.v1.Usage.time:type_name -> google.protobuf.Timestamp
+	18, // 8: muster.api.v1.Usage.time:type_name -> google.protobuf.Timestamp
 	2,  // 9: muster.api.v1.ChangeAccountsRequest.accounts:type_name -> muster.api.v1.Account
 	4,  // 10: muster.api.v1.ChangeAccountsRequest.users:type_name -> muster.api.v1.User
 	5,  // 11: muster.api.v1.ChangeAccountsRequest.qos:type_name -> muster.api.v1.Qos
-	18, // 12: muster.api.v1.ChangeAccountsRequest.expected:type_name -> muster.api.v1.Revision
-	18, // 13: muster.api.v1.ChangeAccountsResponse.revision:type_name -> muster.api.v1.Revision
-	19, // 14: muster.api.v1.ListAccountsRequest.read:type_name -> muster.api.v1.ReadOptions
+	19, // 12: muster.api.v1.ChangeAccountsRequest.expected:type_name -> muster.api.v1.Revision
+	19, // 13: muster.api.v1.ChangeAccountsResponse.revision:type_name -> muster.api.v1.Revision
+	20, // 14: muster.api.v1.ListAccountsRequest.read:type_name -> muster.api.v1.ReadOptions
 	2,  // 15: muster.api.v1.ListAccountsResponse.accounts:type_name -> muster.api.v1.Account
 	4,  // 16: muster.api.v1.ListAccountsResponse.users:type_name -> muster.api.v1.User
 	5,  // 17: muster.api.v1.ListAccountsResponse.qos:type_name -> muster.api.v1.Qos
-	18, // 18: muster.api.v1.ListAccountsResponse.changed:type_name -> muster.api.v1.Revision
-	20, // 19: muster.api.v1.ListAccountsResponse.info:type_name -> muster.api.v1.ReadInfo
-	19, // 20: muster.api.v1.ListSharesRequest.read:type_name -> muster.api.v1.ReadOptions
+	19, // 18: muster.api.v1.ListAccountsResponse.changed:type_name -> muster.api.v1.Revision
+	21, // 19: muster.api.v1.ListAccountsResponse.info:type_name -> muster.api.v1.ReadInfo
+	20, // 20: muster.api.v1.ListSharesRequest.read:type_name -> muster.api.v1.ReadOptions
 	11, // 21: muster.api.v1.ListSharesResponse.shares:type_name -> muster.api.v1.Share
-	20, // 22: muster.api.v1.ListSharesResponse.info:type_name -> muster.api.v1.ReadInfo
-	19, // 23: muster.api.v1.ListPrioritiesRequest.read:type_name -> muster.api.v1.ReadOptions
-	14, // 24: muster.api.v1.ListPrioritiesResponse.jobs:type_name -> muster.api.v1.PriorityFactors
-	20, // 25: muster.api.v1.ListPrioritiesResponse.info:type_name -> muster.api.v1.ReadInfo
-	9,  // 26: muster.api.v1.AccountService.ListAccounts:input_type -> muster.api.v1.ListAccountsRequest
-	7,  // 27: muster.api.v1.AccountService.ChangeAccounts:input_type -> muster.api.v1.ChangeAccountsRequest
-	12, // 28: muster.api.v1.AccountService.ListShares:input_type -> muster.api.v1.ListSharesRequest
-	15, // 29: muster.api.v1.AccountService.ListPriorities:input_type -> muster.api.v1.ListPrioritiesRequest
-	10, // 30: muster.api.v1.AccountService.ListAccounts:output_type -> muster.api.v1.ListAccountsResponse
-	8,  // 31: muster.api.v1.AccountService.ChangeAccounts:output_type -> muster.api.v1.ChangeAccountsResponse
-	13, // 32: muster.api.v1.AccountService.ListShares:output_type -> muster.api.v1.ListSharesResponse
-	16, // 33: muster.api.v1.AccountService.ListPriorities:output_type -> muster.api.v1.ListPrioritiesResponse
-	30, // [30:34] is the sub-list for method output_type
-	26, // [26:30] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	21, // 22: muster.api.v1.ListSharesResponse.info:type_name -> muster.api.v1.ReadInfo
+	14, // 23: muster.api.v1.ListSharesResponse.limits:type_name -> muster.api.v1.LimitUse
+	1,  // 24: muster.api.v1.LimitUse.limits:type_name -> muster.api.v1.Limits
+	1,  // 25: muster.api.v1.LimitUse.used:type_name -> muster.api.v1.Limits
+	20, // 26: muster.api.v1.ListPrioritiesRequest.read:type_name -> muster.api.v1.ReadOptions
+	15, // 27: muster.api.v1.ListPrioritiesResponse.jobs:type_name -> muster.api.v1.PriorityFactors
+	21, // 28: muster.api.v1.ListPrioritiesResponse.info:type_name -> muster.api.v1.ReadInfo
+	9,  // 29: muster.api.v1.AccountService.ListAccounts:input_type -> muster.api.v1.ListAccountsRequest
+	7,  // 30: muster.api.v1.AccountService.ChangeAccounts:input_type -> muster.api.v1.ChangeAccountsRequest
+	12, // 31: muster.api.v1.AccountService.ListShares:input_type -> muster.api.v1.ListSharesRequest
+	16, // 32: muster.api.v1.AccountService.ListPriorities:input_type -> muster.api.v1.ListPrioritiesRequest
+	10, // 33: muster.api.v1.AccountService.ListAccounts:output_type -> muster.api.v1.ListAccountsResponse
+	8,  // 34: muster.api.v1.AccountService.ChangeAccounts:output_type -> muster.api.v1.ChangeAccountsResponse
+	13, // 35: muster.api.v1.AccountService.ListShares:output_type -> muster.api.v1.ListSharesResponse
+	17, // 36: muster.api.v1.AccountService.ListPriorities:output_type -> muster.api.v1.ListPrioritiesResponse
+	33, // [33:37] is the sub-list for method output_type
+	29, // [29:33] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_account_proto_init) }
@@ -1993,7 +2106,7 @@ func file_muster_api_v1_account_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_account_proto_rawDesc), len(file_muster_api_v1_account_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

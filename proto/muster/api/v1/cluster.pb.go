@@ -1499,7 +1499,9 @@ type Node struct {
 	Power *NodePower `protobuf:"bytes,430,opt,name=power,proto3" json:"power,omitempty"`
 	// The sets of witnesses that the node may be using, oldest first. There are two until the node confirms the newer one. None means
 	// the same as one set with polls_peers (feature level 9).
-	WitnessSets   []*WitnessSet `protobuf:"bytes,38,rep,name=witness_sets,json=witnessSets,proto3" json:"witness_sets,omitempty"`
+	WitnessSets []*WitnessSet `protobuf:"bytes,38,rep,name=witness_sets,json=witnessSets,proto3" json:"witness_sets,omitempty"`
+	// What its agent reports, while spec.features are those that an operator has set; unset otherwise (feature level 9).
+	AgentFeatures *NodeFeatures `protobuf:"bytes,39,opt,name=agent_features,json=agentFeatures,proto3" json:"agent_features,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1822,6 +1824,60 @@ func (x *Node) GetWitnessSets() []*WitnessSet {
 	return nil
 }
 
+func (x *Node) GetAgentFeatures() *NodeFeatures {
+	if x != nil {
+		return x.AgentFeatures
+	}
+	return nil
+}
+
+// NodeFeatures is a list of features for constraints.
+type NodeFeatures struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeFeatures) Reset() {
+	*x = NodeFeatures{}
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeFeatures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeFeatures) ProtoMessage() {}
+
+func (x *NodeFeatures) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeFeatures.ProtoReflect.Descriptor instead.
+func (*NodeFeatures) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *NodeFeatures) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // WitnessSet names the nodes that can extend a node's fencing deadline while it has no lease.
 type WitnessSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1843,7 +1899,7 @@ type WitnessSet struct {
 
 func (x *WitnessSet) Reset() {
 	*x = WitnessSet{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1912,7 @@ func (*WitnessSet) ProtoMessage() {}
 
 func (x *WitnessSet) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[10]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1925,7 @@ func (x *WitnessSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessSet.ProtoReflect.Descriptor instead.
 func (*WitnessSet) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WitnessSet) GetVersion() *Revision {
@@ -1957,13 +2013,23 @@ type Partition struct {
 	ContainerImage string `protobuf:"bytes,320,opt,name=container_image,json=containerImage,proto3" json:"container_image,omitempty"`
 	// Mounts of the jobs that run in container_image, in the syntax of --container-mounts (feature level 8).
 	ContainerMounts string `protobuf:"bytes,321,opt,name=container_mounts,json=containerMounts,proto3" json:"container_mounts,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only root and the members of these groups may use it; empty means all. This and all later fields need feature level 9.
+	AllowGroups []string `protobuf:"bytes,19,rep,name=allow_groups,json=allowGroups,proto3" json:"allow_groups,omitempty"`
+	// These QOS may not be used in it.
+	DenyQos []string `protobuf:"bytes,20,rep,name=deny_qos,json=denyQos,proto3" json:"deny_qos,omitempty"`
+	// sinfo and scontrol list it to users other than root only if they ask for it.
+	Hidden bool `protobuf:"varint,21,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	// Most CPUs that its jobs have together on one node; 0 means no limit.
+	MaxCpusPerNode uint32 `protobuf:"varint,22,opt,name=max_cpus_per_node,json=maxCpusPerNode,proto3" json:"max_cpus_per_node,omitempty"`
+	// As max_cpus_per_node, multiplied by the node's sockets.
+	MaxCpusPerSocket uint32 `protobuf:"varint,23,opt,name=max_cpus_per_socket,json=maxCpusPerSocket,proto3" json:"max_cpus_per_socket,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1976,7 +2042,7 @@ func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[11]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1989,7 +2055,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Partition) GetName() string {
@@ -2132,6 +2198,41 @@ func (x *Partition) GetContainerMounts() string {
 	return ""
 }
 
+func (x *Partition) GetAllowGroups() []string {
+	if x != nil {
+		return x.AllowGroups
+	}
+	return nil
+}
+
+func (x *Partition) GetDenyQos() []string {
+	if x != nil {
+		return x.DenyQos
+	}
+	return nil
+}
+
+func (x *Partition) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
+func (x *Partition) GetMaxCpusPerNode() uint32 {
+	if x != nil {
+		return x.MaxCpusPerNode
+	}
+	return 0
+}
+
+func (x *Partition) GetMaxCpusPerSocket() uint32 {
+	if x != nil {
+		return x.MaxCpusPerSocket
+	}
+	return 0
+}
+
 // Settings are the cluster-wide settings. 0 means the default. docs/limits.md lists the valid ranges.
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2262,7 +2363,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2376,7 @@ func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[12]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2389,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Settings) GetLeaseMs() uint32 {
@@ -2686,7 +2787,7 @@ type IdleGpuPolicy struct {
 
 func (x *IdleGpuPolicy) Reset() {
 	*x = IdleGpuPolicy{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2699,7 +2800,7 @@ func (*IdleGpuPolicy) ProtoMessage() {}
 
 func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[13]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2712,7 +2813,7 @@ func (x *IdleGpuPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleGpuPolicy.ProtoReflect.Descriptor instead.
 func (*IdleGpuPolicy) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *IdleGpuPolicy) GetFlagAfterS() uint32 {
@@ -2771,7 +2872,7 @@ type PrioritySettings struct {
 
 func (x *PrioritySettings) Reset() {
 	*x = PrioritySettings{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2784,7 +2885,7 @@ func (*PrioritySettings) ProtoMessage() {}
 
 func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[14]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2797,7 +2898,7 @@ func (x *PrioritySettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrioritySettings.ProtoReflect.Descriptor instead.
 func (*PrioritySettings) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PrioritySettings) GetAgeWeight() uint32 {
@@ -2878,7 +2979,7 @@ type Billing struct {
 
 func (x *Billing) Reset() {
 	*x = Billing{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +2992,7 @@ func (*Billing) ProtoMessage() {}
 
 func (x *Billing) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[15]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3005,7 @@ func (x *Billing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Billing.ProtoReflect.Descriptor instead.
 func (*Billing) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Billing) GetCpu() uint32 {
@@ -2941,7 +3042,7 @@ type License struct {
 
 func (x *License) Reset() {
 	*x = License{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3055,7 @@ func (*License) ProtoMessage() {}
 
 func (x *License) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[16]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3068,7 @@ func (x *License) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use License.ProtoReflect.Descriptor instead.
 func (*License) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *License) GetName() string {
@@ -3001,7 +3102,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3115,7 @@ func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[17]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3128,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Switch) GetName() string {
@@ -3082,7 +3183,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3095,7 +3196,7 @@ func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[18]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3108,7 +3209,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HealthCheck) GetName() string {
@@ -3180,7 +3281,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3294,7 @@ func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[19]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3307,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Configuration) GetClusterName() string {
@@ -3278,7 +3379,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3392,7 @@ func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[20]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3405,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Member) GetId() string {
@@ -3404,7 +3505,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3417,7 +3518,7 @@ func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[21]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3430,7 +3531,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SilentNode) GetNode() uint32 {
@@ -3464,7 +3565,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3477,7 +3578,7 @@ func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[22]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3490,7 +3591,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NodeLoad) GetNode() uint32 {
@@ -3536,7 +3637,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +3650,7 @@ func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[23]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +3663,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListNodesRequest) GetNames() []string {
@@ -3607,7 +3708,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3721,7 @@ func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[24]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3734,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -3695,6 +3796,7 @@ type UpdateNodesRequest struct {
 	//	*UpdateNodesRequest_Fenced
 	//	*UpdateNodesRequest_Comment
 	//	*UpdateNodesRequest_Extra
+	//	*UpdateNodesRequest_Features
 	Change isUpdateNodesRequest_Change `protobuf_oneof:"change"`
 	// Reason that is shown for the nodes.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -3707,7 +3809,7 @@ type UpdateNodesRequest struct {
 
 func (x *UpdateNodesRequest) Reset() {
 	*x = UpdateNodesRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3822,7 @@ func (*UpdateNodesRequest) ProtoMessage() {}
 
 func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[25]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3835,7 @@ func (x *UpdateNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodesRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateNodesRequest) GetRequestId() string {
@@ -3811,6 +3913,15 @@ func (x *UpdateNodesRequest) GetExtra() string {
 	return ""
 }
 
+func (x *UpdateNodesRequest) GetFeatures() *NodeFeatures {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateNodesRequest_Features); ok {
+			return x.Features
+		}
+	}
+	return nil
+}
+
 func (x *UpdateNodesRequest) GetReason() string {
 	if x != nil {
 		return x.Reason
@@ -3859,6 +3970,11 @@ type UpdateNodesRequest_Extra struct {
 	Extra string `protobuf:"bytes,361,opt,name=extra,proto3,oneof"`
 }
 
+type UpdateNodesRequest_Features struct {
+	// Features in place of those that the agent reports. An empty list restores the agent's (feature level 9).
+	Features *NodeFeatures `protobuf:"bytes,9,opt,name=features,proto3,oneof"`
+}
+
 func (*UpdateNodesRequest_Drain) isUpdateNodesRequest_Change() {}
 
 func (*UpdateNodesRequest_Resume) isUpdateNodesRequest_Change() {}
@@ -3870,6 +3986,8 @@ func (*UpdateNodesRequest_Fenced) isUpdateNodesRequest_Change() {}
 func (*UpdateNodesRequest_Comment) isUpdateNodesRequest_Change() {}
 
 func (*UpdateNodesRequest_Extra) isUpdateNodesRequest_Change() {}
+
+func (*UpdateNodesRequest_Features) isUpdateNodesRequest_Change() {}
 
 // UpdateNodesResponse lists the nodes that were not changed.
 type UpdateNodesResponse struct {
@@ -3884,7 +4002,7 @@ type UpdateNodesResponse struct {
 
 func (x *UpdateNodesResponse) Reset() {
 	*x = UpdateNodesResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4015,7 @@ func (*UpdateNodesResponse) ProtoMessage() {}
 
 func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[26]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4028,7 @@ func (x *UpdateNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodesResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodesResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateNodesResponse) GetRefusals() []*ErrorDetail {
@@ -3940,7 +4058,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4071,7 @@ func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[27]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4084,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetClusterRequest) GetRead() *ReadOptions {
@@ -3998,7 +4116,7 @@ type UserLimits struct {
 
 func (x *UserLimits) Reset() {
 	*x = UserLimits{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4011,7 +4129,7 @@ func (*UserLimits) ProtoMessage() {}
 
 func (x *UserLimits) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[28]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4024,7 +4142,7 @@ func (x *UserLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserLimits.ProtoReflect.Descriptor instead.
 func (*UserLimits) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UserLimits) GetMaxActiveJobs() uint32 {
@@ -4089,7 +4207,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4220,7 @@ func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[29]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4233,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetClusterResponse) GetConfiguration() *Configuration {
@@ -4245,7 +4363,7 @@ type CallStatistics struct {
 
 func (x *CallStatistics) Reset() {
 	*x = CallStatistics{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4376,7 @@ func (*CallStatistics) ProtoMessage() {}
 
 func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[30]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4389,7 @@ func (x *CallStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallStatistics.ProtoReflect.Descriptor instead.
 func (*CallStatistics) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CallStatistics) GetMethods() []*CallCount {
@@ -4312,7 +4430,7 @@ type CallCount struct {
 
 func (x *CallCount) Reset() {
 	*x = CallCount{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4443,7 @@ func (*CallCount) ProtoMessage() {}
 
 func (x *CallCount) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[31]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4456,7 @@ func (x *CallCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallCount.ProtoReflect.Descriptor instead.
 func (*CallCount) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CallCount) GetName() string {
@@ -4410,7 +4528,7 @@ type SchedulerStatus struct {
 
 func (x *SchedulerStatus) Reset() {
 	*x = SchedulerStatus{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4541,7 @@ func (*SchedulerStatus) ProtoMessage() {}
 
 func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[32]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4554,7 @@ func (x *SchedulerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerStatus.ProtoReflect.Descriptor instead.
 func (*SchedulerStatus) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SchedulerStatus) GetPasses() uint64 {
@@ -4566,7 +4684,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4697,7 @@ func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[33]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4710,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfigureRequest) GetRequestId() string {
@@ -4629,7 +4747,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4642,7 +4760,7 @@ func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[34]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4655,7 +4773,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ConfigureResponse) GetRevision() *Revision {
@@ -4693,7 +4811,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4706,7 +4824,7 @@ func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[35]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4719,7 +4837,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ChangeMemberRequest) GetChange() isChangeMemberRequest_Change {
@@ -4833,7 +4951,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4846,7 +4964,7 @@ func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[36]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4859,7 +4977,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ChangeMemberResponse) GetMembers() []*Member {
@@ -4894,7 +5012,7 @@ type PutBlobRequest struct {
 
 func (x *PutBlobRequest) Reset() {
 	*x = PutBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4907,7 +5025,7 @@ func (*PutBlobRequest) ProtoMessage() {}
 
 func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[37]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4920,7 +5038,7 @@ func (x *PutBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobRequest.ProtoReflect.Descriptor instead.
 func (*PutBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PutBlobRequest) GetSha256() string {
@@ -4962,7 +5080,7 @@ type PutBlobResponse struct {
 
 func (x *PutBlobResponse) Reset() {
 	*x = PutBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4975,7 +5093,7 @@ func (*PutBlobResponse) ProtoMessage() {}
 
 func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[38]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4988,7 +5106,7 @@ func (x *PutBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlobResponse.ProtoReflect.Descriptor instead.
 func (*PutBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PutBlobResponse) GetStored() uint64 {
@@ -5011,7 +5129,7 @@ type GetBlobRequest struct {
 
 func (x *GetBlobRequest) Reset() {
 	*x = GetBlobRequest{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5024,7 +5142,7 @@ func (*GetBlobRequest) ProtoMessage() {}
 
 func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[39]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5037,7 +5155,7 @@ func (x *GetBlobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobRequest.ProtoReflect.Descriptor instead.
 func (*GetBlobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetBlobRequest) GetSha256() string {
@@ -5065,7 +5183,7 @@ type GetBlobResponse struct {
 
 func (x *GetBlobResponse) Reset() {
 	*x = GetBlobResponse{}
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5078,7 +5196,7 @@ func (*GetBlobResponse) ProtoMessage() {}
 
 func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_cluster_proto_msgTypes[40]
+	mi := &file_muster_api_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5091,7 +5209,7 @@ func (x *GetBlobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBlobResponse.ProtoReflect.Descriptor instead.
 func (*GetBlobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_muster_api_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetBlobResponse) GetData() []byte {
@@ -5196,7 +5314,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\frequested_by\x18\x05 \x01(\tR\vrequestedBy\x12=\n" +
 	"\frequest_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vrequestTime\x129\n" +
 	"\n" +
-	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\x92\x0e\n" +
+	"issue_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tissueTime\"\xd6\x0e\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12+\n" +
@@ -5245,7 +5363,10 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\acomment\x18\xe8\x02 \x01(\tR\acomment\x12\x15\n" +
 	"\x05extra\x18\xe9\x02 \x01(\tR\x05extra\x12/\n" +
 	"\x05power\x18\xae\x03 \x01(\v2\x18.muster.api.v1.NodePowerR\x05power\x12<\n" +
-	"\fwitness_sets\x18& \x03(\v2\x19.muster.api.v1.WitnessSetR\vwitnessSets\"\xc9\x01\n" +
+	"\fwitness_sets\x18& \x03(\v2\x19.muster.api.v1.WitnessSetR\vwitnessSets\x12B\n" +
+	"\x0eagent_features\x18' \x01(\v2\x1b.muster.api.v1.NodeFeaturesR\ragentFeatures\"$\n" +
+	"\fNodeFeatures\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\xc9\x01\n" +
 	"\n" +
 	"WitnessSet\x121\n" +
 	"\aversion\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\aversion\x12\x14\n" +
@@ -5254,7 +5375,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x06quorum\x18\x04 \x01(\rR\x06quorum\x12!\n" +
 	"\fextension_ms\x18\x05 \x01(\rR\vextensionMs\x12\x1f\n" +
 	"\vpolls_peers\x18\x06 \x01(\bR\n" +
-	"pollsPeers\"\xc4\x05\n" +
+	"pollsPeers\"\xf4\x06\n" +
 	"\tPartition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\tR\x05nodes\x12\x1d\n" +
@@ -5278,7 +5399,12 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\tallow_qos\x18\x11 \x03(\tR\ballowQos\x12\x1b\n" +
 	"\tmin_nodes\x18\x12 \x01(\rR\bminNodes\x12(\n" +
 	"\x0fcontainer_image\x18\xc0\x02 \x01(\tR\x0econtainerImage\x12*\n" +
-	"\x10container_mounts\x18\xc1\x02 \x01(\tR\x0fcontainerMounts\"\x92\x13\n" +
+	"\x10container_mounts\x18\xc1\x02 \x01(\tR\x0fcontainerMounts\x12!\n" +
+	"\fallow_groups\x18\x13 \x03(\tR\vallowGroups\x12\x19\n" +
+	"\bdeny_qos\x18\x14 \x03(\tR\adenyQos\x12\x16\n" +
+	"\x06hidden\x18\x15 \x01(\bR\x06hidden\x12)\n" +
+	"\x11max_cpus_per_node\x18\x16 \x01(\rR\x0emaxCpusPerNode\x12-\n" +
+	"\x13max_cpus_per_socket\x18\x17 \x01(\rR\x10maxCpusPerSocket\"\x92\x13\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -5435,7 +5561,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x121\n" +
 	"\x06silent\x18\x04 \x03(\v2\x19.muster.api.v1.SilentNodeR\x06silent\x12'\n" +
 	"\x0fno_reservations\x18\x05 \x01(\bR\x0enoReservations\x12.\n" +
-	"\x05loads\x18\xe8\x02 \x03(\v2\x17.muster.api.v1.NodeLoadR\x05loads\"\xac\x02\n" +
+	"\x05loads\x18\xe8\x02 \x03(\v2\x17.muster.api.v1.NodeLoadR\x05loads\"\xe7\x02\n" +
 	"\x12UpdateNodesRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
@@ -5445,7 +5571,8 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\x04down\x18\x05 \x01(\bH\x00R\x04down\x12\x18\n" +
 	"\x06fenced\x18\x06 \x01(\bH\x00R\x06fenced\x12\x1b\n" +
 	"\acomment\x18\xe8\x02 \x01(\tH\x00R\acomment\x12\x17\n" +
-	"\x05extra\x18\xe9\x02 \x01(\tH\x00R\x05extra\x12\x16\n" +
+	"\x05extra\x18\xe9\x02 \x01(\tH\x00R\x05extra\x129\n" +
+	"\bfeatures\x18\t \x01(\v2\x1b.muster.api.v1.NodeFeaturesH\x00R\bfeatures\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12'\n" +
 	"\x10end_work_after_s\x18\b \x01(\rR\rendWorkAfterSB\b\n" +
 	"\x06change\"\x82\x01\n" +
@@ -5609,7 +5736,7 @@ func file_muster_api_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_muster_api_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                // 0: muster.api.v1.NodeState
 	(ConditionSeverity)(0),        // 1: muster.api.v1.ConditionSeverity
@@ -5628,142 +5755,145 @@ var file_muster_api_v1_cluster_proto_goTypes = []any{
 	(*HardwareShortfall)(nil),     // 14: muster.api.v1.HardwareShortfall
 	(*NodeReboot)(nil),            // 15: muster.api.v1.NodeReboot
 	(*Node)(nil),                  // 16: muster.api.v1.Node
-	(*WitnessSet)(nil),            // 17: muster.api.v1.WitnessSet
-	(*Partition)(nil),             // 18: muster.api.v1.Partition
-	(*Settings)(nil),              // 19: muster.api.v1.Settings
-	(*IdleGpuPolicy)(nil),         // 20: muster.api.v1.IdleGpuPolicy
-	(*PrioritySettings)(nil),      // 21: muster.api.v1.PrioritySettings
-	(*Billing)(nil),               // 22: muster.api.v1.Billing
-	(*License)(nil),               // 23: muster.api.v1.License
-	(*Switch)(nil),                // 24: muster.api.v1.Switch
-	(*HealthCheck)(nil),           // 25: muster.api.v1.HealthCheck
-	(*Configuration)(nil),         // 26: muster.api.v1.Configuration
-	(*Member)(nil),                // 27: muster.api.v1.Member
-	(*SilentNode)(nil),            // 28: muster.api.v1.SilentNode
-	(*NodeLoad)(nil),              // 29: muster.api.v1.NodeLoad
-	(*ListNodesRequest)(nil),      // 30: muster.api.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),     // 31: muster.api.v1.ListNodesResponse
-	(*UpdateNodesRequest)(nil),    // 32: muster.api.v1.UpdateNodesRequest
-	(*UpdateNodesResponse)(nil),   // 33: muster.api.v1.UpdateNodesResponse
-	(*GetClusterRequest)(nil),     // 34: muster.api.v1.GetClusterRequest
-	(*UserLimits)(nil),            // 35: muster.api.v1.UserLimits
-	(*GetClusterResponse)(nil),    // 36: muster.api.v1.GetClusterResponse
-	(*CallStatistics)(nil),        // 37: muster.api.v1.CallStatistics
-	(*CallCount)(nil),             // 38: muster.api.v1.CallCount
-	(*SchedulerStatus)(nil),       // 39: muster.api.v1.SchedulerStatus
-	(*ConfigureRequest)(nil),      // 40: muster.api.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),     // 41: muster.api.v1.ConfigureResponse
-	(*ChangeMemberRequest)(nil),   // 42: muster.api.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),  // 43: muster.api.v1.ChangeMemberResponse
-	(*PutBlobRequest)(nil),        // 44: muster.api.v1.PutBlobRequest
-	(*PutBlobResponse)(nil),       // 45: muster.api.v1.PutBlobResponse
-	(*GetBlobRequest)(nil),        // 46: muster.api.v1.GetBlobRequest
-	(*GetBlobResponse)(nil),       // 47: muster.api.v1.GetBlobResponse
-	nil,                           // 48: muster.api.v1.GetClusterResponse.JobsByStateEntry
-	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
-	(*Revision)(nil),              // 50: muster.api.v1.Revision
-	(*GresShare)(nil),             // 51: muster.api.v1.GresShare
-	(*NodePower)(nil),             // 52: muster.api.v1.NodePower
-	(*RecoveryRule)(nil),          // 53: muster.api.v1.RecoveryRule
-	(*OidcSettings)(nil),          // 54: muster.api.v1.OidcSettings
-	(*NodePool)(nil),              // 55: muster.api.v1.NodePool
-	(*ReadOptions)(nil),           // 56: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),              // 57: muster.api.v1.ReadInfo
-	(*ErrorDetail)(nil),           // 58: muster.api.v1.ErrorDetail
+	(*NodeFeatures)(nil),          // 17: muster.api.v1.NodeFeatures
+	(*WitnessSet)(nil),            // 18: muster.api.v1.WitnessSet
+	(*Partition)(nil),             // 19: muster.api.v1.Partition
+	(*Settings)(nil),              // 20: muster.api.v1.Settings
+	(*IdleGpuPolicy)(nil),         // 21: muster.api.v1.IdleGpuPolicy
+	(*PrioritySettings)(nil),      // 22: muster.api.v1.PrioritySettings
+	(*Billing)(nil),               // 23: muster.api.v1.Billing
+	(*License)(nil),               // 24: muster.api.v1.License
+	(*Switch)(nil),                // 25: muster.api.v1.Switch
+	(*HealthCheck)(nil),           // 26: muster.api.v1.HealthCheck
+	(*Configuration)(nil),         // 27: muster.api.v1.Configuration
+	(*Member)(nil),                // 28: muster.api.v1.Member
+	(*SilentNode)(nil),            // 29: muster.api.v1.SilentNode
+	(*NodeLoad)(nil),              // 30: muster.api.v1.NodeLoad
+	(*ListNodesRequest)(nil),      // 31: muster.api.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),     // 32: muster.api.v1.ListNodesResponse
+	(*UpdateNodesRequest)(nil),    // 33: muster.api.v1.UpdateNodesRequest
+	(*UpdateNodesResponse)(nil),   // 34: muster.api.v1.UpdateNodesResponse
+	(*GetClusterRequest)(nil),     // 35: muster.api.v1.GetClusterRequest
+	(*UserLimits)(nil),            // 36: muster.api.v1.UserLimits
+	(*GetClusterResponse)(nil),    // 37: muster.api.v1.GetClusterResponse
+	(*CallStatistics)(nil),        // 38: muster.api.v1.CallStatistics
+	(*CallCount)(nil),             // 39: muster.api.v1.CallCount
+	(*SchedulerStatus)(nil),       // 40: muster.api.v1.SchedulerStatus
+	(*ConfigureRequest)(nil),      // 41: muster.api.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),     // 42: muster.api.v1.ConfigureResponse
+	(*ChangeMemberRequest)(nil),   // 43: muster.api.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),  // 44: muster.api.v1.ChangeMemberResponse
+	(*PutBlobRequest)(nil),        // 45: muster.api.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),       // 46: muster.api.v1.PutBlobResponse
+	(*GetBlobRequest)(nil),        // 47: muster.api.v1.GetBlobRequest
+	(*GetBlobResponse)(nil),       // 48: muster.api.v1.GetBlobResponse
+	nil,                           // 49: muster.api.v1.GetClusterResponse.JobsByStateEntry
+	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
+	(*Revision)(nil),              // 51: muster.api.v1.Revision
+	(*GresShare)(nil),             // 52: muster.api.v1.GresShare
+	(*NodePower)(nil),             // 53: muster.api.v1.NodePower
+	(*RecoveryRule)(nil),          // 54: muster.api.v1.RecoveryRule
+	(*OidcSettings)(nil),          // 55: muster.api.v1.OidcSettings
+	(*NodePool)(nil),              // 56: muster.api.v1.NodePool
+	(*ReadOptions)(nil),           // 57: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),              // 58: muster.api.v1.ReadInfo
+	(*ErrorDetail)(nil),           // 59: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: muster.api.v1.Condition.severity:type_name -> muster.api.v1.ConditionSeverity
-	49, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
-	49, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
+	50, // 1: muster.api.v1.Condition.since:type_name -> google.protobuf.Timestamp
+	50, // 2: muster.api.v1.Condition.expires:type_name -> google.protobuf.Timestamp
 	7,  // 3: muster.api.v1.NodeSpec.gpus:type_name -> muster.api.v1.Gpu
-	49, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
+	50, // 4: muster.api.v1.NodeSpec.boot_time:type_name -> google.protobuf.Timestamp
 	8,  // 5: muster.api.v1.NodeSpec.gres:type_name -> muster.api.v1.Gres
-	49, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
+	50, // 6: muster.api.v1.NodeFault.time:type_name -> google.protobuf.Timestamp
 	8,  // 7: muster.api.v1.NodeHardware.devices:type_name -> muster.api.v1.Gres
 	13, // 8: muster.api.v1.HardwareShortfall.expected:type_name -> muster.api.v1.NodeHardware
 	3,  // 9: muster.api.v1.NodeReboot.state:type_name -> muster.api.v1.RebootState
 	4,  // 10: muster.api.v1.NodeReboot.next_state:type_name -> muster.api.v1.RebootNextState
-	49, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
-	49, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
-	50, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
+	50, // 11: muster.api.v1.NodeReboot.request_time:type_name -> google.protobuf.Timestamp
+	50, // 12: muster.api.v1.NodeReboot.issue_time:type_name -> google.protobuf.Timestamp
+	51, // 13: muster.api.v1.Node.revision:type_name -> muster.api.v1.Revision
 	10, // 14: muster.api.v1.Node.spec:type_name -> muster.api.v1.NodeSpec
 	12, // 15: muster.api.v1.Node.instance:type_name -> muster.api.v1.Instance
 	0,  // 16: muster.api.v1.Node.state:type_name -> muster.api.v1.NodeState
-	49, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
-	49, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
-	49, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
+	50, // 17: muster.api.v1.Node.reason_time:type_name -> google.protobuf.Timestamp
+	50, // 18: muster.api.v1.Node.join_time:type_name -> google.protobuf.Timestamp
+	50, // 19: muster.api.v1.Node.last_busy_time:type_name -> google.protobuf.Timestamp
 	9,  // 20: muster.api.v1.Node.conditions:type_name -> muster.api.v1.Condition
-	51, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
+	52, // 21: muster.api.v1.Node.gres_allocated:type_name -> muster.api.v1.GresShare
 	11, // 22: muster.api.v1.Node.faults:type_name -> muster.api.v1.NodeFault
-	49, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
-	49, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
+	50, // 23: muster.api.v1.Node.resume_time:type_name -> google.protobuf.Timestamp
+	50, // 24: muster.api.v1.Node.remove_time:type_name -> google.protobuf.Timestamp
 	15, // 25: muster.api.v1.Node.reboot:type_name -> muster.api.v1.NodeReboot
 	14, // 26: muster.api.v1.Node.shortfall:type_name -> muster.api.v1.HardwareShortfall
 	2,  // 27: muster.api.v1.Node.drain_cause:type_name -> muster.api.v1.DrainCause
-	52, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
-	17, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
-	50, // 30: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
-	6,  // 31: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	25, // 32: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
-	53, // 33: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
-	21, // 34: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
-	6,  // 35: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
-	23, // 36: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
-	24, // 37: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
-	54, // 38: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
-	20, // 39: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
-	22, // 40: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
-	5,  // 41: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
-	1,  // 42: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
-	18, // 43: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
-	19, // 44: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
-	55, // 45: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
-	56, // 46: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
-	16, // 47: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
-	18, // 48: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
-	57, // 49: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
-	28, // 50: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
-	29, // 51: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
-	58, // 52: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	50, // 53: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
-	56, // 54: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
-	26, // 55: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
-	27, // 56: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
-	57, // 57: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
-	39, // 58: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
-	48, // 59: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
-	35, // 60: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
-	37, // 61: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
-	49, // 62: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
-	19, // 63: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
-	38, // 64: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
-	38, // 65: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
-	49, // 66: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
-	49, // 67: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
-	26, // 68: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
-	50, // 69: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
-	50, // 70: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
-	27, // 71: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
-	27, // 72: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
-	30, // 73: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
-	32, // 74: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
-	34, // 75: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
-	40, // 76: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
-	42, // 77: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
-	44, // 78: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
-	46, // 79: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
-	31, // 80: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
-	33, // 81: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
-	36, // 82: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
-	41, // 83: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
-	43, // 84: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
-	45, // 85: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
-	47, // 86: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
-	80, // [80:87] is the sub-list for method output_type
-	73, // [73:80] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	53, // 28: muster.api.v1.Node.power:type_name -> muster.api.v1.NodePower
+	18, // 29: muster.api.v1.Node.witness_sets:type_name -> muster.api.v1.WitnessSet
+	17, // 30: muster.api.v1.Node.agent_features:type_name -> muster.api.v1.NodeFeatures
+	51, // 31: muster.api.v1.WitnessSet.version:type_name -> muster.api.v1.Revision
+	6,  // 32: muster.api.v1.Partition.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	26, // 33: muster.api.v1.Settings.health_checks:type_name -> muster.api.v1.HealthCheck
+	54, // 34: muster.api.v1.Settings.recovery:type_name -> muster.api.v1.RecoveryRule
+	22, // 35: muster.api.v1.Settings.priority:type_name -> muster.api.v1.PrioritySettings
+	6,  // 36: muster.api.v1.Settings.preempt_mode:type_name -> muster.api.v1.PreemptMode
+	24, // 37: muster.api.v1.Settings.licenses:type_name -> muster.api.v1.License
+	25, // 38: muster.api.v1.Settings.switches:type_name -> muster.api.v1.Switch
+	55, // 39: muster.api.v1.Settings.oidc:type_name -> muster.api.v1.OidcSettings
+	21, // 40: muster.api.v1.Settings.idle_gpus:type_name -> muster.api.v1.IdleGpuPolicy
+	23, // 41: muster.api.v1.PrioritySettings.billing:type_name -> muster.api.v1.Billing
+	5,  // 42: muster.api.v1.HealthCheck.times:type_name -> muster.api.v1.CheckTime
+	1,  // 43: muster.api.v1.HealthCheck.severity:type_name -> muster.api.v1.ConditionSeverity
+	19, // 44: muster.api.v1.Configuration.partitions:type_name -> muster.api.v1.Partition
+	20, // 45: muster.api.v1.Configuration.settings:type_name -> muster.api.v1.Settings
+	56, // 46: muster.api.v1.Configuration.node_pools:type_name -> muster.api.v1.NodePool
+	57, // 47: muster.api.v1.ListNodesRequest.read:type_name -> muster.api.v1.ReadOptions
+	16, // 48: muster.api.v1.ListNodesResponse.nodes:type_name -> muster.api.v1.Node
+	19, // 49: muster.api.v1.ListNodesResponse.partitions:type_name -> muster.api.v1.Partition
+	58, // 50: muster.api.v1.ListNodesResponse.info:type_name -> muster.api.v1.ReadInfo
+	29, // 51: muster.api.v1.ListNodesResponse.silent:type_name -> muster.api.v1.SilentNode
+	30, // 52: muster.api.v1.ListNodesResponse.loads:type_name -> muster.api.v1.NodeLoad
+	17, // 53: muster.api.v1.UpdateNodesRequest.features:type_name -> muster.api.v1.NodeFeatures
+	59, // 54: muster.api.v1.UpdateNodesResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	51, // 55: muster.api.v1.UpdateNodesResponse.revision:type_name -> muster.api.v1.Revision
+	57, // 56: muster.api.v1.GetClusterRequest.read:type_name -> muster.api.v1.ReadOptions
+	27, // 57: muster.api.v1.GetClusterResponse.configuration:type_name -> muster.api.v1.Configuration
+	28, // 58: muster.api.v1.GetClusterResponse.members:type_name -> muster.api.v1.Member
+	58, // 59: muster.api.v1.GetClusterResponse.info:type_name -> muster.api.v1.ReadInfo
+	40, // 60: muster.api.v1.GetClusterResponse.scheduler:type_name -> muster.api.v1.SchedulerStatus
+	49, // 61: muster.api.v1.GetClusterResponse.jobs_by_state:type_name -> muster.api.v1.GetClusterResponse.JobsByStateEntry
+	36, // 62: muster.api.v1.GetClusterResponse.user_limits:type_name -> muster.api.v1.UserLimits
+	38, // 63: muster.api.v1.GetClusterResponse.calls:type_name -> muster.api.v1.CallStatistics
+	50, // 64: muster.api.v1.GetClusterResponse.controller_time:type_name -> google.protobuf.Timestamp
+	20, // 65: muster.api.v1.GetClusterResponse.effective_settings:type_name -> muster.api.v1.Settings
+	39, // 66: muster.api.v1.CallStatistics.methods:type_name -> muster.api.v1.CallCount
+	39, // 67: muster.api.v1.CallStatistics.users:type_name -> muster.api.v1.CallCount
+	50, // 68: muster.api.v1.SchedulerStatus.last_pass_time:type_name -> google.protobuf.Timestamp
+	50, // 69: muster.api.v1.SchedulerStatus.since:type_name -> google.protobuf.Timestamp
+	27, // 70: muster.api.v1.ConfigureRequest.configuration:type_name -> muster.api.v1.Configuration
+	51, // 71: muster.api.v1.ConfigureRequest.expected:type_name -> muster.api.v1.Revision
+	51, // 72: muster.api.v1.ConfigureResponse.revision:type_name -> muster.api.v1.Revision
+	28, // 73: muster.api.v1.ChangeMemberRequest.add_learner:type_name -> muster.api.v1.Member
+	28, // 74: muster.api.v1.ChangeMemberResponse.members:type_name -> muster.api.v1.Member
+	31, // 75: muster.api.v1.ClusterService.ListNodes:input_type -> muster.api.v1.ListNodesRequest
+	33, // 76: muster.api.v1.ClusterService.UpdateNodes:input_type -> muster.api.v1.UpdateNodesRequest
+	35, // 77: muster.api.v1.ClusterService.GetCluster:input_type -> muster.api.v1.GetClusterRequest
+	41, // 78: muster.api.v1.ClusterService.Configure:input_type -> muster.api.v1.ConfigureRequest
+	43, // 79: muster.api.v1.ClusterService.ChangeMember:input_type -> muster.api.v1.ChangeMemberRequest
+	45, // 80: muster.api.v1.ClusterService.PutBlob:input_type -> muster.api.v1.PutBlobRequest
+	47, // 81: muster.api.v1.ClusterService.GetBlob:input_type -> muster.api.v1.GetBlobRequest
+	32, // 82: muster.api.v1.ClusterService.ListNodes:output_type -> muster.api.v1.ListNodesResponse
+	34, // 83: muster.api.v1.ClusterService.UpdateNodes:output_type -> muster.api.v1.UpdateNodesResponse
+	37, // 84: muster.api.v1.ClusterService.GetCluster:output_type -> muster.api.v1.GetClusterResponse
+	42, // 85: muster.api.v1.ClusterService.Configure:output_type -> muster.api.v1.ConfigureResponse
+	44, // 86: muster.api.v1.ClusterService.ChangeMember:output_type -> muster.api.v1.ChangeMemberResponse
+	46, // 87: muster.api.v1.ClusterService.PutBlob:output_type -> muster.api.v1.PutBlobResponse
+	48, // 88: muster.api.v1.ClusterService.GetBlob:output_type -> muster.api.v1.GetBlobResponse
+	82, // [82:89] is the sub-list for method output_type
+	75, // [75:82] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_cluster_proto_init) }
@@ -5777,17 +5907,18 @@ func file_muster_api_v1_cluster_proto_init() {
 	file_muster_api_v1_pool_proto_init()
 	file_muster_api_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_api_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[12].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[13].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
 		(*UpdateNodesRequest_Drain)(nil),
 		(*UpdateNodesRequest_Resume)(nil),
 		(*UpdateNodesRequest_Down)(nil),
 		(*UpdateNodesRequest_Fenced)(nil),
 		(*UpdateNodesRequest_Comment)(nil),
 		(*UpdateNodesRequest_Extra)(nil),
+		(*UpdateNodesRequest_Features)(nil),
 	}
-	file_muster_api_v1_cluster_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_api_v1_cluster_proto_msgTypes[35].OneofWrappers = []any{
+	file_muster_api_v1_cluster_proto_msgTypes[30].OneofWrappers = []any{}
+	file_muster_api_v1_cluster_proto_msgTypes[36].OneofWrappers = []any{
 		(*ChangeMemberRequest_AddLearner)(nil),
 		(*ChangeMemberRequest_Promote)(nil),
 		(*ChangeMemberRequest_Remove)(nil),
@@ -5800,7 +5931,7 @@ func file_muster_api_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_cluster_proto_rawDesc), len(file_muster_api_v1_cluster_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

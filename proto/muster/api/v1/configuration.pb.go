@@ -112,7 +112,9 @@ type ClusterFile struct {
 	// Accounts with their members.
 	Accounts []*Account `protobuf:"bytes,8,rep,name=accounts,proto3" json:"accounts,omitempty"`
 	// Default accounts and admin levels of users.
-	Users         []*User `protobuf:"bytes,9,rep,name=users,proto3" json:"users,omitempty"`
+	Users []*User `protobuf:"bytes,9,rep,name=users,proto3" json:"users,omitempty"`
+	// Advance reservations.
+	Reservations  []*Reservation `protobuf:"bytes,10,rep,name=reservations,proto3" json:"reservations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -214,6 +216,13 @@ func (x *ClusterFile) GetAccounts() []*Account {
 func (x *ClusterFile) GetUsers() []*User {
 	if x != nil {
 		return x.Users
+	}
+	return nil
+}
+
+func (x *ClusterFile) GetReservations() []*Reservation {
+	if x != nil {
+		return x.Reservations
 	}
 	return nil
 }
@@ -751,7 +760,7 @@ var File_muster_api_v1_configuration_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_configuration_proto_rawDesc = "" +
 	"\n" +
-	"!muster/api/v1/configuration.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/pool.proto\"\xde\x03\n" +
+	"!muster/api/v1/configuration.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1fmuster/api/v1/reservation.proto\"\x9e\x04\n" +
 	"\vClusterFile\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12!\n" +
 	"\fcluster_name\x18\x02 \x01(\tR\vclusterName\x128\n" +
@@ -765,7 +774,9 @@ const file_muster_api_v1_configuration_proto_rawDesc = "" +
 	"\btopology\x18\x06 \x03(\v2\x15.muster.api.v1.SwitchR\btopology\x12$\n" +
 	"\x03qos\x18\a \x03(\v2\x12.muster.api.v1.QosR\x03qos\x122\n" +
 	"\baccounts\x18\b \x03(\v2\x16.muster.api.v1.AccountR\baccounts\x12)\n" +
-	"\x05users\x18\t \x03(\v2\x13.muster.api.v1.UserR\x05users\"\xf2\x01\n" +
+	"\x05users\x18\t \x03(\v2\x13.muster.api.v1.UserR\x05users\x12>\n" +
+	"\freservations\x18\n" +
+	" \x03(\v2\x1a.muster.api.v1.ReservationR\freservations\"\xf2\x01\n" +
 	"\x13ConfigurationChange\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -846,13 +857,14 @@ var file_muster_api_v1_configuration_proto_goTypes = []any{
 	(*Qos)(nil),                        // 14: muster.api.v1.Qos
 	(*Account)(nil),                    // 15: muster.api.v1.Account
 	(*User)(nil),                       // 16: muster.api.v1.User
-	(*Revision)(nil),                   // 17: muster.api.v1.Revision
-	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
-	(*ReadOptions)(nil),                // 19: muster.api.v1.ReadOptions
-	(*Configuration)(nil),              // 20: muster.api.v1.Configuration
-	(*ReadInfo)(nil),                   // 21: muster.api.v1.ReadInfo
-	(*ChangeAccountsRequest)(nil),      // 22: muster.api.v1.ChangeAccountsRequest
-	(*ErrorDetail)(nil),                // 23: muster.api.v1.ErrorDetail
+	(*Reservation)(nil),                // 17: muster.api.v1.Reservation
+	(*Revision)(nil),                   // 18: muster.api.v1.Revision
+	(*timestamppb.Timestamp)(nil),      // 19: google.protobuf.Timestamp
+	(*ReadOptions)(nil),                // 20: muster.api.v1.ReadOptions
+	(*Configuration)(nil),              // 21: muster.api.v1.Configuration
+	(*ReadInfo)(nil),                   // 22: muster.api.v1.ReadInfo
+	(*ChangeAccountsRequest)(nil),      // 23: muster.api.v1.ChangeAccountsRequest
+	(*ErrorDetail)(nil),                // 24: muster.api.v1.ErrorDetail
 }
 var file_muster_api_v1_configuration_proto_depIdxs = []int32{
 	9,  // 0: muster.api.v1.ClusterFile.partitions:type_name -> muster.api.v1.Partition
@@ -863,34 +875,35 @@ var file_muster_api_v1_configuration_proto_depIdxs = []int32{
 	14, // 5: muster.api.v1.ClusterFile.qos:type_name -> muster.api.v1.Qos
 	15, // 6: muster.api.v1.ClusterFile.accounts:type_name -> muster.api.v1.Account
 	16, // 7: muster.api.v1.ClusterFile.users:type_name -> muster.api.v1.User
-	17, // 8: muster.api.v1.ConfigurationChange.revision:type_name -> muster.api.v1.Revision
-	18, // 9: muster.api.v1.ConfigurationChange.time:type_name -> google.protobuf.Timestamp
-	2,  // 10: muster.api.v1.ConfigurationHistory.changes:type_name -> muster.api.v1.ConfigurationChange
-	19, // 11: muster.api.v1.GetConfigurationRequest.read:type_name -> muster.api.v1.ReadOptions
-	20, // 12: muster.api.v1.GetConfigurationResponse.configuration:type_name -> muster.api.v1.Configuration
-	17, // 13: muster.api.v1.GetConfigurationResponse.configuration_revision:type_name -> muster.api.v1.Revision
-	15, // 14: muster.api.v1.GetConfigurationResponse.accounts:type_name -> muster.api.v1.Account
-	16, // 15: muster.api.v1.GetConfigurationResponse.users:type_name -> muster.api.v1.User
-	14, // 16: muster.api.v1.GetConfigurationResponse.qos:type_name -> muster.api.v1.Qos
-	17, // 17: muster.api.v1.GetConfigurationResponse.accounts_revision:type_name -> muster.api.v1.Revision
-	3,  // 18: muster.api.v1.GetConfigurationResponse.history:type_name -> muster.api.v1.ConfigurationHistory
-	21, // 19: muster.api.v1.GetConfigurationResponse.info:type_name -> muster.api.v1.ReadInfo
-	20, // 20: muster.api.v1.ApplyConfigurationRequest.configuration:type_name -> muster.api.v1.Configuration
-	17, // 21: muster.api.v1.ApplyConfigurationRequest.expected:type_name -> muster.api.v1.Revision
-	22, // 22: muster.api.v1.ApplyConfigurationRequest.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	0,  // 23: muster.api.v1.AffectedJobs.effect:type_name -> muster.api.v1.JobEffect
-	17, // 24: muster.api.v1.ApplyConfigurationResponse.revision:type_name -> muster.api.v1.Revision
-	23, // 25: muster.api.v1.ApplyConfigurationResponse.warnings:type_name -> muster.api.v1.ErrorDetail
-	7,  // 26: muster.api.v1.ApplyConfigurationResponse.affected:type_name -> muster.api.v1.AffectedJobs
-	4,  // 27: muster.api.v1.ConfigurationService.GetConfiguration:input_type -> muster.api.v1.GetConfigurationRequest
-	6,  // 28: muster.api.v1.ConfigurationService.ApplyConfiguration:input_type -> muster.api.v1.ApplyConfigurationRequest
-	5,  // 29: muster.api.v1.ConfigurationService.GetConfiguration:output_type -> muster.api.v1.GetConfigurationResponse
-	8,  // 30: muster.api.v1.ConfigurationService.ApplyConfiguration:output_type -> muster.api.v1.ApplyConfigurationResponse
-	29, // [29:31] is the sub-list for method output_type
-	27, // [27:29] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	17, // 8: muster.api.v1.ClusterFile.reservations:type_name -> muster.api.v1.Reservation
+	18, // 9: muster.api.v1.ConfigurationChange.revision:type_name -> muster.api.v1.Revision
+	19, // 10: muster.api.v1.ConfigurationChange.time:type_name -> google.protobuf.Timestamp
+	2,  // 11: muster.api.v1.ConfigurationHistory.changes:type_name -> muster.api.v1.ConfigurationChange
+	20, // 12: muster.api.v1.GetConfigurationRequest.read:type_name -> muster.api.v1.ReadOptions
+	21, // 13: muster.api.v1.GetConfigurationResponse.configuration:type_name -> muster.api.v1.Configuration
+	18, // 14: muster.api.v1.GetConfigurationResponse.configuration_revision:type_name -> muster.api.v1.Revision
+	15, // 15: muster.api.v1.GetConfigurationResponse.accounts:type_name -> muster.api.v1.Account
+	16, // 16: muster.api.v1.GetConfigurationResponse.users:type_name -> muster.api.v1.User
+	14, // 17: muster.api.v1.GetConfigurationResponse.qos:type_name -> muster.api.v1.Qos
+	18, // 18: muster.api.v1.GetConfigurationResponse.accounts_revision:type_name -> muster.api.v1.Revision
+	3,  // 19: muster.api.v1.GetConfigurationResponse.history:type_name -> muster.api.v1.ConfigurationHistory
+	22, // 20: muster.api.v1.GetConfigurationResponse.info:type_name -> muster.api.v1.ReadInfo
+	21, // 21: muster.api.v1.ApplyConfigurationRequest.configuration:type_name -> muster.api.v1.Configuration
+	18, // 22: muster.api.v1.ApplyConfigurationRequest.expected:type_name -> muster.api.v1.Revision
+	23, // 23: muster.api.v1.ApplyConfigurationRequest.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	0,  // 24: muster.api.v1.AffectedJobs.effect:type_name -> muster.api.v1.JobEffect
+	18, // 25: muster.api.v1.ApplyConfigurationResponse.revision:type_name -> muster.api.v1.Revision
+	24, // 26: muster.api.v1.ApplyConfigurationResponse.warnings:type_name -> muster.api.v1.ErrorDetail
+	7,  // 27: muster.api.v1.ApplyConfigurationResponse.affected:type_name -> muster.api.v1.AffectedJobs
+	4,  // 28: muster.api.v1.ConfigurationService.GetConfiguration:input_type -> muster.api.v1.GetConfigurationRequest
+	6,  // 29: muster.api.v1.ConfigurationService.ApplyConfiguration:input_type -> muster.api.v1.ApplyConfigurationRequest
+	5,  // 30: muster.api.v1.ConfigurationService.GetConfiguration:output_type -> muster.api.v1.GetConfigurationResponse
+	8,  // 31: muster.api.v1.ConfigurationService.ApplyConfiguration:output_type -> muster.api.v1.ApplyConfigurationResponse
+	30, // [30:32] is the sub-list for method output_type
+	28, // [28:30] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_configuration_proto_init) }
@@ -902,6 +915,7 @@ func file_muster_api_v1_configuration_proto_init() {
 	file_muster_api_v1_cluster_proto_init()
 	file_muster_api_v1_common_proto_init()
 	file_muster_api_v1_pool_proto_init()
+	file_muster_api_v1_reservation_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -2082,9 +2082,20 @@ type ResourceRequest struct {
 	TmpDiskMb uint64 `protobuf:"varint,341,opt,name=tmp_disk_mb,json=tmpDiskMb,proto3" json:"tmp_disk_mb,omitempty"`
 	// Preferred node features, in the syntax of constraint. They replace constraint if the job can start on such nodes at once
 	// (--prefer; feature level 8).
-	Prefer        string `protobuf:"bytes,342,opt,name=prefer,proto3" json:"prefer,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Prefer string `protobuf:"bytes,342,opt,name=prefer,proto3" json:"prefer,omitempty"`
+	// Share nodes only with the owner's other jobs that set this (--exclusive=user; feature level 9).
+	ExclusiveUser bool `protobuf:"varint,36,opt,name=exclusive_user,json=exclusiveUser,proto3" json:"exclusive_user,omitempty"`
+	// Fill the first nodes with tasks, instead of spreading them evenly (--distribution=pack; feature level 9).
+	PackTasks bool `protobuf:"varint,37,opt,name=pack_tasks,json=packTasks,proto3" json:"pack_tasks,omitempty"`
+	// For a component after the first: its partition; empty means the job's (feature level 9).
+	ComponentPartition string `protobuf:"bytes,38,opt,name=component_partition,json=componentPartition,proto3" json:"component_partition,omitempty"`
+	// For a component after the first: its name; empty means the job's (feature level 9).
+	ComponentName string `protobuf:"bytes,39,opt,name=component_name,json=componentName,proto3" json:"component_name,omitempty"`
+	// For a component after the first: seconds after the job's start at which its steps end; 0 means the job's limit. Its nodes stay
+	// allocated (feature level 9).
+	ComponentTimeLimitS uint32 `protobuf:"varint,40,opt,name=component_time_limit_s,json=componentTimeLimitS,proto3" json:"component_time_limit_s,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ResourceRequest) Reset() {
@@ -2382,6 +2393,41 @@ func (x *ResourceRequest) GetPrefer() string {
 		return x.Prefer
 	}
 	return ""
+}
+
+func (x *ResourceRequest) GetExclusiveUser() bool {
+	if x != nil {
+		return x.ExclusiveUser
+	}
+	return false
+}
+
+func (x *ResourceRequest) GetPackTasks() bool {
+	if x != nil {
+		return x.PackTasks
+	}
+	return false
+}
+
+func (x *ResourceRequest) GetComponentPartition() string {
+	if x != nil {
+		return x.ComponentPartition
+	}
+	return ""
+}
+
+func (x *ResourceRequest) GetComponentName() string {
+	if x != nil {
+		return x.ComponentName
+	}
+	return ""
+}
+
+func (x *ResourceRequest) GetComponentTimeLimitS() uint32 {
+	if x != nil {
+		return x.ComponentTimeLimitS
+	}
+	return 0
 }
 
 // LicenseRequest asks for units of a license.
@@ -3135,9 +3181,12 @@ type WarnSignal struct {
 	// Seconds before the time limit, at most 65,535. Delivery is accurate to a second.
 	LeadS uint32 `protobuf:"varint,2,opt,name=lead_s,json=leadS,proto3" json:"lead_s,omitempty"`
 	// Signal only the batch shell. Otherwise only the steps are signalled.
-	BatchOnly     bool `protobuf:"varint,3,opt,name=batch_only,json=batchOnly,proto3" json:"batch_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BatchOnly bool `protobuf:"varint,3,opt,name=batch_only,json=batchOnly,proto3" json:"batch_only,omitempty"`
+	// The job may use the nodes of reservations whose max_start_delay_s is at least lead_s. When their own jobs need the nodes, it is
+	// preempted with lead_s of grace (--signal=R:; feature level 9).
+	OverlapsReservations bool `protobuf:"varint,4,opt,name=overlaps_reservations,json=overlapsReservations,proto3" json:"overlaps_reservations,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *WarnSignal) Reset() {
@@ -3188,6 +3237,13 @@ func (x *WarnSignal) GetLeadS() uint32 {
 func (x *WarnSignal) GetBatchOnly() bool {
 	if x != nil {
 		return x.BatchOnly
+	}
+	return false
+}
+
+func (x *WarnSignal) GetOverlapsReservations() bool {
+	if x != nil {
+		return x.OverlapsReservations
 	}
 	return false
 }
@@ -3918,8 +3974,10 @@ type JobStatus struct {
 	Observations *Observations `protobuf:"bytes,59,opt,name=observations,proto3" json:"observations,omitempty"`
 	// JobSubmission.idempotency_key; empty if the job has none, or was submitted below feature level 9.
 	IdempotencyKey string `protobuf:"bytes,60,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// It was requeued and held with UpdateJobRequest.special_exit, and has not been released (feature level 9).
+	SpecialExit   bool `protobuf:"varint,61,opt,name=special_exit,json=specialExit,proto3" json:"special_exit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -4315,6 +4373,13 @@ func (x *JobStatus) GetIdempotencyKey() string {
 		return x.IdempotencyKey
 	}
 	return ""
+}
+
+func (x *JobStatus) GetSpecialExit() bool {
+	if x != nil {
+		return x.SpecialExit
+	}
+	return false
 }
 
 // Obstacle refines the reason of a pending job.
@@ -4896,7 +4961,9 @@ type SignalOrder struct {
 	// Only the batch shell.
 	BatchOnly bool `protobuf:"varint,4,opt,name=batch_only,json=batchOnly,proto3" json:"batch_only,omitempty"`
 	// The batch shell and all steps.
-	Full          bool `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`
+	Full bool `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`
+	// Text to write to the job's standard error, instead of a signal (feature level 9).
+	Notification  string `protobuf:"bytes,6,opt,name=notification,proto3" json:"notification,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4965,6 +5032,13 @@ func (x *SignalOrder) GetFull() bool {
 		return x.Full
 	}
 	return false
+}
+
+func (x *SignalOrder) GetNotification() string {
+	if x != nil {
+		return x.Notification
+	}
+	return ""
 }
 
 // Attempt is one run of a job. Each restart or requeue begins a new attempt.
@@ -6571,7 +6645,9 @@ type CancelJobsRequest struct {
 	// With complete: exit code of the command.
 	ExitCode uint32 `protobuf:"varint,8,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
 	// With complete: signal that ended the command; 0 if none.
-	ExitSignal    uint32 `protobuf:"varint,9,opt,name=exit_signal,json=exitSignal,proto3" json:"exit_signal,omitempty"`
+	ExitSignal uint32 `protobuf:"varint,9,opt,name=exit_signal,json=exitSignal,proto3" json:"exit_signal,omitempty"`
+	// Write this text, at most 1,024 bytes, to the standard error of running jobs instead of cancelling them (feature level 9).
+	Notification  string `protobuf:"bytes,10,opt,name=notification,proto3" json:"notification,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6668,6 +6744,13 @@ func (x *CancelJobsRequest) GetExitSignal() uint32 {
 		return x.ExitSignal
 	}
 	return 0
+}
+
+func (x *CancelJobsRequest) GetNotification() string {
+	if x != nil {
+		return x.Notification
+	}
+	return ""
 }
 
 // CancelJobsResponse lists the outcome for each job.
@@ -6967,7 +7050,9 @@ type UpdateJobRequest struct {
 	// With requeue or replace, when called from inside the job: the caller's attempt, so that a process of an old attempt is refused. Otherwise 0.
 	Attempt uint32 `protobuf:"varint,12,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Array elements to change, in addition to job_ids.
-	Elements      []*ArrayElements `protobuf:"bytes,22,rep,name=elements,proto3" json:"elements,omitempty"`
+	Elements []*ArrayElements `protobuf:"bytes,22,rep,name=elements,proto3" json:"elements,omitempty"`
+	// With requeue_hold: commands show the job as SPECIAL_EXIT until it is released (feature level 9).
+	SpecialExit   bool `protobuf:"varint,26,opt,name=special_exit,json=specialExit,proto3" json:"special_exit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7241,6 +7326,13 @@ func (x *UpdateJobRequest) GetElements() []*ArrayElements {
 		return x.Elements
 	}
 	return nil
+}
+
+func (x *UpdateJobRequest) GetSpecialExit() bool {
+	if x != nil {
+		return x.SpecialExit
+	}
+	return false
 }
 
 type isUpdateJobRequest_Change interface {
@@ -9919,8 +10011,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06signal\x18\x04 \x01(\rR\x06signal\x12.\n" +
 	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
-	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xd9\n" +
-	"\n" +
+	"last_lines\x18\x06 \x01(\tR\tlastLines\"\xac\f\n" +
 	"\x0fResourceRequest\x12\x1b\n" +
 	"\tnodes_min\x18\x01 \x01(\rR\bnodesMin\x12\x1b\n" +
 	"\tnodes_max\x18\x02 \x01(\rR\bnodesMax\x12\x16\n" +
@@ -9973,7 +10064,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x13one_thread_per_core\x18# \x01(\bR\x10oneThreadPerCore\x12*\n" +
 	"\x11min_cpus_per_node\x18\xd4\x02 \x01(\rR\x0eminCpusPerNode\x12\x1f\n" +
 	"\vtmp_disk_mb\x18\xd5\x02 \x01(\x04R\ttmpDiskMb\x12\x17\n" +
-	"\x06prefer\x18\xd6\x02 \x01(\tR\x06preferB\v\n" +
+	"\x06prefer\x18\xd6\x02 \x01(\tR\x06prefer\x12%\n" +
+	"\x0eexclusive_user\x18$ \x01(\bR\rexclusiveUser\x12\x1d\n" +
+	"\n" +
+	"pack_tasks\x18% \x01(\bR\tpackTasks\x12/\n" +
+	"\x13component_partition\x18& \x01(\tR\x12componentPartition\x12%\n" +
+	"\x0ecomponent_name\x18' \x01(\tR\rcomponentName\x123\n" +
+	"\x16component_time_limit_s\x18( \x01(\rR\x13componentTimeLimitSB\v\n" +
 	"\t_relative\":\n" +
 	"\x0eLicenseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -10045,13 +10142,14 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04args\x18\x02 \x03(\tR\x04args\"7\n" +
 	"\rResourceLimit\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04soft\x18\x02 \x01(\x04R\x04soft\"Z\n" +
+	"\x04soft\x18\x02 \x01(\x04R\x04soft\"\x8f\x01\n" +
 	"\n" +
 	"WarnSignal\x12\x16\n" +
 	"\x06signal\x18\x01 \x01(\rR\x06signal\x12\x15\n" +
 	"\x06lead_s\x18\x02 \x01(\rR\x05leadS\x12\x1d\n" +
 	"\n" +
-	"batch_only\x18\x03 \x01(\bR\tbatchOnly\"\x9e\x0e\n" +
+	"batch_only\x18\x03 \x01(\bR\tbatchOnly\x123\n" +
+	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\x9e\x0e\n" +
 	"\aJobSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.muster.api.v1.JobKindR\x04kind\x12\x18\n" +
@@ -10130,7 +10228,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xf2\x11\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\x95\x12\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -10199,7 +10297,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vnode_change\x18: \x01(\v2\x19.muster.api.v1.NodeChangeR\n" +
 	"nodeChange\x12?\n" +
 	"\fobservations\x18; \x01(\v2\x1b.muster.api.v1.ObservationsR\fobservations\x12'\n" +
-	"\x0fidempotency_key\x18< \x01(\tR\x0eidempotencyKey\"\xef\x03\n" +
+	"\x0fidempotency_key\x18< \x01(\tR\x0eidempotencyKey\x12!\n" +
+	"\fspecial_exit\x18= \x01(\bR\vspecialExit\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
 	"\bresource\x18\x02 \x01(\x0e2 .muster.api.v1.Obstacle.ResourceR\bresource\"\xa4\x01\n" +
@@ -10257,14 +10356,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
 	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
 	"\n" +
-	"alive_port\x18\x05 \x01(\rR\talivePort\"\x94\x01\n" +
+	"alive_port\x18\x05 \x01(\rR\talivePort\"\xb8\x01\n" +
 	"\vSignalOrder\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x17\n" +
 	"\x04step\x18\x03 \x01(\rH\x00R\x04step\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"batch_only\x18\x04 \x01(\bR\tbatchOnly\x12\x12\n" +
-	"\x04full\x18\x05 \x01(\bR\x04fullB\a\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\x12\"\n" +
+	"\fnotification\x18\x06 \x01(\tR\fnotificationB\a\n" +
 	"\x05_step\"\xff\x0e\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
@@ -10427,7 +10527,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x124\n" +
 	"\arefusal\x18\x02 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x1b\n" +
-	"\brepeated\x18\xf0\x01 \x01(\bR\brepeated\"\xab\x02\n" +
+	"\brepeated\x18\xf0\x01 \x01(\bR\brepeated\"\xcf\x02\n" +
 	"\x11CancelJobsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x120\n" +
@@ -10440,7 +10540,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bcomplete\x18\a \x01(\bR\bcomplete\x12\x1b\n" +
 	"\texit_code\x18\b \x01(\rR\bexitCode\x12\x1f\n" +
 	"\vexit_signal\x18\t \x01(\rR\n" +
-	"exitSignalB\a\n" +
+	"exitSignal\x12\"\n" +
+	"\fnotification\x18\n" +
+	" \x01(\tR\fnotificationB\a\n" +
 	"\x05_step\"\x9a\x01\n" +
 	"\x12CancelJobsResponse\x12\x17\n" +
 	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x126\n" +
@@ -10464,7 +10566,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xb1\b\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xd4\b\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x17\n" +
@@ -10498,7 +10600,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\areplace\x18\x19 \x01(\v2\x19.muster.api.v1.NodeReportH\x00R\areplace\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
-	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belementsB\b\n" +
+	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12!\n" +
+	"\fspecial_exit\x18\x1a \x01(\bR\vspecialExitB\b\n" +
 	"\x06change\"Q\n" +
 	"\aJobEdit\x12\x16\n" +
 	"\x06fields\x18\x01 \x03(\tR\x06fields\x12.\n" +

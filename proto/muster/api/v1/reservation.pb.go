@@ -152,7 +152,21 @@ type Reservation struct {
 	// Once it has begun, it is removed, or its occurrence skipped, after so many seconds without an active job; 0 means never (PURGE_COMP).
 	PurgeAfterS uint32 `protobuf:"varint,28,opt,name=purge_after_s,json=purgeAfterS,proto3" json:"purge_after_s,omitempty"`
 	// Its start stays this many seconds ahead, so that only shorter jobs start on its nodes; 0 means a fixed start (TIME_FLOAT).
-	FloatS        uint32 `protobuf:"varint,29,opt,name=float_s,json=floatS,proto3" json:"float_s,omitempty"`
+	FloatS uint32 `protobuf:"varint,29,opt,name=float_s,json=floatS,proto3" json:"float_s,omitempty"`
+	// Groups whose members may use it. Mutually exclusive with users.
+	Groups []string `protobuf:"bytes,30,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Jobs with WarnSignal.overlaps_reservations and a lead of at most this many seconds may use its idle nodes (MaxStartDelay).
+	MaxStartDelayS uint32 `protobuf:"varint,31,opt,name=max_start_delay_s,json=maxStartDelayS,proto3" json:"max_start_delay_s,omitempty"`
+	// Its jobs may use nodes outside it, and it needs no nodes if it has licenses (ANY_NODES).
+	AnyNodes bool `protobuf:"varint,32,opt,name=any_nodes,json=anyNodes,proto3" json:"any_nodes,omitempty"`
+	// Reserve cores instead of whole nodes: one total, or a number for each node (CoreCnt).
+	Cores []uint32 `protobuf:"varint,33,rep,packed,name=cores,proto3" json:"cores,omitempty"`
+	// Reserve this many GPUs in total instead of whole nodes. Without cores, each brings its share of the node's cores.
+	Gpus uint32 `protobuf:"varint,34,opt,name=gpus,proto3" json:"gpus,omitempty"`
+	// With gpus: use only nodes whose GPUs are all of this type.
+	GpuType string `protobuf:"bytes,35,opt,name=gpu_type,json=gpuType,proto3" json:"gpu_type,omitempty"`
+	// With cores or gpus: what it has of each node, in the order of nodes. Set by the cluster.
+	Shares        []*ReservedShare `protobuf:"bytes,36,rep,name=shares,proto3" json:"shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,6 +405,259 @@ func (x *Reservation) GetFloatS() uint32 {
 	return 0
 }
 
+func (x *Reservation) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *Reservation) GetMaxStartDelayS() uint32 {
+	if x != nil {
+		return x.MaxStartDelayS
+	}
+	return 0
+}
+
+func (x *Reservation) GetAnyNodes() bool {
+	if x != nil {
+		return x.AnyNodes
+	}
+	return false
+}
+
+func (x *Reservation) GetCores() []uint32 {
+	if x != nil {
+		return x.Cores
+	}
+	return nil
+}
+
+func (x *Reservation) GetGpus() uint32 {
+	if x != nil {
+		return x.Gpus
+	}
+	return 0
+}
+
+func (x *Reservation) GetGpuType() string {
+	if x != nil {
+		return x.GpuType
+	}
+	return ""
+}
+
+func (x *Reservation) GetShares() []*ReservedShare {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+// ReservedShare is the part of a node that a reservation has.
+type ReservedShare struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of CPUs.
+	Cpus uint32 `protobuf:"varint,1,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	// Number of GPUs.
+	Gpus          uint32 `protobuf:"varint,2,opt,name=gpus,proto3" json:"gpus,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReservedShare) Reset() {
+	*x = ReservedShare{}
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReservedShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReservedShare) ProtoMessage() {}
+
+func (x *ReservedShare) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReservedShare.ProtoReflect.Descriptor instead.
+func (*ReservedShare) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReservedShare) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *ReservedShare) GetGpus() uint32 {
+	if x != nil {
+		return x.Gpus
+	}
+	return 0
+}
+
+// ReservationUsage says what became of a reservation's CPUs and GPUs while it was in force. What was neither used nor lent was idle.
+type ReservationUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the reservation.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// First time that is counted.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// Last time that is counted.
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// All that was reserved.
+	Reserved *DeviceTime `protobuf:"bytes,4,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	// The part that its own jobs had.
+	Used *DeviceTime `protobuf:"bytes,5,opt,name=used,proto3" json:"used,omitempty"`
+	// The part that other jobs had.
+	Lent          *DeviceTime `protobuf:"bytes,6,opt,name=lent,proto3" json:"lent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReservationUsage) Reset() {
+	*x = ReservationUsage{}
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReservationUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReservationUsage) ProtoMessage() {}
+
+func (x *ReservationUsage) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReservationUsage.ProtoReflect.Descriptor instead.
+func (*ReservationUsage) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReservationUsage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReservationUsage) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *ReservationUsage) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *ReservationUsage) GetReserved() *DeviceTime {
+	if x != nil {
+		return x.Reserved
+	}
+	return nil
+}
+
+func (x *ReservationUsage) GetUsed() *DeviceTime {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
+func (x *ReservationUsage) GetLent() *DeviceTime {
+	if x != nil {
+		return x.Lent
+	}
+	return nil
+}
+
+// DeviceTime is numbers of devices multiplied by time.
+type DeviceTime struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// CPU-seconds.
+	CpuS uint64 `protobuf:"varint,1,opt,name=cpu_s,json=cpuS,proto3" json:"cpu_s,omitempty"`
+	// GPU-seconds.
+	GpuS          uint64 `protobuf:"varint,2,opt,name=gpu_s,json=gpuS,proto3" json:"gpu_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeviceTime) Reset() {
+	*x = DeviceTime{}
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeviceTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeviceTime) ProtoMessage() {}
+
+func (x *DeviceTime) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeviceTime.ProtoReflect.Descriptor instead.
+func (*DeviceTime) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DeviceTime) GetCpuS() uint64 {
+	if x != nil {
+		return x.CpuS
+	}
+	return 0
+}
+
+func (x *DeviceTime) GetGpuS() uint64 {
+	if x != nil {
+		return x.GpuS
+	}
+	return 0
+}
+
 // ChangeReservationRequest creates, changes or removes a reservation.
 type ChangeReservationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -404,14 +671,16 @@ type ChangeReservationRequest struct {
 	//	*ChangeReservationRequest_Update
 	//	*ChangeReservationRequest_Remove
 	//	*ChangeReservationRequest_Skip
-	Change        isChangeReservationRequest_Change `protobuf_oneof:"change"`
+	Change isChangeReservationRequest_Change `protobuf_oneof:"change"`
+	// Check a creation or an update, but change nothing. The response then has no reservation.
+	ValidateOnly  bool `protobuf:"varint,6,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeReservationRequest) Reset() {
 	*x = ChangeReservationRequest{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +693,7 @@ func (*ChangeReservationRequest) ProtoMessage() {}
 
 func (x *ChangeReservationRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[1]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +706,7 @@ func (x *ChangeReservationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservationRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReservationRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{1}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChangeReservationRequest) GetRequestId() string {
@@ -490,6 +759,13 @@ func (x *ChangeReservationRequest) GetSkip() string {
 	return ""
 }
 
+func (x *ChangeReservationRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 type isChangeReservationRequest_Change interface {
 	isChangeReservationRequest_Change()
 }
@@ -537,7 +813,7 @@ type ChangeReservationResponse struct {
 
 func (x *ChangeReservationResponse) Reset() {
 	*x = ChangeReservationResponse{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +826,7 @@ func (*ChangeReservationResponse) ProtoMessage() {}
 
 func (x *ChangeReservationResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[2]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +839,7 @@ func (x *ChangeReservationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservationResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReservationResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{2}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangeReservationResponse) GetReservation() *Reservation {
@@ -593,14 +869,18 @@ type ListReservationsRequest struct {
 	// Reservation names; empty means all.
 	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// Consistency of the read; unset means linearizable.
-	Read          *ReadOptions `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	Read *ReadOptions `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	// Also report usage from this time on. It is kept by days in UTC, for 400 days, and a day counts if any of its usage lies in the period.
+	UsageStartTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=usage_start_time,json=usageStartTime,proto3" json:"usage_start_time,omitempty"`
+	// End of that period; unset means now.
+	UsageEndTime  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=usage_end_time,json=usageEndTime,proto3" json:"usage_end_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListReservationsRequest) Reset() {
 	*x = ListReservationsRequest{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +893,7 @@ func (*ListReservationsRequest) ProtoMessage() {}
 
 func (x *ListReservationsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[3]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +906,7 @@ func (x *ListReservationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReservationsRequest.ProtoReflect.Descriptor instead.
 func (*ListReservationsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{3}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListReservationsRequest) GetNames() []string {
@@ -643,20 +923,36 @@ func (x *ListReservationsRequest) GetRead() *ReadOptions {
 	return nil
 }
 
+func (x *ListReservationsRequest) GetUsageStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UsageStartTime
+	}
+	return nil
+}
+
+func (x *ListReservationsRequest) GetUsageEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UsageEndTime
+	}
+	return nil
+}
+
 // ListReservationsResponse has the reservations.
 type ListReservationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Reservations, sorted by start and name.
 	Reservations []*Reservation `protobuf:"bytes,1,rep,name=reservations,proto3" json:"reservations,omitempty"`
 	// Revision and age of the answer.
-	Info          *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
+	Info *ReadInfo `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
+	// Usage in the period by name, also of reservations that have ended. It is recorded from feature level 9.
+	Usage         []*ReservationUsage `protobuf:"bytes,3,rep,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListReservationsResponse) Reset() {
 	*x = ListReservationsResponse{}
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +965,7 @@ func (*ListReservationsResponse) ProtoMessage() {}
 
 func (x *ListReservationsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_reservation_proto_msgTypes[4]
+	mi := &file_muster_api_v1_reservation_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +978,7 @@ func (x *ListReservationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReservationsResponse.ProtoReflect.Descriptor instead.
 func (*ListReservationsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{4}
+	return file_muster_api_v1_reservation_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListReservationsResponse) GetReservations() []*Reservation {
@@ -699,11 +995,18 @@ func (x *ListReservationsResponse) GetInfo() *ReadInfo {
 	return nil
 }
 
+func (x *ListReservationsResponse) GetUsage() []*ReservationUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
 var File_muster_api_v1_reservation_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\x9c\a\n" +
+	"\x1fmuster/api/v1/reservation.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xf7\b\n" +
 	"\vReservation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\n" +
@@ -742,25 +1045,51 @@ const file_muster_api_v1_reservation_proto_rawDesc = "" +
 	"\x11replace_allocated\x18\x1a \x01(\bR\x10replaceAllocated\x12'\n" +
 	"\x0fpartition_nodes\x18\x1b \x01(\bR\x0epartitionNodes\x12\"\n" +
 	"\rpurge_after_s\x18\x1c \x01(\rR\vpurgeAfterS\x12\x17\n" +
-	"\afloat_s\x18\x1d \x01(\rR\x06floatS\"\xdf\x01\n" +
+	"\afloat_s\x18\x1d \x01(\rR\x06floatS\x12\x16\n" +
+	"\x06groups\x18\x1e \x03(\tR\x06groups\x12)\n" +
+	"\x11max_start_delay_s\x18\x1f \x01(\rR\x0emaxStartDelayS\x12\x1b\n" +
+	"\tany_nodes\x18  \x01(\bR\banyNodes\x12\x14\n" +
+	"\x05cores\x18! \x03(\rR\x05cores\x12\x12\n" +
+	"\x04gpus\x18\" \x01(\rR\x04gpus\x12\x19\n" +
+	"\bgpu_type\x18# \x01(\tR\agpuType\x124\n" +
+	"\x06shares\x18$ \x03(\v2\x1c.muster.api.v1.ReservedShareR\x06shares\"7\n" +
+	"\rReservedShare\x12\x12\n" +
+	"\x04cpus\x18\x01 \x01(\rR\x04cpus\x12\x12\n" +
+	"\x04gpus\x18\x02 \x01(\rR\x04gpus\"\xad\x02\n" +
+	"\x10ReservationUsage\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
+	"\n" +
+	"start_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x125\n" +
+	"\breserved\x18\x04 \x01(\v2\x19.muster.api.v1.DeviceTimeR\breserved\x12-\n" +
+	"\x04used\x18\x05 \x01(\v2\x19.muster.api.v1.DeviceTimeR\x04used\x12-\n" +
+	"\x04lent\x18\x06 \x01(\v2\x19.muster.api.v1.DeviceTimeR\x04lent\"6\n" +
+	"\n" +
+	"DeviceTime\x12\x13\n" +
+	"\x05cpu_s\x18\x01 \x01(\x04R\x04cpuS\x12\x13\n" +
+	"\x05gpu_s\x18\x02 \x01(\x04R\x04gpuS\"\x84\x02\n" +
 	"\x18ChangeReservationRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x124\n" +
 	"\x06create\x18\x02 \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\x06create\x124\n" +
 	"\x06update\x18\x03 \x01(\v2\x1a.muster.api.v1.ReservationH\x00R\x06update\x12\x18\n" +
 	"\x06remove\x18\x04 \x01(\tH\x00R\x06remove\x12\x14\n" +
-	"\x04skip\x18\x05 \x01(\tH\x00R\x04skipB\b\n" +
+	"\x04skip\x18\x05 \x01(\tH\x00R\x04skip\x12#\n" +
+	"\rvalidate_only\x18\x06 \x01(\bR\fvalidateOnlyB\b\n" +
 	"\x06change\"\xaa\x01\n" +
 	"\x19ChangeReservationResponse\x12<\n" +
 	"\vreservation\x18\x01 \x01(\v2\x1a.muster.api.v1.ReservationR\vreservation\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"_\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xe7\x01\n" +
 	"\x17ListReservationsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12.\n" +
-	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\"\x87\x01\n" +
+	"\x04read\x18\x02 \x01(\v2\x1a.muster.api.v1.ReadOptionsR\x04read\x12D\n" +
+	"\x10usage_start_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x0eusageStartTime\x12@\n" +
+	"\x0eusage_end_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fusageEndTime\"\xbe\x01\n" +
 	"\x18ListReservationsResponse\x12>\n" +
 	"\freservations\x18\x01 \x03(\v2\x1a.muster.api.v1.ReservationR\freservations\x12+\n" +
-	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info*\x9c\x01\n" +
+	"\x04info\x18\x02 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x125\n" +
+	"\x05usage\x18\x03 \x03(\v2\x1f.muster.api.v1.ReservationUsageR\x05usage*\x9c\x01\n" +
 	"\n" +
 	"Recurrence\x12\x1a\n" +
 	"\x16RECURRENCE_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -786,39 +1115,51 @@ func file_muster_api_v1_reservation_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_reservation_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_muster_api_v1_reservation_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_muster_api_v1_reservation_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_muster_api_v1_reservation_proto_goTypes = []any{
 	(Recurrence)(0),                   // 0: muster.api.v1.Recurrence
 	(*Reservation)(nil),               // 1: muster.api.v1.Reservation
-	(*ChangeReservationRequest)(nil),  // 2: muster.api.v1.ChangeReservationRequest
-	(*ChangeReservationResponse)(nil), // 3: muster.api.v1.ChangeReservationResponse
-	(*ListReservationsRequest)(nil),   // 4: muster.api.v1.ListReservationsRequest
-	(*ListReservationsResponse)(nil),  // 5: muster.api.v1.ListReservationsResponse
-	(*timestamppb.Timestamp)(nil),     // 6: google.protobuf.Timestamp
-	(*Revision)(nil),                  // 7: muster.api.v1.Revision
-	(*ReadOptions)(nil),               // 8: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),                  // 9: muster.api.v1.ReadInfo
+	(*ReservedShare)(nil),             // 2: muster.api.v1.ReservedShare
+	(*ReservationUsage)(nil),          // 3: muster.api.v1.ReservationUsage
+	(*DeviceTime)(nil),                // 4: muster.api.v1.DeviceTime
+	(*ChangeReservationRequest)(nil),  // 5: muster.api.v1.ChangeReservationRequest
+	(*ChangeReservationResponse)(nil), // 6: muster.api.v1.ChangeReservationResponse
+	(*ListReservationsRequest)(nil),   // 7: muster.api.v1.ListReservationsRequest
+	(*ListReservationsResponse)(nil),  // 8: muster.api.v1.ListReservationsResponse
+	(*timestamppb.Timestamp)(nil),     // 9: google.protobuf.Timestamp
+	(*Revision)(nil),                  // 10: muster.api.v1.Revision
+	(*ReadOptions)(nil),               // 11: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),                  // 12: muster.api.v1.ReadInfo
 }
 var file_muster_api_v1_reservation_proto_depIdxs = []int32{
-	6,  // 0: muster.api.v1.Reservation.start_time:type_name -> google.protobuf.Timestamp
-	6,  // 1: muster.api.v1.Reservation.end_time:type_name -> google.protobuf.Timestamp
+	9,  // 0: muster.api.v1.Reservation.start_time:type_name -> google.protobuf.Timestamp
+	9,  // 1: muster.api.v1.Reservation.end_time:type_name -> google.protobuf.Timestamp
 	0,  // 2: muster.api.v1.Reservation.recurrence:type_name -> muster.api.v1.Recurrence
-	1,  // 3: muster.api.v1.ChangeReservationRequest.create:type_name -> muster.api.v1.Reservation
-	1,  // 4: muster.api.v1.ChangeReservationRequest.update:type_name -> muster.api.v1.Reservation
-	1,  // 5: muster.api.v1.ChangeReservationResponse.reservation:type_name -> muster.api.v1.Reservation
-	7,  // 6: muster.api.v1.ChangeReservationResponse.revision:type_name -> muster.api.v1.Revision
-	8,  // 7: muster.api.v1.ListReservationsRequest.read:type_name -> muster.api.v1.ReadOptions
-	1,  // 8: muster.api.v1.ListReservationsResponse.reservations:type_name -> muster.api.v1.Reservation
-	9,  // 9: muster.api.v1.ListReservationsResponse.info:type_name -> muster.api.v1.ReadInfo
-	4,  // 10: muster.api.v1.ReservationService.ListReservations:input_type -> muster.api.v1.ListReservationsRequest
-	2,  // 11: muster.api.v1.ReservationService.ChangeReservation:input_type -> muster.api.v1.ChangeReservationRequest
-	5,  // 12: muster.api.v1.ReservationService.ListReservations:output_type -> muster.api.v1.ListReservationsResponse
-	3,  // 13: muster.api.v1.ReservationService.ChangeReservation:output_type -> muster.api.v1.ChangeReservationResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	2,  // 3: muster.api.v1.Reservation.shares:type_name -> muster.api.v1.ReservedShare
+	9,  // 4: muster.api.v1.ReservationUsage.start_time:type_name -> google.protobuf.Timestamp
+	9,  // 5: muster.api.v1.ReservationUsage.end_time:type_name -> google.protobuf.Timestamp
+	4,  // 6: muster.api.v1.ReservationUsage.reserved:type_name -> muster.api.v1.DeviceTime
+	4,  // 7: muster.api.v1.ReservationUsage.used:type_name -> muster.api.v1.DeviceTime
+	4,  // 8: muster.api.v1.ReservationUsage.lent:type_name -> muster.api.v1.DeviceTime
+	1,  // 9: muster.api.v1.ChangeReservationRequest.create:type_name -> muster.api.v1.Reservation
+	1,  // 10: muster.api.v1.ChangeReservationRequest.update:type_name -> muster.api.v1.Reservation
+	1,  // 11: muster.api.v1.ChangeReservationResponse.reservation:type_name -> muster.api.v1.Reservation
+	10, // 12: muster.api.v1.ChangeReservationResponse.revision:type_name -> muster.api.v1.Revision
+	11, // 13: muster.api.v1.ListReservationsRequest.read:type_name -> muster.api.v1.ReadOptions
+	9,  // 14: muster.api.v1.ListReservationsRequest.usage_start_time:type_name -> google.protobuf.Timestamp
+	9,  // 15: muster.api.v1.ListReservationsRequest.usage_end_time:type_name -> google.protobuf.Timestamp
+	1,  // 16: muster.api.v1.ListReservationsResponse.reservations:type_name -> muster.api.v1.Reservation
+	12, // 17: muster.api.v1.ListReservationsResponse.info:type_name -> muster.api.v1.ReadInfo
+	3,  // 18: muster.api.v1.ListReservationsResponse.usage:type_name -> muster.api.v1.ReservationUsage
+	7,  // 19: muster.api.v1.ReservationService.ListReservations:input_type -> muster.api.v1.ListReservationsRequest
+	5,  // 20: muster.api.v1.ReservationService.ChangeReservation:input_type -> muster.api.v1.ChangeReservationRequest
+	8,  // 21: muster.api.v1.ReservationService.ListReservations:output_type -> muster.api.v1.ListReservationsResponse
+	6,  // 22: muster.api.v1.ReservationService.ChangeReservation:output_type -> muster.api.v1.ChangeReservationResponse
+	21, // [21:23] is the sub-list for method output_type
+	19, // [19:21] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_reservation_proto_init) }
@@ -827,7 +1168,7 @@ func file_muster_api_v1_reservation_proto_init() {
 		return
 	}
 	file_muster_api_v1_common_proto_init()
-	file_muster_api_v1_reservation_proto_msgTypes[1].OneofWrappers = []any{
+	file_muster_api_v1_reservation_proto_msgTypes[4].OneofWrappers = []any{
 		(*ChangeReservationRequest_Create)(nil),
 		(*ChangeReservationRequest_Update)(nil),
 		(*ChangeReservationRequest_Remove)(nil),
@@ -839,7 +1180,7 @@ func file_muster_api_v1_reservation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_reservation_proto_rawDesc), len(file_muster_api_v1_reservation_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

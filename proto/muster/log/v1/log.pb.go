@@ -145,6 +145,7 @@ type Command struct {
 	//	*Command_ChangeSpares
 	//	*Command_ReplaceNodes
 	//	*Command_ObserveAttempt
+	//	*Command_RecordGroups
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -702,6 +703,15 @@ func (x *Command) GetObserveAttempt() *ObserveAttempt {
 	return nil
 }
 
+func (x *Command) GetRecordGroups() *UserGroups {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RecordGroups); ok {
+			return x.RecordGroups
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -961,6 +971,11 @@ type Command_ObserveAttempt struct {
 	ObserveAttempt *ObserveAttempt `protobuf:"bytes,50,opt,name=observe_attempt,json=observeAttempt,proto3,oneof"`
 }
 
+type Command_RecordGroups struct {
+	// Record a user's groups (feature level 9).
+	RecordGroups *UserGroups `protobuf:"bytes,51,opt,name=record_groups,json=recordGroups,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1062,6 +1077,8 @@ func (*Command_ChangeSpares) isCommand_Op() {}
 func (*Command_ReplaceNodes) isCommand_Op() {}
 
 func (*Command_ObserveAttempt) isCommand_Op() {}
+
+func (*Command_RecordGroups) isCommand_Op() {}
 
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
@@ -1916,8 +1933,10 @@ type CancelJobs struct {
 	Elements []*v1.ArrayElements `protobuf:"bytes,9,rep,name=elements,proto3" json:"elements,omitempty"`
 	// Only jobs that can't end before their deadline any more: they end as DEADLINE. For controllers.
 	MissedDeadline bool `protobuf:"varint,10,opt,name=missed_deadline,json=missedDeadline,proto3" json:"missed_deadline,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// As in CancelJobsRequest (feature level 9).
+	Notification  string `protobuf:"bytes,20,opt,name=notification,proto3" json:"notification,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelJobs) Reset() {
@@ -2018,6 +2037,13 @@ func (x *CancelJobs) GetMissedDeadline() bool {
 		return x.MissedDeadline
 	}
 	return false
+}
+
+func (x *CancelJobs) GetNotification() string {
+	if x != nil {
+		return x.Notification
+	}
+	return ""
 }
 
 // UpdateJobs changes jobs.
@@ -5107,6 +5133,61 @@ func (x *ChangeReservation) GetExpected() *v1.Revision {
 	return nil
 }
 
+// UserGroups is what a controller's name service last said about a user.
+type UserGroups struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Login name.
+	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// Those of the user's groups that partitions or reservations name, sorted.
+	Groups        []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UserGroups) Reset() {
+	*x = UserGroups{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UserGroups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UserGroups) ProtoMessage() {}
+
+func (x *UserGroups) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
+func (*UserGroups) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *UserGroups) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *UserGroups) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // PublishOutputs adds to what an attempt published.
 type PublishOutputs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5124,7 +5205,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5136,7 +5217,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5149,7 +5230,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -5196,7 +5277,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5289,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5302,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -5280,7 +5361,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +5373,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +5386,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -5333,7 +5414,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5345,7 +5426,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5358,7 +5439,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -5403,6 +5484,8 @@ type Entry struct {
 	//	*Entry_ArrayMail
 	//	*Entry_MailTimer
 	//	*Entry_PoolStatus
+	//	*Entry_UserGroups
+	//	*Entry_ReservationUsage
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5410,7 +5493,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5422,7 +5505,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5435,7 +5518,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Entry) GetKey() string {
@@ -5675,6 +5758,24 @@ func (x *Entry) GetPoolStatus() *v1.PoolStatus {
 	return nil
 }
 
+func (x *Entry) GetUserGroups() *UserGroups {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_UserGroups); ok {
+			return x.UserGroups
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetReservationUsage() *v1.ReservationUsage {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_ReservationUsage); ok {
+			return x.ReservationUsage
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -5799,6 +5900,17 @@ type Entry_PoolStatus struct {
 	PoolStatus *v1.PoolStatus `protobuf:"bytes,430,opt,name=pool_status,json=poolStatus,proto3,oneof"`
 }
 
+type Entry_UserGroups struct {
+	// Key "groups/USER" (feature level 9).
+	UserGroups *UserGroups `protobuf:"bytes,8,opt,name=user_groups,json=userGroups,proto3,oneof"`
+}
+
+type Entry_ReservationUsage struct {
+	// Key "reservationusage/DAY/NAME", with the days since 1970 in six digits. The end_time of "reservationusage/until" says up to when
+	// usage is counted (feature level 9).
+	ReservationUsage *v1.ReservationUsage `protobuf:"bytes,9,opt,name=reservation_usage,json=reservationUsage,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -5847,6 +5959,10 @@ func (*Entry_MailTimer) isEntry_Item() {}
 
 func (*Entry_PoolStatus) isEntry_Item() {}
 
+func (*Entry_UserGroups) isEntry_Item() {}
+
+func (*Entry_ReservationUsage) isEntry_Item() {}
+
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5866,7 +5982,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5878,7 +5994,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5891,7 +6007,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -5952,7 +6068,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6080,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6093,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -6066,7 +6182,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6194,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6207,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -6219,7 +6335,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +6347,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +6360,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -6482,7 +6598,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6494,7 +6610,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6507,7 +6623,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -6546,7 +6662,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6558,7 +6674,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6571,7 +6687,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -6612,7 +6728,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +6740,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +6753,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -6679,7 +6795,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6691,7 +6807,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6704,7 +6820,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -6720,7 +6836,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xa1\x1d\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xe3\x1d\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -6793,7 +6909,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x10assign_witnesses\x18/ \x01(\v2\x1e.muster.log.v1.AssignWitnessesH\x00R\x0fassignWitnesses\x12B\n" +
 	"\rchange_spares\x180 \x01(\v2\x1b.muster.log.v1.ChangeSparesH\x00R\fchangeSpares\x12B\n" +
 	"\rreplace_nodes\x181 \x01(\v2\x1b.muster.log.v1.ReplaceNodesH\x00R\freplaceNodes\x12H\n" +
-	"\x0fobserve_attempt\x182 \x01(\v2\x1d.muster.log.v1.ObserveAttemptH\x00R\x0eobserveAttemptB\x04\n" +
+	"\x0fobserve_attempt\x182 \x01(\v2\x1d.muster.log.v1.ObserveAttemptH\x00R\x0eobserveAttempt\x12@\n" +
+	"\rrecord_groups\x183 \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\frecordGroupsB\x04\n" +
 	"\x02op\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -6865,7 +6982,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04keys\x18\xf0\x01 \x03(\v2\x1c.muster.log.v1.SubmissionKeyR\x04keys\"9\n" +
 	"\vBlobContent\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xcf\x02\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xf3\x02\n" +
 	"\n" +
 	"CancelJobs\x12\x17\n" +
 	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x12\x16\n" +
@@ -6880,7 +6997,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"exitSignal\x128\n" +
 	"\belements\x18\t \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12'\n" +
 	"\x0fmissed_deadline\x18\n" +
-	" \x01(\bR\x0emissedDeadlineB\a\n" +
+	" \x01(\bR\x0emissedDeadline\x12\"\n" +
+	"\fnotification\x18\x14 \x01(\tR\fnotificationB\a\n" +
 	"\x05_step\"{\n" +
 	"\n" +
 	"UpdateJobs\x129\n" +
@@ -7121,7 +7239,11 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x11ChangeReservation\x12A\n" +
 	"\arequest\x18\x01 \x01(\v2'.muster.api.v1.ChangeReservationRequestR\arequest\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\rR\x05nodes\x123\n" +
-	"\bexpected\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\"r\n" +
+	"\bexpected\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\bexpected\"8\n" +
+	"\n" +
+	"UserGroups\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\"r\n" +
 	"\x0ePublishOutputs\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -7135,7 +7257,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\v2\x13.muster.api.v1.HostR\x04host\x12#\n" +
 	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\"J\n" +
 	"\vChangeHosts\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xf7\v\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\x85\r\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -7169,7 +7291,10 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"mail_timer\x18\xd7\x02 \x01(\v2\x18.muster.log.v1.MailTimerH\x00R\tmailTimer\x12=\n" +
 	"\vpool_status\x18\xae\x03 \x01(\v2\x19.muster.api.v1.PoolStatusH\x00R\n" +
-	"poolStatusB\x06\n" +
+	"poolStatus\x12<\n" +
+	"\vuser_groups\x18\b \x01(\v2\x19.muster.log.v1.UserGroupsH\x00R\n" +
+	"userGroups\x12N\n" +
+	"\x11reservation_usage\x18\t \x01(\v2\x1f.muster.api.v1.ReservationUsageH\x00R\x10reservationUsageB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -7253,7 +7378,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -7309,113 +7434,115 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Prune)(nil),                       // 51: muster.log.v1.Prune
 	(*ChangeAccounts)(nil),              // 52: muster.log.v1.ChangeAccounts
 	(*ChangeReservation)(nil),           // 53: muster.log.v1.ChangeReservation
-	(*PublishOutputs)(nil),              // 54: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 55: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 56: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 57: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 58: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 59: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 60: muster.log.v1.BlobRecord
-	(*Cluster)(nil),                     // 61: muster.log.v1.Cluster
-	(*Record)(nil),                      // 62: muster.log.v1.Record
-	(*Ledger)(nil),                      // 63: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 64: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 65: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 66: muster.log.v1.SnapshotTrailer
-	(*timestamppb.Timestamp)(nil),       // 67: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 68: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 69: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 70: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 71: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 72: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 73: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 74: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 75: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 76: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 77: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 78: muster.log.v1.AcknowledgeWebhook
-	(*RecordAudit)(nil),                 // 79: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 80: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 81: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 82: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 83: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 84: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 85: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 86: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 87: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 88: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 89: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 90: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 91: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 92: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 93: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 94: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 95: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 96: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 97: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 98: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 99: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 100: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 101: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 102: muster.api.v1.InfrastructureFault
-	(*v1.Checkpoint)(nil),               // 103: muster.api.v1.Checkpoint
-	(*v1.TaskExit)(nil),                 // 104: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 105: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 106: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 107: muster.api.v1.StorageFault
-	(*v1.Instance)(nil),                 // 108: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 109: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 110: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 111: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 112: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 113: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 114: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 115: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 116: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 117: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 118: muster.api.v1.AcceptHardwareRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 119: muster.api.v1.ChangeAccountsRequest
-	(*v1.PutBlobRequest)(nil),           // 120: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 121: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 122: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 123: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 124: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 125: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 126: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 127: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 128: muster.api.v1.Account
-	(*v1.User)(nil),                     // 129: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 130: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 131: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 132: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 133: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 134: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 135: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 136: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 137: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 138: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 139: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 140: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 141: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 142: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 143: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 144: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 145: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 146: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 147: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 148: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 149: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 150: muster.api.v1.PoolStatus
-	(*v1.Job)(nil),                      // 151: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 152: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 153: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 154: muster.api.v1.Node
+	(*UserGroups)(nil),                  // 54: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 55: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 56: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 57: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 58: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 59: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 60: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 61: muster.log.v1.BlobRecord
+	(*Cluster)(nil),                     // 62: muster.log.v1.Cluster
+	(*Record)(nil),                      // 63: muster.log.v1.Record
+	(*Ledger)(nil),                      // 64: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 65: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 66: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 67: muster.log.v1.SnapshotTrailer
+	(*timestamppb.Timestamp)(nil),       // 68: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 69: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 70: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 71: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 72: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 73: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 74: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 75: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 76: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 77: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 78: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 79: muster.log.v1.AcknowledgeWebhook
+	(*RecordAudit)(nil),                 // 80: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 81: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 82: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 83: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 84: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 85: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 86: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 87: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 88: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 89: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 90: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 91: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 92: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 93: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 94: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 95: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 96: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 97: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 98: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 99: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 100: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 101: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 102: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 103: muster.api.v1.InfrastructureFault
+	(*v1.Checkpoint)(nil),               // 104: muster.api.v1.Checkpoint
+	(*v1.TaskExit)(nil),                 // 105: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 106: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 107: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 108: muster.api.v1.StorageFault
+	(*v1.Instance)(nil),                 // 109: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 110: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 111: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 112: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 113: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 114: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 115: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 116: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 117: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 118: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 119: muster.api.v1.AcceptHardwareRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 120: muster.api.v1.ChangeAccountsRequest
+	(*v1.PutBlobRequest)(nil),           // 121: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 122: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 123: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 124: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 125: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 126: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 127: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 128: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 129: muster.api.v1.Account
+	(*v1.User)(nil),                     // 130: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 131: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 132: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 133: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 134: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 135: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 136: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 137: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 138: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 139: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 140: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 141: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 142: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 143: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 144: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 145: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 146: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 147: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 148: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 149: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 150: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 151: muster.api.v1.PoolStatus
+	(*v1.ReservationUsage)(nil),         // 152: muster.api.v1.ReservationUsage
+	(*v1.Job)(nil),                      // 153: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 154: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 155: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 156: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	67,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	68,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	69,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	68,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	69,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	70,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -7446,184 +7573,187 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	40,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
 	52,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	53,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	54,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	70,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	71,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	55,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	71,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	72,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
 	42,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	55,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	56,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	57,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	72,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	73,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	74,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	75,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	76,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	77,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	78,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	79,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	80,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	81,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	56,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	57,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	58,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	73,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	74,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	75,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	76,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	77,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	78,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	79,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	80,  // 48: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	81,  // 49: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	82,  // 50: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
 	34,  // 51: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 52: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 53: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 54: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	82,  // 55: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	83,  // 56: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	82,  // 57: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	84,  // 58: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	82,  // 59: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	84,  // 60: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	85,  // 61: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	86,  // 62: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	87,  // 63: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	85,  // 64: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	88,  // 65: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 66: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	67,  // 67: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	86,  // 68: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 69: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	67,  // 70: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 71: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 72: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	89,  // 73: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	90,  // 74: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 75: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	91,  // 76: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	92,  // 77: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	93,  // 78: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	94,  // 79: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	86,  // 80: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	84,  // 81: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	84,  // 82: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	82,  // 83: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	95,  // 84: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 85: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	96,  // 86: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	97,  // 87: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	82,  // 88: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	98,  // 89: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	67,  // 90: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	99,  // 91: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 92: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	91,  // 93: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	82,  // 94: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	95,  // 95: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	82,  // 96: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	100, // 97: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	82,  // 98: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 99: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 100: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	27,  // 101: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 102: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 103: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 104: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	101, // 105: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	102, // 106: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	103, // 107: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	104, // 108: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	67,  // 109: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	105, // 110: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	106, // 111: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	107, // 112: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	86,  // 113: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	107, // 114: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	108, // 115: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 116: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	108, // 117: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	109, // 118: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	110, // 119: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	108, // 120: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	35,  // 121: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	86,  // 122: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	111, // 123: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	67,  // 124: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	67,  // 125: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	103, // 126: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	112, // 127: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	82,  // 128: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	113, // 129: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	114, // 130: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	115, // 131: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	116, // 132: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	117, // 133: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	118, // 134: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	88,  // 135: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	86,  // 136: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	119, // 137: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	120, // 138: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	121, // 139: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	50,  // 140: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	49,  // 141: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	82,  // 142: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	122, // 143: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	123, // 144: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	67,  // 145: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	119, // 146: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	124, // 147: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	86,  // 148: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	125, // 149: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	126, // 150: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	127, // 151: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	86,  // 152: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	128, // 153: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	129, // 154: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	130, // 155: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	131, // 156: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	132, // 157: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	133, // 158: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	134, // 159: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	126, // 160: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	135, // 161: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	136, // 162: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	137, // 163: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	138, // 164: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	139, // 165: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	140, // 166: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	141, // 167: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	142, // 168: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	143, // 169: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	144, // 170: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	145, // 171: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	146, // 172: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	147, // 173: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	148, // 174: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	149, // 175: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	150, // 176: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	68,  // 177: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 178: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	67,  // 179: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	67,  // 180: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	86,  // 181: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	88,  // 182: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	86,  // 183: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	67,  // 184: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	86,  // 185: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	67,  // 186: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 187: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 188: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	36,  // 189: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	65,  // 190: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	61,  // 191: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	151, // 192: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	152, // 193: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	153, // 194: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	154, // 195: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	121, // 196: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	60,  // 197: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	59,  // 198: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	66,  // 199: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	64,  // 200: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	63,  // 201: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	58,  // 202: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	86,  // 203: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	103, // 204: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	86,  // 205: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	86,  // 206: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	207, // [207:207] is the sub-list for method output_type
-	207, // [207:207] is the sub-list for method input_type
-	207, // [207:207] is the sub-list for extension type_name
-	207, // [207:207] is the sub-list for extension extendee
-	0,   // [0:207] is the sub-list for field type_name
+	54,  // 55: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	83,  // 56: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	84,  // 57: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	83,  // 58: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	85,  // 59: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	83,  // 60: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	85,  // 61: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	86,  // 62: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	87,  // 63: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	88,  // 64: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	86,  // 65: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	89,  // 66: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 67: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	68,  // 68: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	87,  // 69: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 70: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	68,  // 71: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 72: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 73: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	90,  // 74: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	91,  // 75: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 76: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	92,  // 77: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	93,  // 78: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	94,  // 79: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	95,  // 80: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	87,  // 81: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	85,  // 82: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	85,  // 83: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	83,  // 84: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	96,  // 85: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	16,  // 86: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	97,  // 87: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	98,  // 88: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	83,  // 89: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	99,  // 90: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	68,  // 91: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	100, // 92: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 93: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	92,  // 94: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	83,  // 95: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	96,  // 96: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	83,  // 97: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	101, // 98: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	83,  // 99: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	25,  // 100: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	26,  // 101: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	27,  // 102: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	22,  // 103: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	23,  // 104: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	24,  // 105: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	102, // 106: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	103, // 107: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	104, // 108: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	105, // 109: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	68,  // 110: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	106, // 111: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	107, // 112: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	108, // 113: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	87,  // 114: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	108, // 115: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	109, // 116: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	21,  // 117: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	109, // 118: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	110, // 119: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	111, // 120: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	109, // 121: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	35,  // 122: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	87,  // 123: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	112, // 124: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	68,  // 125: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	68,  // 126: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	104, // 127: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	113, // 128: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	83,  // 129: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	114, // 130: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	115, // 131: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	116, // 132: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	117, // 133: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	118, // 134: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	119, // 135: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	89,  // 136: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	87,  // 137: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	120, // 138: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	121, // 139: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	122, // 140: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	50,  // 141: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	49,  // 142: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	83,  // 143: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	123, // 144: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	124, // 145: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	68,  // 146: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	120, // 147: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	125, // 148: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	87,  // 149: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	126, // 150: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	127, // 151: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	128, // 152: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	87,  // 153: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	129, // 154: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	130, // 155: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	131, // 156: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	132, // 157: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	133, // 158: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	134, // 159: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	135, // 160: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	127, // 161: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	136, // 162: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	137, // 163: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	138, // 164: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	139, // 165: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	140, // 166: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	141, // 167: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	142, // 168: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	143, // 169: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	144, // 170: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	145, // 171: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	146, // 172: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	147, // 173: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	148, // 174: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	149, // 175: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	150, // 176: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	151, // 177: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	54,  // 178: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	152, // 179: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	69,  // 180: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 181: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	68,  // 182: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	68,  // 183: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	87,  // 184: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	89,  // 185: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	87,  // 186: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	68,  // 187: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	87,  // 188: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	68,  // 189: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 190: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 191: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	36,  // 192: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	66,  // 193: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	62,  // 194: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	153, // 195: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	154, // 196: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	155, // 197: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	156, // 198: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	122, // 199: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	61,  // 200: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	60,  // 201: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	67,  // 202: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	65,  // 203: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	64,  // 204: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	59,  // 205: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	87,  // 206: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	104, // 207: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	87,  // 208: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	87,  // 209: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	210, // [210:210] is the sub-list for method output_type
+	210, // [210:210] is the sub-list for method input_type
+	210, // [210:210] is the sub-list for extension type_name
+	210, // [210:210] is the sub-list for extension extendee
+	0,   // [0:210] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -7694,6 +7824,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ChangeSpares)(nil),
 		(*Command_ReplaceNodes)(nil),
 		(*Command_ObserveAttempt)(nil),
+		(*Command_RecordGroups)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
@@ -7716,11 +7847,11 @@ func file_muster_log_v1_log_proto_init() {
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[55].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[56].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[58].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[59].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -7745,8 +7876,10 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_ArrayMail)(nil),
 		(*Entry_MailTimer)(nil),
 		(*Entry_PoolStatus)(nil),
+		(*Entry_UserGroups)(nil),
+		(*Entry_ReservationUsage)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[63].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -7767,7 +7900,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

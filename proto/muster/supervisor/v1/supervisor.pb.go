@@ -2360,7 +2360,9 @@ type Signal struct {
 	// Signal number.
 	Signal uint32 `protobuf:"varint,2,opt,name=signal,proto3" json:"signal,omitempty"`
 	// The whole process group or tree of each task, not only its first process.
-	Tree          bool `protobuf:"varint,3,opt,name=tree,proto3" json:"tree,omitempty"`
+	Tree bool `protobuf:"varint,3,opt,name=tree,proto3" json:"tree,omitempty"`
+	// Text to write to the standard error of rank 0, instead of a signal.
+	Notification  string `protobuf:"bytes,4,opt,name=notification,proto3" json:"notification,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2414,6 +2416,13 @@ func (x *Signal) GetTree() bool {
 		return x.Tree
 	}
 	return false
+}
+
+func (x *Signal) GetNotification() string {
+	if x != nil {
+		return x.Notification
+	}
+	return ""
 }
 
 // Terminate ends the tree.
@@ -3530,11 +3539,12 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x04args\x18\x03 \x03(\tR\x04args\x12\x14\n" +
 	"\x05lines\x18\x04 \x03(\tR\x05lines\"2\n" +
 	"\x06Extend\x12(\n" +
-	"\x10deadline_boot_ns\x18\x01 \x01(\x03R\x0edeadlineBootNs\"N\n" +
+	"\x10deadline_boot_ns\x18\x01 \x01(\x03R\x0edeadlineBootNs\"r\n" +
 	"\x06Signal\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x12\n" +
-	"\x04tree\x18\x03 \x01(\bR\x04tree\"\xb1\x01\n" +
+	"\x04tree\x18\x03 \x01(\bR\x04tree\x12\"\n" +
+	"\fnotification\x18\x04 \x01(\tR\fnotification\"\xb1\x01\n" +
 	"\tTerminate\x12\x19\n" +
 	"\bgrace_ms\x18\x01 \x01(\rR\agraceMs\x12\x1a\n" +
 	"\bsentence\x18\x02 \x01(\tR\bsentence\x12\x19\n" +
