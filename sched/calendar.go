@@ -11,6 +11,8 @@ type advanceReservation struct {
 	slots bitset
 	// gap is the longest time between two of its spans, in milliseconds; Never if it does not recur.
 	gap Time
+	// shares has its part of each slot; nil if it has whole nodes.
+	shares []Share
 }
 
 // SetWindows replaces all advance reservations.
@@ -24,7 +26,8 @@ func (v *View) SetWindows(all []Window) {
 
 func sameWindow(a, b Window) bool {
 	sameFlags := a.Maintenance == b.Maintenance && a.Flex == b.Flex && a.Lend == b.Lend && a.Recurs == b.Recurs
-	return a.Name == b.Name && sameFlags && a.Spares == b.Spares && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Nodes, b.Nodes)
+	sameAmounts := a.LendsUpToS == b.LendsUpToS && a.AnyNodes == b.AnyNodes && slices.Equal(a.Shares, b.Shares) && slices.Equal(a.Licenses, b.Licenses)
+	return a.Name == b.Name && sameFlags && sameAmounts && a.Spares == b.Spares && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Nodes, b.Nodes)
 }
 
 // addWindows puts the advance reservations into the index.
@@ -35,11 +38,22 @@ func (x *index) addWindows(windows []Window, nodes map[NodeID]*node) {
 	x.reserved = make([][]*advanceReservation, len(x.nodes))
 	for i := range windows {
 		w := &advanceReservation{Window: windows[i], slots: newBitset(len(x.nodes)), gap: longestGap(&windows[i])}
-		for _, id := range w.Nodes {
-			if n := nodes[id]; n != nil {
-				w.slots.set(n.slot)
-				x.reserved[n.slot] = append(x.reserved[n.slot], w)
+		if w.Shares != nil {
+			w.shares = make([]Share, len(x.nodes))
+		}
+		for k, id := range w.Nodes {
+			n := nodes[id]
+			if n == nil {
+				continue
 			}
+			w.slots.set(n.slot)
+			x.reserved[n.slot] = append(x.reserved[n.slot], w)
+			if w.shares != nil {
+				w.shares[n.slot] = w.Shares[k]
+			}
+		}
+		if w.shares != nil {
+			x.partlyReserved = bitset(Mask(w.slots).with(Mask(x.partlyReserved)))
 		}
 		x.windows = append(x.windows, w)
 	}
@@ -56,14 +70,24 @@ func longestGap(w *Window) Time {
 	return gap
 }
 
-// excludes reports whether the reservation keeps a slot from jobs that run within another one, or in none. Lent nodes
-// are open to all jobs, and two reservations that share a node are open to each other's jobs there.
-func (w *advanceReservation) excludes(slot int, within *advanceReservation) bool {
-	if w == within {
-		return false
-	}
-	shared := within != nil && within.slots.has(slot)
-	return w.Maintenance || (!w.Lend && !shared)
+// excludes reports whether the reservation keeps a whole slot from a query's job. Two reservations that share a node are open to
+// each other's jobs there.
+func (w *advanceReservation) excludes(slot int, q *query) bool {
+	shared := q.within != nil && q.within.slots.has(slot)
+	return w != q.within && !w.isOpenTo(q) && (w.Maintenance || !shared)
+}
+
+// isOpenTo reports whether a job that is not the reservation's may use its nodes: it has only a part of each, or lends them.
+func (w *advanceReservation) isOpenTo(q *query) bool {
+	leavesInTime := w.LendsUpToS == 0 || q.leavesWithinS() > 0 && q.leavesWithinS() <= w.LendsUpToS
+	return !w.Maintenance && (w.shares != nil || w.Lend && leavesInTime)
+}
+
+// confines reports whether the reservation's jobs may use only what it has.
+func (w *advanceReservation) confines() bool { return !w.Flex && !w.AnyNodes }
+
+func (w *advanceReservation) isInForce(at Time) bool {
+	return slices.ContainsFunc(w.Spans, func(s Span) bool { return s.Start <= at && at < s.End })
 }
 
 // recursDuring reports whether a run is too long for the gaps between the spans, even beyond those that are listed.
@@ -137,6 +161,11 @@ func (inv *inventory) reservationOn(j *Job, id NodeID) *advanceReservation {
 			return w
 		}
 	}
+	for _, name := range j.Windows {
+		if w := inv.idx.reservationNamed(name); w != nil && w.AnyNodes {
+			return w
+		}
+	}
 	return nil
 }
 
@@ -157,13 +186,13 @@ func (c *calendar) closes(q *query, slot int, start Time) bool {
 	}
 	end := q.endAt(start)
 	if within != nil {
-		outside := !within.Flex && !within.slots.has(slot)
+		outside := within.confines() && !within.slots.has(slot)
 		if outside || !within.admits(start, end) {
 			return true
 		}
 	}
 	return slices.ContainsFunc(x.reserved[slot], func(w *advanceReservation) bool {
-		return w.excludes(slot, within) && w.overlaps(start, end)
+		return w.excludes(slot, q) && w.overlaps(start, end)
 	})
 }
 
@@ -194,8 +223,8 @@ func (c *calendar) closedNow(q *query) bitset {
 		return nil
 	}
 	end := q.endAt(now)
-	if q.within != nil || len(windows) > 64 {
-		return c.computeClosed(q.within, end)
+	if q.within != nil || q.leavesWithinS() > 0 || len(windows) > 64 {
+		return c.computeClosed(q, end)
 	}
 	var key uint64
 	for i, w := range windows {
@@ -207,13 +236,13 @@ func (c *calendar) closedNow(q *query) bitset {
 		c.closedByOverlap = map[uint64]bitset{}
 	}
 	if c.closedByOverlap[key] == nil {
-		c.closedByOverlap[key] = c.computeClosed(nil, end)
+		c.closedByOverlap[key] = c.computeClosed(q, end)
 	}
 	return c.closedByOverlap[key]
 }
 
-func (c *calendar) computeClosed(within *advanceReservation, end Time) bitset {
-	x, now := c.ledger.idx, c.ledger.now
+func (c *calendar) computeClosed(q *query, end Time) bitset {
+	x, now, within := c.ledger.idx, c.ledger.now, q.within
 	closed := newBitset(len(x.nodes))
 	if within != nil && !within.admits(now, end) {
 		for w := range closed {
@@ -221,14 +250,13 @@ func (c *calendar) computeClosed(within *advanceReservation, end Time) bitset {
 		}
 		return closed
 	}
-	if within != nil && !within.Flex {
+	if within != nil && within.confines() {
 		for w := range closed {
 			closed[w] = ^within.slots[w]
 		}
 	}
 	for _, other := range x.windows {
-		openToAll := other.Lend && !other.Maintenance
-		if other == within || openToAll || !other.overlaps(now, end) {
+		if other == within || other.isOpenTo(q) || !other.overlaps(now, end) {
 			continue
 		}
 		for w, word := range other.slots {
@@ -250,7 +278,7 @@ func (c *calendar) preferredSlots(q *query) (slots bitset) {
 	x, now := c.ledger.idx, c.ledger.now
 	end := q.endAt(now)
 	if q.within != nil {
-		if q.within.Flex && q.within.overlaps(now, end) {
+		if !q.within.confines() && len(q.within.Nodes) > 0 && q.within.overlaps(now, end) {
 			return q.within.slots
 		}
 		return nil

@@ -14,10 +14,23 @@ import (
 // componentsOf makes the shape of a heterogeneous job out of those of its components.
 func (inv *inventory) componentsOf(j *job, part *partition) classShape {
 	s := classShape{part: part}
-	s.whole, s.memoryAll = true, true
+	s.whole, s.memoryAll, s.user = true, true, j.Request.ExclusiveUser
 	s.fixed = amount{tasks: maxInAll, cpus: maxInAll, gpus: maxInAll, memory: 1 << 62}
 	for i := range j.Request.Components {
-		c := inv.shapeFor(j.withRequest(j.Request.Components[i]), part)
+		request, own := j.Request.Components[i], part
+		request.ExclusiveUser = s.user
+		if request.Partition != "" {
+			if own = inv.partitions[request.Partition]; own == nil {
+				s.never = Reason{BadConstraints, fmt.Sprintf("there is no partition %s any more", request.Partition)}
+				return s
+			}
+			own = inv.narrowed(own, part.within)
+			s.reach = slices.Clone(s.slots())
+			for w := range s.reach {
+				s.reach[w] |= own.slots[w]
+			}
+		}
+		c := inv.shapeFor(j.withRequest(request), own)
 		if c.never.Code == BadConstraints { // Permanent: outranks what other components wait for.
 			s.never = c.never
 			return s
@@ -27,7 +40,7 @@ func (inv *inventory) componentsOf(j *job, part *partition) classShape {
 			continue
 		}
 		if c.constraints == nil {
-			c.constraints = &constraints{sets: []bitset{part.slots}}
+			c.constraints = &constraints{sets: []bitset{own.slots}}
 		}
 		least := c.least()
 		s.fixed = amount{min(s.fixed.tasks, least.tasks), min(s.fixed.cpus, least.cpus), min(s.fixed.gpus, least.gpus), min(s.fixed.memory, least.memory)}
@@ -38,12 +51,12 @@ func (inv *inventory) componentsOf(j *job, part *partition) classShape {
 	if len(s.parts) < len(j.Request.Components) {
 		return s
 	}
-	if part.MaxNodes > 0 && s.nodesMin > part.MaxNodes {
+	if part.MaxNodes > 0 && s.nodesMin > part.MaxNodes && s.reach == nil {
 		s.never = Reason{PartitionNodeLimit, fmt.Sprintf("asks for %d nodes; partition %s allows %d", s.nodesMin, part.Name, part.MaxNodes)}
 		return s
 	}
 	s.largest = 1
-	s.constraints = &constraints{sets: []bitset{part.slots}, joint: true}
+	s.constraints = &constraints{sets: []bitset{s.slots()}, joint: true}
 	if s.never.Code == None {
 		s.never = inv.possible(&s)
 	}

@@ -291,7 +291,7 @@ func (inv *inventory) possibleAsked(s *classShape) Reason {
 
 // enoughAsked looks at empty nodes: those that are up with what can be used there, or all.
 func (inv *inventory) enoughAsked(s *classShape, usable bool) bool {
-	x, from := inv.idx, slices.Clone(s.part.slots)
+	x, from := inv.idx, slices.Clone(s.slots())
 	for _, slot := range s.exclude {
 		from.clear(slot)
 	}

@@ -39,6 +39,7 @@ type demandKey struct {
 	whole, memoryAll, cores bool
 	constraints             *constraints
 	within                  *advanceReservation
+	user                    string
 }
 
 // demand is the cache entry of one demandKey.
@@ -99,7 +100,7 @@ func (c *demandCache) lookup(x *index, s *classShape, within *advanceReservation
 	if !c.isCurrent(d, x) || d.within != within {
 		d = c.lookupKey(x, demandKey{
 			part: s.part, fixed: s.fixed, unit: s.unit, floor: s.floor, maxUnits: s.maxUnits, typ: s.typ,
-			whole: s.whole, memoryAll: s.memoryAll, cores: s.cores, constraints: s.constraints, within: within,
+			whole: s.whole, memoryAll: s.memoryAll, cores: s.cores, constraints: s.constraints, within: within, user: s.user,
 		})
 		s.demand = d
 	}

@@ -34,12 +34,16 @@ func (f *startFinder) capacityAt(q *query, slot int, s *classShape, at Time) uin
 	if f.calendar.closes(q, slot, at) {
 		return 0
 	}
-	return s.capacity(f.timeline.freeDuring(q, slot, s.typ, at))
+	free := f.timeline.freeDuring(q, slot, s.typ, at)
+	if rules := (sharing{f.ledger, f.timeline}); rules.applies(s, slot) {
+		rules.limit(q, s, slot, at, &free)
+	}
+	return s.capacity(free)
 }
 
 // eligibleSlots returns the slots of a set that a shape may use, or false if a required node is not among them.
 func (f *startFinder) eligibleSlots(q *query, s *classShape, of bitset) (bitset, bool) {
-	eligible := both(s.part.slots, f.calendar.withoutSpares(q, of))
+	eligible := both(s.slots(), f.calendar.withoutSpares(q, of))
 	for _, slot := range s.exclude {
 		eligible.clear(slot)
 	}

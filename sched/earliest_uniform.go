@@ -134,7 +134,8 @@ func (u *uniformSearch) file(c candidate) {
 func (u *uniformSearch) checkTimeline(c candidate) (candidate, bool) {
 	f, s := u.finder, u.shape
 	bookings := f.timeline.bookingsOn(c.slot)
-	if f.ledger.idx.windows == nil && len(bookings) == 0 && len(f.ledger.started[c.slot]) == 0 && len(s.extra) == 0 {
+	hasRules := f.ledger.idx.windows != nil || sharing{ledger: f.ledger}.applies(s, c.slot)
+	if !hasRules && len(bookings) == 0 && len(f.ledger.started[c.slot]) == 0 && len(s.extra) == 0 {
 		return c, true // Running jobs alone decide.
 	}
 	// Most reservations take all GPUs of a node. Such a slot is checked again when that reservation ends.

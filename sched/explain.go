@@ -38,7 +38,7 @@ func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obsta
 			continue
 		}
 		if s := v.shapeFor(j, part); s.never.Code == None || s.never.Code == NodeNotAvail || s.never.Code == PoolUnavailable {
-			o := obstacles{v: v, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, reservations), groups: map[string]*Obstacle{},
+			o := obstacles{v: v, job: j, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, reservations), groups: map[string]*Obstacle{},
 				lastPoweredDown: map[*nodePool]*node{}}
 			if in := v.idx.reservationsFor(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
 				o.in = in[0]
@@ -52,7 +52,7 @@ func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obsta
 				if len(components) > 1 {
 					o.which = fmt.Sprintf("component %d: ", i)
 				}
-				part.slots.each(func(slot int) bool {
+				o.s.slots().each(func(slot int) bool {
 					o.look(v.idx.nodes[slot])
 					return true
 				})
@@ -85,8 +85,9 @@ func (v *View) placeIn(j *job) position { return positionOf(v.tierOf(j.Partition
 
 // obstacles gathers groups of nodes.
 type obstacles struct {
-	v *View
-	s *classShape
+	job *job
+	v   *View
+	s   *classShape
 	// which begins sentences about one of several components.
 	which string
 	// now and end are when the job would run, in is the reservation in which; nil if in none.
@@ -107,7 +108,7 @@ func (o *obstacles) look(n *node) {
 	if len(o.s.include) >= int(o.s.nodesMax) && !slices.Contains(o.s.include, n.slot) {
 		return
 	}
-	if o.in != nil && !o.in.Flex && !o.in.slots.has(n.slot) {
+	if o.in != nil && o.in.confines() && !o.in.slots.has(n.slot) {
 		return
 	}
 	switch {
@@ -161,7 +162,7 @@ func (o *obstacles) shut(n *node) (*advanceReservation, Time) {
 		return nil, Never
 	}
 	for _, w := range o.v.idx.reserved[n.slot] {
-		if !w.excludes(n.slot, o.in) {
+		if !w.excludes(n.slot, &query{job: o.job, within: o.in}) {
 			continue
 		}
 		for _, s := range w.Spans {

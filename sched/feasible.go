@@ -39,6 +39,16 @@ type classShape struct {
 	only bitset
 	// parts are the components of a heterogeneous job; see componentsOf.
 	parts []classShape
+	// reach has the slots of their partitions, if some have their own.
+	reach bitset
+}
+
+// slots returns those of the partition, or of the components' partitions.
+func (s *classShape) slots() bitset {
+	if s.reach != nil {
+		return s.reach
+	}
+	return s.part.slots
 }
 
 // usable reports whether the job waits for nodes in this partition: it can run there and is not over a quota.
@@ -124,7 +134,7 @@ func (inv *inventory) evenShape(j *job, part *partition) classShape {
 // can never have.
 func (inv *inventory) resolveNodeLists(j *job, s *classShape) Reason {
 	for _, name := range j.Request.Exclude {
-		if n := inv.names[name]; n != nil && s.part.slots.has(n.slot) && !slices.Contains(s.exclude, n.slot) {
+		if n := inv.names[name]; n != nil && s.slots().has(n.slot) && !slices.Contains(s.exclude, n.slot) {
 			s.exclude = append(s.exclude, n.slot)
 		}
 	}
@@ -133,7 +143,7 @@ func (inv *inventory) resolveNodeLists(j *job, s *classShape) Reason {
 		switch {
 		case n == nil:
 			return Reason{BadConstraints, fmt.Sprintf("asks for node %s, which the cluster does not have", name)}
-		case !s.part.slots.has(n.slot):
+		case !s.slots().has(n.slot):
 			return Reason{BadConstraints, fmt.Sprintf("asks for node %s, which is not in partition %s", name, s.part.Name)}
 		case slices.Contains(s.exclude, n.slot):
 			return Reason{BadConstraints, fmt.Sprintf("asks for node %s and excludes it", name)}
@@ -241,7 +251,7 @@ func (inv *inventory) enough(s *classShape, byKind []int, usable bool) bool {
 // unavailable says which nodes keep a job waiting because they are drained or down.
 func (inv *inventory) unavailable(s *classShape) string {
 	x, up := inv.idx, 0
-	both(s.part.slots, x.up).each(func(slot int) bool {
+	both(s.slots(), x.up).each(func(slot int) bool {
 		n := x.nodes[slot]
 		isAllowed := !slices.Contains(s.exclude, slot) && s.constraints.admits(slot)
 		up += boolInt(n.Power.State == PowerUp && isAllowed && x.capacity(n.usable, s) > 0)
@@ -255,7 +265,7 @@ func (inv *inventory) absent(s *classShape, names bool) string {
 	var b strings.Builder
 	worse := newBitset(len(inv.idx.nodes)) // Most nodes are well.
 	for w := range worse {
-		worse[w] = s.part.slots[w] & (inv.idx.ailing[w] | ^inv.idx.takes[w])
+		worse[w] = s.slots()[w] & (inv.idx.ailing[w] | ^inv.idx.takes[w])
 	}
 	for _, state := range []struct {
 		is   func(n *node) bool
@@ -320,6 +330,8 @@ func (inv *inventory) impossible(s *classShape, all []int) string {
 		return fmt.Sprintf("asks for %d %ss per node; the largest node in partition %s has %d", least.cpus, s.cpuWord(), part, most.cpus)
 	case !s.memoryAll && least.memory > most.memory:
 		return fmt.Sprintf("asks for %d MiB of memory per node; the largest node in partition %s has %d", least.memory, part, most.memory)
+	case fits == 0 && s.part.limitsCPUs():
+		return fmt.Sprintf("needs %s; partition %s limits the CPUs of a node with MaxCPUsPerNode or MaxCPUsPerSocket", need(s), part)
 	case fits == 0:
 		return fmt.Sprintf("needs %s; no node in partition %s has all of that", need(s), part)
 	case fits < int(s.nodesMin):

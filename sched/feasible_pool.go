@@ -20,7 +20,7 @@ func (inv *inventory) possibleWithinPools(s *classShape, verdict Reason) Reason 
 			need(s), s.part.Name, limited.describeMaximum(), inv.absent(s, true))}
 	}
 	names := func(p *nodePool) (bitset, int) { return p.slots, p.limit() }
-	if slots, limited := x.cutToMaximum(s, s.part.slots, names); limited != nil && !inv.enoughAmong(s, slots, false) {
+	if slots, limited := x.cutToMaximum(s, s.slots(), names); limited != nil && !inv.enoughAmong(s, slots, false) {
 		return Reason{BadConstraints, fmt.Sprintf("needs %s in partition %s; %s", need(s), s.part.Name, limited.describeMaximum())}
 	}
 	return inv.blameBackOff(s, verdict)
@@ -51,7 +51,7 @@ func (x *index) cutToMaximum(s *classShape, all bitset, bound func(*nodePool) (b
 		for _, slot := range s.requiredSlots() {
 			keep(slot)
 		}
-		both(nodes, s.part.slots).each(keep)
+		both(nodes, s.slots()).each(keep)
 	}
 	return slots, limited
 }
@@ -59,7 +59,7 @@ func (x *index) cutToMaximum(s *classShape, all bitset, bound func(*nodePool) (b
 // enoughAmong reports whether the empty nodes of a set hold a shape. With usable, only nodes in service count, and only
 // their usable devices.
 func (inv *inventory) enoughAmong(s *classShape, slots bitset, usable bool) bool {
-	slots = both(slots, s.part.slots)
+	slots = both(slots, s.slots())
 	if s.constraints != nil {
 		narrow := *s
 		narrow.part = &partition{slots: slots}
@@ -117,7 +117,7 @@ func (n *node) awaitsRetry() bool {
 
 // hasUnpoweredNodeFor reports whether a shape could use a node of a pool that is powered down or stopping.
 func (x *index) hasUnpoweredNodeFor(s *classShape, p *nodePool) (found bool) {
-	slots := both(p.slots, s.part.slots)
+	slots := both(p.slots, s.slots())
 	slots.subtract(x.takes)
 	slots.each(func(slot int) bool {
 		found = x.nodes[slot].isUnpowered() && x.mayUse(s, slot)

@@ -43,7 +43,7 @@ type fitter struct {
 // fit returns nodes for a shape; nil if there are none. It is search, skipped if a smaller search has failed in this
 // pass. The result is valid until the next search.
 func (f *fitter) fit(q *query, s *classShape) []pick {
-	unusual := len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0
+	unusual := len(s.include) > 0 || len(s.exclude) > 0 || len(s.extra) > 0 || f.ledger.idx.windows != nil && q.leavesWithinS() > 0
 	if unusual || q.firm || q.preempting || q.open != nil {
 		return f.search(q, s)
 	}
@@ -156,6 +156,9 @@ func (ns *nodeSearch) capacity(slot int, s *classShape) uint32 {
 	if contested {
 		f.timeline.limitToBackfill(&ns.q, slot, s.typ, &free)
 	}
+	if rules := (sharing{f.ledger, f.timeline}); rules.applies(s, slot) {
+		rules.limit(&ns.q, s, slot, f.ledger.now, &free)
+	}
 	return s.capacity(free)
 }
 
@@ -168,7 +171,7 @@ func (ns *nodeSearch) candidates(s *classShape, least amount) (bitset, int) {
 		return nil, 0
 	}
 	out := ns.fitter.scratch.candidates
-	copy(out, s.part.slots)
+	copy(out, s.slots())
 	out.intersect(ns.q.openSlots(ns.idx))
 	out.intersect(gpuLevels[least.gpus])
 	if cpuLevel >= 0 {
@@ -216,6 +219,9 @@ func (ns *nodeSearch) choose(s *classShape) []pick {
 	// Equal shares on the fewest possible nodes can be found without visiting every node.
 	nodes := max(s.nodesMin, (s.units+s.largest-1)/s.largest)
 	if picks := ns.fitEqualShares(s, (s.units+nodes-1)/nodes, int(nodes), int(nodes)); picks != nil {
+		for i := 0; s.packs && i < len(picks); i++ {
+			picks[i].units = ns.capacity(picks[i].slot, s)
+		}
 		return picks
 	}
 	return ns.fitUnevenShares(s)

@@ -8,8 +8,8 @@ import (
 func TestTheFitterTakesTheTightestNodeAndAllocatesNothing(t *testing.T) {
 	v := cluster(3, 8)
 	p := v.beginPass(0, DefaultLimits())
-	p.fitter.ledger.allocate(v.nodes[2], &Group{GPUs: upTo(3)}, 100, Never)
-	p.fitter.ledger.allocate(v.nodes[3], &Group{GPUs: upTo(6)}, 101, Never)
+	p.fitter.ledger.allocate(v.nodes[2], &Group{GPUs: upTo(3)}, 100, Never, nil)
+	p.fitter.ledger.allocate(v.nodes[3], &Group{GPUs: upTo(6)}, 101, Never, nil)
 	for gpus, want := range map[uint32][]NodeID{2: {3}, 3: {2}, 6: {1}} {
 		q, s := queryAndShape(v, gang(JobID(gpus), 1, gpus, 60))
 		for range 2 {

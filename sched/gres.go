@@ -115,7 +115,9 @@ func (x *index) capacity(k int, s *classShape) uint32 {
 			return 0
 		}
 	}
-	return s.shape.capacity(x.whole(k, s.typ))
+	f := x.whole(k, s.typ)
+	f.limitToPartition(&s.part.Partition, x.kinds[k].sockets, 0)
+	return s.shape.capacity(f)
 }
 
 // hasExtras reports whether the shape's GRES and typed GPUs are free on a slot.

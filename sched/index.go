@@ -35,12 +35,15 @@ type index struct {
 	// windows are the reservations, reserved those of each slot; nil if there are none.
 	windows  []*advanceReservation
 	reserved [][]*advanceReservation
+	// partlyReserved has the slots of which a reservation has a share; nil if there are none.
+	partlyReserved bitset
 }
 
 // kind is what a node has when nothing runs on it; most clusters have few kinds.
 type kind struct {
 	cpus    int
 	threads int // of each core
+	sockets int
 	memory  uint64
 	gpus    []int // by type
 	gres    []int // by pool
@@ -57,6 +60,8 @@ type partition struct {
 	behind string
 	// closed: nothing more starts here in this pass.
 	closed bool
+	// within is set in a copy that has only the nodes of an advance reservation.
+	within *advanceReservation
 }
 
 // state is what is free on each slot.
@@ -146,7 +151,7 @@ func (p *partition) countUp(x *index) {
 
 // kindOf is the kind of a node without some of its devices.
 func (x *index) kindOf(n *node, cpus, gpus Mask) int {
-	k := kind{cpus: int(n.CPUs) - upTo(int(n.CPUs)).countIn(cpus), threads: n.Cores.Threads, memory: n.MemoryMB, gpus: make([]int, len(x.types)), gres: make([]int, len(x.pools))}
+	k := kind{cpus: int(n.CPUs) - upTo(int(n.CPUs)).countIn(cpus), threads: n.Cores.Threads, sockets: int(n.Sockets), memory: n.MemoryMB, gpus: make([]int, len(x.types)), gres: make([]int, len(x.pools))}
 	for t, m := range n.byType {
 		k.gpus[x.typeOf[t]] = m.Count() - m.countIn(gpus)
 	}
@@ -155,7 +160,7 @@ func (x *index) kindOf(n *node, cpus, gpus Mask) int {
 		k.gres[i] = m.Count()
 	}
 	for i := range x.kinds {
-		if o := &x.kinds[i]; o.cpus == k.cpus && o.threads == k.threads && o.memory == k.memory && slices.Equal(o.gpus, k.gpus) && slices.Equal(o.gres, k.gres) {
+		if o := &x.kinds[i]; o.cpus == k.cpus && o.threads == k.threads && o.sockets == k.sockets && o.memory == k.memory && slices.Equal(o.gpus, k.gpus) && slices.Equal(o.gres, k.gres) {
 			return i
 		}
 	}

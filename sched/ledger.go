@@ -13,6 +13,12 @@ type ledger struct {
 	started map[int][]allocation
 	// cpusLent is set once a job of this pass runs on the CPUs of a suspended job.
 	cpusLent bool
+	// hasExclusiveUsers is set if a job with Request.ExclusiveUser has nodes, or may get some.
+	hasExclusiveUsers bool
+}
+
+func (v *View) newLedger(now Time, free *state) *ledger {
+	return &ledger{idx: v.idx, now: now, free: free, hasExclusiveUsers: v.exclusiveUsers > 0}
 }
 
 // allocationsOn returns a slot's allocations: those of running jobs, and those made in this pass.
@@ -21,7 +27,7 @@ func (l *ledger) allocationsOn(slot int) [2][]allocation {
 }
 
 // allocate marks a job's devices on one node as used for the rest of the pass.
-func (l *ledger) allocate(n *node, g *Group, id JobID, end Time) {
+func (l *ledger) allocate(n *node, g *Group, id JobID, end Time, t *tenant) {
 	free, slot := l.free, n.slot
 	free.cpuMasks[slot] = free.cpuMasks[slot].with(g.CPUs)
 	free.gpuMasks[slot] = free.gpuMasks[slot].with(g.GPUs)
@@ -43,7 +49,7 @@ func (l *ledger) allocate(n *node, g *Group, id JobID, end Time) {
 	if l.started == nil {
 		l.started = map[int][]allocation{}
 	}
-	l.started[slot] = append(l.started[slot], allocationOf(&Claim{Job: id, End: end}, g))
+	l.started[slot] = append(l.started[slot], allocationOf(&Claim{Job: id, End: end}, g, t))
 }
 
 // lendCPUs marks the CPUs that only the lenders have on a slot as free. It is called once for each lender there.

@@ -209,7 +209,7 @@ func (x *index) mayUse(s *classShape, slot int) bool {
 			return true
 		}
 	}
-	if s.parts != nil || !s.part.slots.has(slot) {
+	if s.parts != nil || !s.slots().has(slot) {
 		return false
 	}
 	if s.constraints != nil && s.constraints.segment > 0 && x.blocks[slot] < 0 {

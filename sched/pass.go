@@ -29,9 +29,9 @@ type pass struct {
 // newPass connects the parts. Each part refers only to parts made before it, and none refers to the pass or the View.
 func newPass(v *View, now Time, limits Limits) *pass {
 	decisions := &Decisions{view: v, Queued: len(v.jobs), obstacles: obstacleIndex{}}
-	ledger := &ledger{idx: v.idx, now: now, free: &v.scratch.free}
+	ledger := v.newLedger(now, &v.scratch.free)
 	calendar := &calendar{ledger: ledger, claims: v.claims}
-	quotas := &quotaHolds{table: &v.quotas, now: now, obstacles: decisions.obstacles}
+	quotas := &quotaHolds{table: &v.quotas, now: now, windows: v.idx.windows, obstacles: decisions.obstacles}
 	timeline := &timeline{ledger: ledger, state: &v.backfill, quotas: &v.quotas, scratch: &v.scratch.timeline}
 	fitter := &fitter{ledger: ledger, calendar: calendar, timeline: timeline, demands: &v.demands, scratch: &v.scratch.search}
 	supply := newSupply(v.idx, timeline)

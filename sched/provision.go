@@ -80,7 +80,7 @@ func (pr *provisioner) appendOptions(options []provisionOption, q *query, shapes
 }
 
 func (pr *provisioner) mayHelp(s *classShape) bool {
-	return s.never.Code == None && !s.part.closed && Mask(s.part.slots).Overlaps(Mask(pr.idx.cold))
+	return s.never.Code == None && !s.part.closed && Mask(s.slots()).Overlaps(Mask(pr.idx.cold))
 }
 
 // isExhaustedFor reports whether a job must wait for its turn at the pools because of maxBootWaits.
@@ -234,7 +234,7 @@ func (st *starter) hold(q *query, s *classShape, own, spares []pick) {
 func (st *starter) holdShares(q *query, partition string, nodes []*node, shares []Group, running int) {
 	start := max(allReadyAt(nodes, st.ledger.now), st.ledger.now+soon)
 	for i, n := range nodes {
-		st.ledger.allocate(n, &shares[i], q.job.ID, q.endAt(start))
+		st.ledger.allocate(n, &shares[i], q.job.ID, q.endAt(start), q.tenant(partition))
 		st.timeline.displace(q, n.slot)
 	}
 	st.boots.add(q.job, bootWait{partition: partition, start: start, nodes: nodes, running: running})

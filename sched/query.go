@@ -17,6 +17,8 @@ type query struct {
 	preempting bool
 	// restarting is set for a job that lost a node and keeps the others. It may use its reservation's spares.
 	restarting bool
+	// isOutside is set once the job is known to run in no advance reservation.
+	isOutside bool
 	// own is the job's backfill reservation; nil if it has none.
 	own *backfillReservation
 	// within is the advance reservation in which the job would run; nil for none.
@@ -38,6 +40,21 @@ func (q *query) openSlots(x *index) bitset {
 	return x.takes
 }
 
+// exclusiveUser and leavesWithinS are those of the job's request, if the query has a job.
+func (q *query) exclusiveUser() string {
+	if q.job == nil {
+		return ""
+	}
+	return q.job.Request.ExclusiveUser
+}
+
+func (q *query) leavesWithinS() uint32 {
+	if q.job == nil {
+		return 0
+	}
+	return q.job.Request.LeavesWithinS
+}
+
 // withOpen returns the query that may take these slots.
 func (q query) withOpen(slots bitset) *query {
 	q.open = &slots
@@ -51,7 +68,7 @@ func queryFor(j *job) *query {
 
 // in returns the query for a run in an advance reservation; nil stands for none.
 func (q query) in(w *advanceReservation) *query {
-	q.within = w
+	q.within, q.isOutside = w, w == nil
 	return &q
 }
 

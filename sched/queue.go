@@ -247,6 +247,7 @@ func (v *View) Defer(id JobID, until Time) {
 // enqueue puts a job where it waits.
 func (v *View) enqueue(j *job) {
 	v.loose.add(j)
+	v.exclusiveUsers += boolInt(j.Request.ExclusiveUser != "")
 	switch {
 	case j.Keep != nil:
 		j.wake, j.alarm, v.keeping[j.ID] = Never, 0, j
@@ -271,6 +272,7 @@ func (v *View) unqueue(j *job) {
 		c.remove(j)
 	}
 	delete(v.keeping, j.ID)
+	v.exclusiveUsers -= boolInt(j.Request.ExclusiveUser != "")
 	j.wake = Never
 	if c.members--; c.members == 0 {
 		delete(v.classes, c.key)

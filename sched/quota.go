@@ -36,6 +36,8 @@ type usage struct {
 	job JobID
 	end Time
 	use Use
+	// window is the advance reservation in which the job runs.
+	window string
 }
 
 func (u *usage) lastsBeyond(at Time) bool { return u.end == Never || u.end > at }
@@ -135,7 +137,7 @@ func (t *quotaTable) addClaim(c *Claim) {
 		if t.running[d.Quota] == nil {
 			t.running[d.Quota] = &usageList{}
 		}
-		t.running[d.Quota].insert(usage{c.Job, c.End, c.Use.concurrent(d.Units)})
+		t.running[d.Quota].insert(usage{c.Job, c.End, c.Use.concurrent(d.Units), c.Window})
 	}
 }
 

@@ -23,6 +23,8 @@ const (
 type quotaHolds struct {
 	table *quotaTable
 	now   Time
+	// windows may keep units of licences; see reserved_licenses.go.
+	windows []*advanceReservation
 	// reasons is a cache: many jobs get the same.
 	reasons   map[shortage]quotaReason
 	obstacles obstacleIndex
@@ -112,6 +114,9 @@ func (h *quotaHolds) checkOne(q *query, of *quota, need *Use) quotaReason {
 		s.heldFor, s.measure = of.firstDelayedHold(&u, h.now)
 	}
 	if s.measure == nil {
+		if w := h.firstReserving(q, of, need.Units, h.now); w != nil {
+			return quotaReason{Reason: Reason{of.Code, fmt.Sprintf("needs units of %s that reservation %s has within its time limit", of.Name, w.Name)}}
+		}
 		return quotaReason{}
 	}
 	s.asked, s.used = s.measure.of(need), s.measure.of(&taken)
@@ -127,7 +132,7 @@ func (h *quotaHolds) charge(q *query, partition string, use Use) {
 
 func (h *quotaHolds) chargeOne(q *query, to *quota, use Use) {
 	to.charged.add(&use)
-	u := usage{q.place.id, q.endAt(h.now), use.concurrent(use.Units)}
+	u := usage{q.place.id, q.endAt(h.now), use.concurrent(use.Units), q.tenant("").window}
 	to.started = append(to.started, u)
 	to.addToHolds(&u, h.now)
 }
@@ -188,7 +193,7 @@ func (h *quotaHolds) hold(q *query, d quotaDraw, use *Use, start Time) {
 	if d.Code == ArrayLimit || len(d.holds) >= maxHolds+len(d.waiters) {
 		return
 	}
-	u := usage{q.place.id, q.endAt(start), use.concurrent(d.units)}
+	u := usage{job: q.place.id, end: q.endAt(start), use: use.concurrent(d.units)}
 	d.holds = append(d.holds, quotaHold{usage: u, start: start, total: h.unavailableAt(d.quota, start)})
 	d.addToHolds(&u, start)
 }
@@ -246,7 +251,7 @@ func (h *quotaHolds) hasCapacityAt(q *query, d quotaDraw, use *Use, start Time) 
 		return false
 	}
 	_, lacking := d.firstDelayedHold(&u, start)
-	return lacking == nil
+	return lacking == nil && h.firstReserving(q, d.quota, d.units, start) == nil
 }
 
 // unavailableAt returns how much of a quota is used or held at a future time.
@@ -286,6 +291,13 @@ func (h *quotaHolds) releaseTimes(of *quota, after Time) []Time {
 	}
 	for i := range of.holds {
 		times = append(times, of.holds[i].end)
+	}
+	for _, w := range h.windows {
+		for _, span := range w.Spans {
+			if w.unitsOf(of.Name) > 0 {
+				times = append(times, span.End)
+			}
+		}
 	}
 	times = slices.DeleteFunc(times, func(at Time) bool { return at <= after })
 	return append(times, Never)

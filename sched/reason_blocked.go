@@ -48,7 +48,7 @@ func (e *explainer) missingCode(shapes []classShape) Code {
 func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 	x := e.ledger.idx
 	search := e.fitter.newUnrestrictedSearch(q)
-	slots := s.part.slots
+	slots := s.slots()
 	if levels, gpus := e.ledger.free.levels[s.typ], int(s.least().gpus); gpus < len(levels) {
 		slots = both(slots, levels[gpus])
 	}
@@ -91,23 +91,33 @@ func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 	}
 	count := 0
 	var first *advanceReservation
-	both(s.part.slots, e.calendar.closedNow(q)).each(func(slot int) bool {
+	both(s.slots(), e.calendar.closedNow(q)).each(func(slot int) bool {
 		if !x.takes.has(slot) || s.capacity(e.timeline.freeAt(q, slot, s.typ, now)) == 0 {
 			return true
 		}
 		count++
 		for _, w := range x.reserved[slot] {
-			if first == nil && w.excludes(slot, nil) && w.overlaps(now, q.endAt(now)) {
+			if first == nil && w.excludes(slot, q) && w.overlaps(now, q.endAt(now)) {
 				first = w
 			}
 		}
 		return true
 	})
 	if first == nil {
-		return ""
+		return e.describeShares(q, s)
 	}
 	next := max(slices.IndexFunc(first.Spans, func(s Span) bool { return s.End > now }), 0)
 	return fmt.Sprintf(", %s reserved (%s, from %s)", isAre(count), first.Name, first.Spans[next].Start.Stamp())
+}
+
+// describeShares names a reservation that has a part of nodes that the job could use.
+func (e *explainer) describeShares(q *query, s *classShape) string {
+	for _, w := range e.ledger.idx.windows {
+		if w.shares != nil && w.overlaps(e.ledger.now, q.endAt(e.ledger.now)) && Mask(w.slots).Overlaps(Mask(s.slots())) {
+			return fmt.Sprintf(", and reservation %s has a part of %s", w.Name, plural(len(w.Nodes), "node"))
+		}
+	}
+	return ""
 }
 
 // waitsInReservation returns the reasons for a class that runs only in advance reservations: that of its first blocked
@@ -162,7 +172,7 @@ func (e *explainer) tooLongForGaps(q *query, shapes []classShape) Reason {
 	var first *advanceReservation
 	var closed bitset
 	for _, w := range x.windows {
-		if w.recursDuring(now, q.endAt(now)) && w.excludes(0, nil) {
+		if w.recursDuring(now, q.endAt(now)) && !w.isOpenTo(q) {
 			first = cmp.Or(first, w)
 			closed = bitset(Mask(closed).with(Mask(w.slots)))
 		}

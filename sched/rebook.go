@@ -136,7 +136,7 @@ func (rs *rebooker) stillFits(q *query, r *backfillReservation, checkAll bool) b
 	x, s := rs.inventory.idx, shapes[i].withSpares()
 	reserved := newBitset(len(x.nodes))
 	for _, n := range r.nodes {
-		if rs.inventory.nodes[n.ID] != n || !x.up.has(n.slot) || !s.part.slots.has(n.slot) {
+		if rs.inventory.nodes[n.ID] != n || !x.up.has(n.slot) || !s.slots().has(n.slot) {
 			return false
 		}
 		reserved.set(n.slot)

@@ -30,11 +30,11 @@ func (v *View) Replace(r *Replacement) (Placement, bool) {
 	if v.stale {
 		v.rebuild()
 	}
-	q := &query{limitS: r.Job.TimeLimitS}
+	q := &query{job: newJob(&r.Job), limitS: r.Job.TimeLimitS}
 	if len(r.Groups) > 0 {
 		q.within = v.reservationOn(&r.Job, r.Groups[0].Nodes[0])
 	}
-	ledger := &ledger{idx: v.idx, now: v.at, free: &v.idx.base}
+	ledger := v.newLedger(v.at, &v.idx.base)
 	fitter := &fitter{ledger: ledger, calendar: &calendar{ledger: ledger, claims: v.claims}}
 	rep := newReplacer(&v.inventory, v.asPlaced(&r.Job, r.Groups), r.Partition, fitter.newUnrestrictedSearch(q), nil)
 	if rep == nil {
@@ -116,7 +116,7 @@ func newReplacer(inv *inventory, j *Job, partition string, search nodeSearch, al
 func newAllocatingReplacer(inv *inventory, j *Job, partition string, search nodeSearch, st *starter) *replacer {
 	search.contested.slots = slices.Clone(search.contested.slots) // Allocating may change the timeline.
 	return newReplacer(inv, j, partition, search, func(n *node, g *Group) {
-		st.allocate(&search.q, n, g)
+		st.allocate(&search.q, partition, n, g)
 		st.decisions.Promised = append(st.decisions.Promised, n.ID)
 	})
 }
@@ -209,7 +209,7 @@ func (r *replacer) nodeOf(g *Group) *node { return r.inventory.nodes[g.Nodes[0]]
 // isUsable reports whether new work can run on the node and devices of a share.
 func (r *replacer) isUsable(g *Group) bool {
 	n := r.nodeOf(g)
-	if n == nil || !r.ledger.idx.takes.has(n.slot) || !r.shape.part.slots.has(n.slot) {
+	if n == nil || !r.ledger.idx.takes.has(n.slot) || !r.shape.slots().has(n.slot) {
 		return false
 	}
 	return !g.CPUs.Overlaps(n.UnusableCPUs) && !g.GPUs.Overlaps(n.UnusableGPUs)
@@ -369,7 +369,7 @@ func (r *replacer) shapeOfShare(lost *Group) *classShape {
 
 // canHold reports whether a node of the partition suits the job's other nodes and has a lost share free.
 func (r *replacer) canHold(slot int, s *classShape, lost *Group) bool {
-	if !r.shape.part.slots.has(slot) || !r.meetsConstraints(s, r.ledger.idx.nodes[slot], r.nodeOf(lost)) {
+	if !r.shape.slots().has(slot) || !r.meetsConstraints(s, r.ledger.idx.nodes[slot], r.nodeOf(lost)) {
 		return false
 	}
 	return !r.isClosed(slot) && r.search.capacity(slot, s) >= max(r.unitsOf(lost), 1)

@@ -30,6 +30,14 @@ type Request struct {
 	OneThreadPerCore bool
 	// Whole nodes, shared with no other job.
 	Whole bool
+	// ExclusiveUser, if not empty, shares nodes only with jobs that have the same.
+	ExclusiveUser string
+	// Pack fills the first nodes instead of spreading tasks evenly.
+	Pack bool
+	// LeavesWithinS, if not 0, is the notice after which the job leaves nodes that it has borrowed; see Window.LendsUpToS.
+	LeavesWithinS uint32
+	// Partition is that of a component; empty means the job's.
+	Partition string
 	// Include names nodes that must be part of it, Exclude nodes that must not.
 	Include, Exclude []string
 	// Constraint is on features, as package proto/constraint reads it.
@@ -49,7 +57,8 @@ type Request struct {
 	Contiguous bool
 	// MixedProfiles allows nodes of different profiles.
 	MixedProfiles bool
-	// Components are placed together or not at all, each on nodes of its own. If there are any, nothing else is set but the spares.
+	// Components are placed together or not at all, each on nodes of its own. If there are any, nothing else is set but the spares,
+	// ExclusiveUser and LeavesWithinS.
 	Components []Request
 	// Spares is the number of nodes that it has besides those that it runs on, and SparePercent the same in percent of these, rounded up.
 	Spares, SparePercent uint32
@@ -62,7 +71,7 @@ func appendRequest(b []byte, r *Request) []byte {
 		uint64(r.NodesMin), uint64(r.NodesMax), uint64(r.Tasks), uint64(r.TasksPerNode), uint64(r.CPUsPerTask),
 		r.MemoryPerNodeMB, r.MemoryPerCPUMB, r.MemoryPerGPUMB, uint64(r.GPUsPerNode), uint64(r.GPUsTotal), uint64(r.GPUsPerTask),
 		uint64(r.TasksPerGPU), uint64(r.CPUsPerGPU), uint64(r.Spares), uint64(r.SparePercent),
-		uint64(r.Switches), uint64(r.SwitchesUntil), uint64(r.Segment), uint64(r.MinCPUs), r.TmpDiskMB,
+		uint64(r.Switches), uint64(r.SwitchesUntil), uint64(r.Segment), uint64(r.MinCPUs), r.TmpDiskMB, uint64(r.LeavesWithinS),
 	} {
 		b = strconv.AppendUint(b, n, 36)
 		b = append(b, ' ')
@@ -73,6 +82,9 @@ func appendRequest(b []byte, r *Request) []byte {
 	b = strconv.AppendBool(b, r.OneThreadPerCore)
 	b = strconv.AppendBool(b, r.Contiguous)
 	b = strconv.AppendBool(b, r.MixedProfiles)
+	b = strconv.AppendBool(b, r.Pack)
+	b = strconv.AppendQuote(b, r.ExclusiveUser)
+	b = strconv.AppendQuote(b, r.Partition)
 	b = strconv.AppendQuote(b, r.GPUType)
 	b = strconv.AppendQuote(b, r.Constraint)
 	b = strconv.AppendQuote(b, r.Prefer)

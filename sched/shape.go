@@ -27,6 +27,9 @@ type shape struct {
 	maxUnits  uint32
 	memoryAll bool
 	whole     bool
+	// user is Request.ExclusiveUser, and packs Request.Pack.
+	user  string
+	packs bool
 	// cores tells that the CPUs of its amounts are cores; see on.
 	cores bool
 	// wholeMemory tells that a whole node's memory is charged where none is asked.
@@ -74,6 +77,7 @@ func shapeOf(asked *Request, p *Partition) (shape, string) {
 		nodesMin: max(r.NodesMin, 1), nodesMax: max(r.NodesMin, r.NodesMax, 1),
 		memoryAll: r.MemoryAll, whole: r.Whole || p.Exclusive, cores: r.OneThreadPerCore, gpuType: r.GPUType, perCPU: r.MemoryPerCPUMB,
 		perGPU: r.MemoryPerGPUMB, perNode: r.MemoryPerNodeMB, gpuTypes: gpuTypes, gres: gres, spares: r.Spares, sparePercent: r.SparePercent,
+		user: r.ExclusiveUser, packs: r.Pack,
 	}
 	if r.GPUsPerNode == 0 && r.GPUsTotal == 0 && r.GPUsPerTask == 0 {
 		s.gpuType = "" // A type of no GPUs asks for nothing.
@@ -423,7 +427,7 @@ func (s *shape) share(n uint32) amount {
 	return s.raiseToFloor(a)
 }
 
-// spread deals units to nodes of these capacities, evenly, more to the first. It changes caps into the numbers of units. The caller
+// spread deals units to nodes of these capacities, evenly unless it packs, more to the first. It changes caps into the numbers of units. The caller
 // knows that the capacities suffice.
 func (s *shape) spread(caps []uint32) {
 	if s.uneven != nil {
@@ -432,6 +436,14 @@ func (s *shape) spread(caps []uint32) {
 		}
 	}
 	if s.units == 0 {
+		return
+	}
+	if s.packs {
+		left := s.units
+		for i := range caps {
+			caps[i] = min(caps[i], left-uint32(len(caps)-1-i)) // Each further node gets at least one.
+			left -= caps[i]
+		}
 		return
 	}
 	low, high := uint32(1), s.units

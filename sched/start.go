@@ -106,13 +106,13 @@ func (st *starter) place(q *query, s *classShape, own, spares []pick) {
 		n := x.nodes[p.slot]
 		g := st.ledger.chooseDevices(n, s.of(p.component), units[i])
 		g.Component = p.component
-		st.allocate(q, n, &g)
+		st.allocate(q, s.part.Name, n, &g)
 		d.Groups, d.Epochs = appendGroup(d.Groups, g), append(d.Epochs, n.Epoch)
 	}
 	for _, p := range spares {
 		n := x.nodes[p.slot]
 		g := st.ledger.chooseDevices(n, s, p.units)
-		st.allocate(q, n, &g)
+		st.allocate(q, s.part.Name, n, &g)
 		g.Tasks = 0
 		d.Spares, d.SpareEpochs = appendGroup(d.Spares, g), append(d.SpareEpochs, n.Epoch)
 	}
@@ -122,8 +122,8 @@ func (st *starter) place(q *query, s *classShape, own, spares []pick) {
 }
 
 // allocate takes a job's share of one node out of the ledger, and removes the reservations that this displaces.
-func (st *starter) allocate(q *query, n *node, g *Group) {
-	st.ledger.allocate(n, g, q.job.ID, q.endAt(st.ledger.now))
+func (st *starter) allocate(q *query, partition string, n *node, g *Group) {
+	st.ledger.allocate(n, g, q.job.ID, q.endAt(st.ledger.now), q.tenant(partition))
 	st.timeline.displace(q, n.slot)
 }
 

@@ -96,7 +96,7 @@ func (su *supply) requestableNodes(q *query, s *classShape, p *nodePool, suits f
 	}
 	reserved := su.reservedAhead(q, left)
 	unreserved := headroom - reserved.count()
-	left.intersect(s.part.slots)
+	left.intersect(s.slots())
 	most = min(most, headroom)
 	var slots []int
 	add := func(slot int) bool {
@@ -149,7 +149,7 @@ func (su *supply) poolsByFit(s *classShape) []*nodePool {
 	x := su.idx
 	var samples []*node
 	for _, p := range x.nodePools {
-		both(p.requestable, s.part.slots).each(func(slot int) bool {
+		both(p.requestable, s.slots()).each(func(slot int) bool {
 			samples = append(samples, x.nodes[slot])
 			return false
 		})
@@ -180,7 +180,7 @@ func (su *supply) cutToHeadroom(q *query, s *classShape, slots bitset, c *calend
 			continue
 		}
 		offered := both(left, slots)
-		if q.within != nil && !q.within.Flex {
+		if q.within != nil && q.within.confines() {
 			offered.intersect(q.within.slots)
 		}
 		suits := func(slot int) bool { return offered.has(slot) && su.idx.mayUse(s, slot) }

@@ -43,6 +43,7 @@ type Node struct {
 	// CPUs are numbered from 0.
 	CPUs     uint32
 	Cores    wiring.Cores
+	Sockets  uint32
 	MemoryMB uint64
 	// GPUs has the type of each GPU by its index; an empty string stands for an index that is missing.
 	GPUs []string
@@ -98,6 +99,8 @@ type Partition struct {
 	MaxTimeS uint32
 	// DefaultMemoryPerCPUMB is charged where a job asks for no memory; 0 charges none.
 	DefaultMemoryPerCPUMB uint64
+	// MaxCPUsPerNode bounds the CPUs that its jobs have of one node, and so does MaxCPUsPerSocket times the sockets; 0 means no bound.
+	MaxCPUsPerNode, MaxCPUsPerSocket uint32
 }
 
 // Job is a job that waits.
@@ -154,6 +157,8 @@ type Claim struct {
 	Yields *Yield
 	// Window is the reservation in which it runs; empty if none.
 	Window string
+	// Partition is where it was placed, and ExclusiveUser as in its Request.
+	Partition, ExclusiveUser string
 	// Draws are the quotas that it counts against until its end, and Use is for how much.
 	Draws []Draw
 	Use   Use
@@ -240,7 +245,18 @@ type Window struct {
 	Lend bool
 	// Spares is how many of its nodes stay free for its jobs that lose one.
 	Spares uint32
+	// LendsUpToS, if not 0, restricts Lend to jobs whose Request.LeavesWithinS is at most this.
+	LendsUpToS uint32
+	// AnyNodes lets its jobs use other nodes too.
+	AnyNodes bool
+	// Shares, if not nil, has for each of Nodes the part that is reserved.
+	Shares []Share
+	// Licenses are the units that it keeps of licences.
+	Licenses []Draw
 }
+
+// Share is the part of a node that an advance reservation has.
+type Share struct{ CPUs, GPUs uint32 }
 
 // Preemption is the decision to preempt claims for a job.
 type Preemption struct {

@@ -17,6 +17,8 @@ type View struct {
 	windows   []Window
 	nodePools []Pool
 	claims    map[JobID]*Claim
+	// exclusiveUsers counts the claims and pending jobs with an ExclusiveUser.
+	exclusiveUsers int
 
 	jobs    map[JobID]*job
 	classes map[string]*class
@@ -77,12 +79,13 @@ type node struct {
 
 // allocation is what one claim owns on one node.
 type allocation struct {
-	job   JobID
-	end   Time
-	cpus  Mask
-	gpus  Mask
-	gres  []GresShare
-	owned amount
+	job    JobID
+	end    Time
+	cpus   Mask
+	gpus   Mask
+	gres   []GresShare
+	owned  amount
+	tenant *tenant
 	// suspendable is set if the job is preempted by suspension.
 	suspendable bool
 }
@@ -178,7 +181,7 @@ func sameNode(a, b *Node) bool {
 
 // sameDevices compares what two nodes have, and which of it can be used.
 func sameDevices(a, b *Node) bool {
-	return a.CPUs == b.CPUs && a.Cores == b.Cores && a.MemoryMB == b.MemoryMB && slices.Equal(a.GPUs, b.GPUs) && a.UnusableCPUs.Equal(b.UnusableCPUs) &&
+	return a.CPUs == b.CPUs && a.Cores == b.Cores && a.Sockets == b.Sockets && a.MemoryMB == b.MemoryMB && slices.Equal(a.GPUs, b.GPUs) && a.UnusableCPUs.Equal(b.UnusableCPUs) &&
 		a.UnusableGPUs.Equal(b.UnusableGPUs) && a.Degraded == b.Degraded && a.DegradedGPUs.Equal(b.DegradedGPUs) && slices.Equal(a.Gres, b.Gres) &&
 		sameWiring(a.Wiring, b.Wiring) && slices.EqualFunc(a.NearCPUs, b.NearCPUs, Mask.Equal) && samePlace(a, b)
 }
@@ -258,6 +261,7 @@ func (v *View) SetPartitions(all []Partition) {
 
 func samePartition(a, b *Partition) bool {
 	return a.Name == b.Name && a.Tier == b.Tier && a.Down == b.Down && a.Exclusive == b.Exclusive && a.MaxNodes == b.MaxNodes &&
+		a.MaxCPUsPerNode == b.MaxCPUsPerNode && a.MaxCPUsPerSocket == b.MaxCPUsPerSocket &&
 		a.MaxTimeS == b.MaxTimeS && a.DefaultMemoryPerCPUMB == b.DefaultMemoryPerCPUMB && slices.Equal(a.Nodes, b.Nodes)
 }
 
@@ -274,7 +278,7 @@ func (v *View) tierOf(partitions []string) uint32 {
 // SetClaim records what a job's attempt owns; it replaces what was known of the job.
 func (v *View) SetClaim(c Claim) {
 	if old := v.claims[c.Job]; old != nil {
-		if old.End == c.End && old.Window == c.Window && sameYield(old.Yields, c.Yields) && slices.EqualFunc(old.Groups, c.Groups, sameGroup) &&
+		if old.End == c.End && *old.tenant() == *c.tenant() && sameYield(old.Yields, c.Yields) && slices.EqualFunc(old.Groups, c.Groups, sameGroup) &&
 			old.Use == c.Use && slices.Equal(old.Draws, c.Draws) {
 			return
 		}
@@ -283,11 +287,12 @@ func (v *View) SetClaim(c Claim) {
 	}
 	v.claims[c.Job] = &c
 	v.quotas.addClaim(&c)
-	counts := v.preemption.noteClaim(c, v.at)
+	v.exclusiveUsers += boolInt(c.ExclusiveUser != "")
+	counts, tenant := v.preemption.noteClaim(c, v.at), c.tenant()
 	for _, g := range c.Groups {
 		for _, id := range g.Nodes {
 			if n := v.nodes[id]; n != nil {
-				n.insert(allocationOf(&counts, &g))
+				n.insert(allocationOf(&counts, &g, tenant))
 				v.touch(n)
 			}
 		}
@@ -321,6 +326,7 @@ func (v *View) RemoveClaim(id JobID) {
 
 func (v *View) release(c *Claim) {
 	v.quotas.removeClaim(c)
+	v.exclusiveUsers -= boolInt(c.ExclusiveUser != "")
 	for _, g := range c.Groups {
 		for _, id := range g.Nodes {
 			if n := v.nodes[id]; n != nil {
@@ -331,8 +337,10 @@ func (v *View) release(c *Claim) {
 	}
 }
 
-func allocationOf(c *Claim, g *Group) allocation {
-	return allocation{job: c.Job, end: c.End, cpus: g.CPUs, gpus: g.GPUs, gres: g.Gres, suspendable: c.Yields != nil && c.Yields.Suspends,
+func (c *Claim) tenant() *tenant { return &tenant{c.Window, c.Partition, c.ExclusiveUser} }
+
+func allocationOf(c *Claim, g *Group, t *tenant) allocation {
+	return allocation{tenant: t, job: c.Job, end: c.End, cpus: g.CPUs, gpus: g.GPUs, gres: g.Gres, suspendable: c.Yields != nil && c.Yields.Suspends,
 		owned: amount{cpus: uint32(g.CPUs.Count()), gpus: uint32(g.GPUs.Count()), memory: g.MemoryMB}}
 }
 
@@ -340,7 +348,7 @@ func allocationOf(c *Claim, g *Group) allocation {
 func (n *node) addClaim(id NodeID, c *Claim) {
 	for _, g := range c.Groups {
 		if slices.Contains(g.Nodes, id) {
-			n.insert(allocationOf(c, &g))
+			n.insert(allocationOf(c, &g, c.tenant()))
 		}
 	}
 }
@@ -355,7 +363,13 @@ func (v *View) Dump() string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(v.nodes)) {
 		n := v.nodes[id]
-		fmt.Fprintf(&b, "node %+v suspect=%v holds=%+v\n", canonical(n.Node), n.suspect, n.allocations)
+		fmt.Fprintf(&b, "node %+v suspect=%v", canonical(n.Node), n.suspect)
+		for _, a := range n.allocations {
+			tenant := *a.tenant
+			a.tenant = nil
+			fmt.Fprintf(&b, " holds=%+v%+v", a, tenant)
+		}
+		b.WriteByte('\n')
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.partitions)) {
 		fmt.Fprintf(&b, "partition %+v\n", v.partitions[name].Partition)

@@ -397,6 +397,9 @@ func (v *View) Impossible(j Job, quotas map[string][]Quota) (why Reason) {
 				continue
 			}
 			s := v.shapeFor(newJob(&j), v.narrowed(v.partitions[name], in))
+			if s.never.Code == None && in != nil && in.shares != nil && in.confines() && !v.idx.fitsShares(s.withSpares(), in) {
+				s.never = Reason{BadConstraints, fmt.Sprintf("needs %s, which is more than the cores and GPUs of reservation %s", need(&s), in.Name)}
+			}
 			if s.never.Code == None {
 				s.never = checkPerJobLimits(quotas[name], leastUse(&s, 1)) // Apply checks the time limit.
 			} else if s.never.Code != BadConstraints {
@@ -421,24 +424,24 @@ func patient(r Request) Request {
 }
 
 // narrowed returns what jobs of a reservation, or of none, can have of a partition.
-func (v *View) narrowed(part *partition, in *advanceReservation) *partition {
-	if in == nil || in.Flex {
+func (inv *inventory) narrowed(part *partition, in *advanceReservation) *partition {
+	if in == nil || !in.confines() {
 		return part
 	}
-	p := &partition{Partition: part.Partition}
+	p := &partition{Partition: part.Partition, within: in}
 	p.Name += " within reservation " + in.Name
 	p.Nodes = nil
 	left := in.slots.count() - int(in.Spares) // The last are kept free.
 	in.slots.each(func(slot int) bool {
 		if left--; left >= 0 && part.slots.has(slot) {
-			p.Nodes = append(p.Nodes, v.idx.nodes[slot].ID)
+			p.Nodes = append(p.Nodes, inv.idx.nodes[slot].ID)
 		}
 		return true
 	})
 	if in.Spares > 0 {
 		p.Name += " without its spares"
 	}
-	p.count(v.idx, v.nodes)
-	p.countUp(v.idx)
+	p.count(inv.idx, inv.nodes)
+	p.countUp(inv.idx)
 	return p
 }

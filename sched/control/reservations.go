@@ -77,7 +77,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 	}
 	for e := range v.Entries(state.EntryReservation) {
 		r, what := e.GetReservation(), "maintenance"
-		if !r.Maintenance && (!late || r.Lend || r.IgnoreJobs) || !at.Before(r.EndTime.AsTime()) {
+		if !r.Maintenance && (!late || r.Lend || r.MaxStartDelayS > 0 || r.IgnoreJobs) || !at.Before(r.EndTime.AsTime()) {
 			continue
 		}
 		begin := r.StartTime.AsTime()

@@ -317,8 +317,13 @@ func spec(nodes uint32) *apiv1.JobSpec {
 
 func (r *rig) submit(s *apiv1.JobSpec) uint32 {
 	r.t.Helper()
+	return r.submitAs("alice", 1000, s)
+}
+
+func (r *rig) submitAs(user string, uid uint32, s *apiv1.JobSpec) uint32 {
+	r.t.Helper()
 	result := r.must(&logv1.Command{
-		Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Gid: 100, Name: "alice"},
+		Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: uid, Gid: 100, Name: user},
 		Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{s},
 			Blobs: []*logv1.BlobContent{{Sha256: hashOf(script), Data: []byte(script)}}}},
 	})

@@ -58,7 +58,7 @@ func (q *fitQuery) class() fitClass {
 		key = binary.BigEndian.AppendUint32(key, number)
 	}
 	for _, limit := range q.limits {
-		key = fmt.Appendf(key, "%q%d", limit.Name, limit.Each)
+		key = fmt.Appendf(key, "%q%d%d", limit.Name, limit.Each, limit.EachNode)
 	}
 	// The only error is invalid UTF-8, which decoding the request has ruled out.
 	key, _ = proto.MarshalOptions{Deterministic: true}.MarshalAppend(key, q.resources)

@@ -35,6 +35,9 @@ func (c *idleCluster) explain(q *fitQuery, why sched.Reason) *apiv1.ErrorDetail 
 	if refusal := c.checkNodeSet(q); refusal != nil {
 		return refusal
 	}
+	if c.reservations[q.reservation].Shares != nil {
+		return q.refuse("RESOURCES_IMPOSSIBLE", "%s; request less, and no whole nodes", idleWording.Replace(why.Sentence))
+	}
 	if len(q.request.Components) > 0 {
 		return c.explainComponents(q)
 	}
@@ -52,6 +55,7 @@ func (c *idleCluster) explainComponents(q *fitQuery) *apiv1.ErrorDetail {
 	for i, request := range q.request.Components {
 		alone := *q
 		alone.resources, alone.request = q.resources.Components[i], request
+		alone.partition = cmp.Or(request.Partition, q.partition)
 		if why := c.ask(&alone, request); why.Code != sched.None {
 			refusal := c.explain(&alone, why)
 			refusal.Sentence = fmt.Sprintf("component %d: %s", i, refusal.Sentence)
@@ -75,6 +79,9 @@ func (c *idleCluster) checkNodeSet(q *fitQuery) *apiv1.ErrorDetail {
 	}
 	var nodes uint64
 	for _, r := range shape.Components(q.resources) {
+		if own := r.GetComponentPartition(); own != "" && own != q.partition {
+			continue
+		}
 		for _, name := range r.GetNodeList() {
 			if _, registered := c.numbers[name]; registered && !usable[name] {
 				return &apiv1.ErrorDetail{Reason: "NODE_NOT_IN_PARTITION", Subject: "node " + name,

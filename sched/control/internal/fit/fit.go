@@ -74,8 +74,11 @@ var wholePartition = []string{""}
 // usableReservations returns the reservations in one of which the job must fit. It is never empty.
 func usableReservations(v *fsm.View, spec *apiv1.JobSpec) []string {
 	wanted := fsm.WantedReservations(spec)
-	isFlex := func(name string) bool { return v.Entry(state.EntryReservation.Key(name)).GetReservation().GetFlex() }
-	if len(wanted) == 0 || slices.ContainsFunc(wanted, isFlex) {
+	hasOtherNodes := func(name string) bool {
+		r := v.Entry(state.EntryReservation.Key(name)).GetReservation()
+		return r.GetFlex() || r.GetAnyNodes()
+	}
+	if len(wanted) == 0 || slices.ContainsFunc(wanted, hasOtherNodes) {
 		return wholePartition
 	}
 	longEnough := slices.DeleteFunc(slices.Clone(wanted), func(name string) bool {

@@ -38,7 +38,8 @@ func (m *Mirror) followClaimRecord(v *fsm.View, id uint32, j *apiv1.Job) {
 		}
 		m.lenders[by][id] = true
 	}
-	c := sched.Claim{Job: sched.JobID(id), End: EndOf(v, a), Window: a.Reservation, Yields: m.yieldOf(v, a)}
+	c := sched.Claim{Job: sched.JobID(id), End: EndOf(v, a), Window: a.Reservation, Yields: m.yieldOf(v, a),
+		Partition: j.Status.Partition, ExclusiveUser: exclusiveUser(j)}
 	left := map[uint32]bool{}
 	for _, n := range a.Unaccounted {
 		left[n] = true

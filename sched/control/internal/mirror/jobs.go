@@ -94,6 +94,10 @@ func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {
 	for i, c := range j.Spec.Resources.GetComponents() {
 		until(&job.Request.Components[i], c)
 	}
+	job.Request.ExclusiveUser = exclusiveUser(j)
+	if signal := j.Spec.WarnSignal; signal.GetOverlapsReservations() {
+		job.Request.LeavesWithinS = max(signal.LeadS, 1)
+	}
 	asArray(j, &job)
 	job.Request.Spares, job.Request.SparePercent = j.Spec.Recovery.GetSpares(), j.Spec.Recovery.GetSparePercent()
 	return job
@@ -108,7 +112,7 @@ func request(r *apiv1.ResourceRequest) sched.Request {
 		Include: r.GetNodeList(), Exclude: r.GetExclude(), TasksPerGPU: r.GetNtasksPerGpu(), CPUsPerGPU: r.GetCpusPerGpu(),
 		Overcommit: r.GetOvercommit(), Constraint: r.GetConstraint(), Switches: r.GetSwitches(), Segment: r.GetSegment(),
 		OneThreadPerCore: r.GetOneThreadPerCore(), Contiguous: r.GetContiguous(), MixedProfiles: r.GetMixedProfiles(),
-		Prefer: r.GetPrefer(), MinCPUs: r.GetMinCpusPerNode(), TmpDiskMB: r.GetTmpDiskMb(),
+		Prefer: r.GetPrefer(), MinCPUs: r.GetMinCpusPerNode(), TmpDiskMB: r.GetTmpDiskMb(), Pack: r.GetPackTasks(), Partition: r.GetComponentPartition(),
 	}
 	for _, c := range r.GetComponents() {
 		asked.Components = append(asked.Components, request(c))
@@ -117,6 +121,14 @@ func request(r *apiv1.ResourceRequest) sched.Request {
 		asked.Gres = append(asked.Gres, sched.Gres{Name: g.Name, Type: g.Type, Count: g.Count})
 	}
 	return asked
+}
+
+// exclusiveUser returns the owner of a job with --exclusive=user; empty for other jobs.
+func exclusiveUser(j *apiv1.Job) string {
+	if r := j.Spec.Resources; r.GetExclusiveUser() || slices.ContainsFunc(r.GetComponents(), (*apiv1.ResourceRequest).GetExclusiveUser) {
+		return j.Owner.GetUser()
+	}
+	return ""
 }
 
 // ready reports whether a job waits for nodes, and not for other jobs.

@@ -67,7 +67,7 @@ func idleNode(v *fsm.View, id sched.NodeID, h hardware) sched.Node {
 	s := h.spec
 	place := v.Place(s)
 	return sched.Node{
-		ID: id, Name: s.Name, CPUs: s.Cpus, Cores: shape.CoresOf(s), MemoryMB: s.MemoryMb,
+		ID: id, Name: s.Name, CPUs: s.Cpus, Cores: shape.CoresOf(s), Sockets: s.Sockets, MemoryMB: s.MemoryMb,
 		GPUs: h.gpus, Wiring: h.wiring, NearCPUs: h.near, Gres: h.gres,
 		Block: place.Block, Switches: place.Switches, Features: plannedFeatures(s), Profile: strings.Join(s.Profile, ", "),
 		TmpDiskMB: s.TmpDiskMb,
@@ -88,7 +88,7 @@ func (m *Mirror) followPartitions(v *fsm.View) {
 func Partition(v *fsm.View, p *apiv1.Partition) sched.Partition {
 	part := sched.Partition{
 		Name: p.Name, Tier: p.PriorityTier, Down: p.Down, Exclusive: p.Exclusive, MaxNodes: p.MaxNodes, MaxTimeS: p.MaxTimeS,
-		DefaultMemoryPerCPUMB: p.DefaultMemoryPerCpuMb,
+		DefaultMemoryPerCPUMB: p.DefaultMemoryPerCpuMb, MaxCPUsPerNode: p.MaxCpusPerNode, MaxCPUsPerSocket: p.MaxCpusPerSocket,
 	}
 	for number := range v.PartitionNodes(p.Name).All() {
 		part.Nodes = append(part.Nodes, sched.NodeID(number))

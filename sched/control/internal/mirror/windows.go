@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
 )
@@ -19,7 +20,7 @@ const windowAheadS = 14 * 86_400
 
 // customs are what reservations and preemption mean for jobs, as of some revisions of what says so.
 type customs struct {
-	at    [4]state.Rev
+	at    [5]state.Rev
 	level uint32
 	book  *reserve.Book
 	rules *preempt.Rules
@@ -27,8 +28,8 @@ type customs struct {
 
 // followRules brings the customs up to a view. It returns true if all jobs must be translated again.
 func (m *Mirror) followRules(v *fsm.View) bool {
-	at := [4]state.Rev{v.EntriesChanged(state.EntryReservation), state.RevOf(v.ConfigurationRevision()), v.EntriesChanged(state.EntryQos),
-		v.EntriesChanged(state.EntryAccount)}
+	at := [5]state.Rev{v.EntriesChanged(state.EntryReservation), state.RevOf(v.ConfigurationRevision()), v.EntriesChanged(state.EntryQos),
+		v.EntriesChanged(state.EntryUserGroups), v.EntriesChanged(state.EntryAccount)}
 	old := m.customs
 	if old.book != nil && at == old.at && v.Level() == old.level {
 		m.customs.rules = old.rules.At(v)
@@ -46,12 +47,22 @@ func (m *Mirror) followRules(v *fsm.View) bool {
 	next.rules = preempt.Of(v, next.book)
 	m.customs = next
 	// Accounts matter to reservations, and where limits are kept.
-	return old.book == nil || next.level != old.level || [3]state.Rev(at[:3]) != [3]state.Rev(old.at[:3]) || next.book.Len() > 0 || quota.Enforced(v)
+	return old.book == nil || next.level != old.level || [4]state.Rev(at[:4]) != [4]state.Rev(old.at[:4]) || next.book.Len() > 0 || quota.Enforced(v)
 }
 
 // Window is a reservation for the planner.
 func Window(r *apiv1.Reservation) sched.Window {
 	w := sched.Window{Name: r.Name, Maintenance: r.Maintenance, Flex: r.Flex, Lend: r.Lend, Spares: r.Spares, Recurs: reserve.Period(r) > 0}
+	if w.AnyNodes = r.AnyNodes; !r.Lend && r.MaxStartDelayS > 0 {
+		w.Lend, w.LendsUpToS = true, r.MaxStartDelayS
+	}
+	for _, share := range r.Shares {
+		w.Shares = append(w.Shares, sched.Share{CPUs: share.Cpus, GPUs: share.Gpus})
+	}
+	for _, entry := range r.Licenses {
+		name, count := notation.CutLicense(entry)
+		w.Licenses = append(w.Licenses, sched.Draw{Quota: "licence " + name, Units: uint64(count)})
+	}
 	first := reserve.First(r)
 	for _, s := range reserve.Spans(r, reserve.Span{Begin: first.Begin, End: first.Begin + windowAheadS}) {
 		w.Spans = append(w.Spans, sched.Span{Start: sched.Time(s.Begin) * 1000, End: sched.Time(s.End) * 1000})
