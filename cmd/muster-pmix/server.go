@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"slices"
 	"time"
@@ -54,7 +53,7 @@ func serve(step *supervisorv1.PmixStart, names []string, rootRanks []uint32, lin
 	plan := step.GetPlan()
 	s := &server{
 		step: step, names: names, rootRanks: rootRanks, link: link, fences: make(chan fence, maxFences),
-		tasks: &taskTracker{link: link, isAlone: step.GetSize() == 1, isActive: make(map[uint32]bool)},
+		tasks: &taskTracker{link: link, isAlone: step.GetSize() == 1, programs: make(map[uint32]int), connections: make(map[uint32]int)},
 		modex: &directModex{
 			link: link, namespace: plan.GetNamespace(), asked: make(map[uint32]*modexRequest), answering: make(map[nodeAndRank]bool),
 		},
@@ -162,6 +161,10 @@ func (s *server) handleMessages() error {
 	}
 }
 
+func (s *server) registerStep() error {
+	return registerNamespace(s.namespace(), len(s.step.GetRanks()), describeStep(s.step, s.names, s.layout))
+}
+
 // admitTasks registers the step with the library, and lets the tasks' connections through.
 func (s *server) admitTasks(encodedLayout []byte) error {
 	var err error
@@ -169,7 +172,7 @@ func (s *server) admitTasks(encodedLayout []byte) error {
 		return err
 	}
 	local := s.step.GetRanks()
-	if err := registerNamespace(s.namespace(), len(local), describeStep(s.step, s.names, s.layout)); err != nil {
+	if err := s.registerStep(); err != nil {
 		return err
 	}
 	for _, rank := range local {
@@ -190,33 +193,11 @@ func (s *server) admitTasks(encodedLayout []byte) error {
 		return fmt.Errorf("receive the tasks' connections: %w", err)
 	}
 	go func() {
-		if err := forwardClients(clients, address); !errors.Is(err, io.EOF) {
+		if err := s.forwardClients(clients, address); !errors.Is(err, io.EOF) {
 			s.link.fail(-1, 0, "node %s cannot connect a task to libpmix: %v", s.names[s.step.GetNode()], err)
 		}
 	}()
 	return nil
-}
-
-// forwardClients joins each task's connection to one with the library, which cannot take over a socket.
-func forwardClients(clients *net.UnixConn, address string) error {
-	for {
-		task, err := pmix.ReceiveClient(clients)
-		if err != nil {
-			return err
-		}
-		library, err := net.Dial("tcp4", address)
-		if err != nil {
-			return err
-		}
-		go copyAndClose(task, library)
-		go copyAndClose(library, task)
-	}
-}
-
-func copyAndClose(to, from net.Conn) {
-	// Hiding the types avoids splice, which would hold two more descriptors for each direction.
-	_, _ = io.Copy(struct{ io.Writer }{to}, struct{ io.Reader }{from}) // either side treats an error as the end
-	_ = to.Close()
 }
 
 // enterFence takes a fence of the ranks. The star joins all nodes, so a fence must involve all of them or only this one.

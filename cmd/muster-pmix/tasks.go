@@ -15,8 +15,10 @@ type taskTracker struct {
 	isAlone bool
 
 	mu sync.Mutex
-	// isActive has an entry for each task that has connected, which is true until the task finalizes.
-	isActive map[uint32]bool
+	// programs has an entry for each task that has connected. It counts the task's programs that have not finalized.
+	programs map[uint32]int
+	// connections counts the open connections of each task.
+	connections map[uint32]int
 	// absent are the tasks that ended without having connected.
 	absent []uint32
 }
@@ -24,24 +26,48 @@ type taskTracker struct {
 func (t *taskTracker) connect(rank uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.isActive[rank] = true
+	t.programs[rank]++
 	t.checkAbsent()
 }
 
 func (t *taskTracker) finalize(rank uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.isActive[rank] = false
+	t.programs[rank]--
+}
+
+func (t *taskTracker) open(rank uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.connections[rank]++
+}
+
+func (t *taskTracker) close(rank uint32) (hasCrashed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.connections[rank]--
+	if t.programs[rank] <= t.connections[rank] {
+		return false
+	}
+	t.programs[rank]--
+	if !t.isAlone {
+		t.reportCrash(rank)
+	}
+	return true
+}
+
+func (t *taskTracker) reportCrash(rank uint32) {
+	t.link.fail(int32(rank), 0, "the program of task %d has ended without calling MPI_Finalize", rank)
 }
 
 func (t *taskTracker) end(rank uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	isActive, hasConnected := t.isActive[rank]
+	programs, hasConnected := t.programs[rank]
 	switch {
 	case t.isAlone:
-	case isActive:
-		t.link.fail(int32(rank), 0, "task %d has ended without calling MPI_Finalize", rank)
+	case programs > 0:
+		t.reportCrash(rank)
 	case !hasConnected:
 		t.absent = append(t.absent, rank)
 		t.checkAbsent()
@@ -53,8 +79,8 @@ func (t *taskTracker) checkAbsent() {
 	if len(t.absent) == 0 {
 		return
 	}
-	for _, isActive := range t.isActive {
-		if isActive {
+	for _, programs := range t.programs {
+		if programs > 0 {
 			t.link.fail(int32(t.absent[0]), 0, "task %d has ended before MPI_Init while other tasks wait for it at a barrier", t.absent[0])
 			return
 		}

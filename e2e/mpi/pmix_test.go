@@ -61,6 +61,21 @@ func testOpenMPIUnderSrun(t *testing.T, c *cluster.Cluster) {
 			}
 		}
 	})
+	t.Run("a program that crashes below a shell is noticed", func(t *testing.T) {
+		const script = `"$0" crash 0; "$0"`
+		if out := srun(c, "-N2", "-n2", "sh", "-c", script, ring); out.Code == 0 ||
+			!strings.Contains(out.Stderr, "the program of task 0 has ended without calling MPI_Finalize") {
+			t.Errorf("two tasks: %+v", out)
+		}
+		out := srun(c, "-n1", "sh", "-c", script, ring)
+		if out.Code != 0 || !strings.Contains(out.Stdout, "rank 0 of 1") {
+			t.Errorf("the only task must be able to run another program: %+v", out)
+		}
+		out = srun(c, "-N2", "-n2", "sh", "-c", `"$0" && "$0" && "$0"`, ring)
+		if out.Code != 0 || strings.Count(out.Stdout, "rank 1 of 2") != 3 {
+			t.Errorf("programs that finalize follow each other: %+v", out)
+		}
+	})
 	t.Run("a missing library is named with the remedy", func(t *testing.T) {
 		const missing = "MUSTER_PMIX_LIBRARY=/absent/libpmix.so"
 		out := srun(c, missing, "--mpi=pmix", "-N2", ring)
