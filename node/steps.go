@@ -404,7 +404,12 @@ func (a *Agent) command(ctx context.Context, s *step, handle *run.Handle) {
 // deliver sends signals to the tasks. If it can't, the connection is made again and the rest sent then.
 func (a *Agent) deliver(ctx context.Context, handle *run.Handle, s *step, signals []*apiv1.SignalOrder) bool {
 	for i, signal := range signals {
-		_, err := handle.Signal(ctx, signal.GetOrdinal(), signal.GetSignal(), !signal.GetBatchOnly())
+		var err error
+		if text := signal.GetNotification(); text != "" {
+			_, err = handle.Notify(ctx, signal.GetOrdinal(), text)
+		} else {
+			_, err = handle.Signal(ctx, signal.GetOrdinal(), signal.GetSignal(), !signal.GetBatchOnly())
+		}
 		if !a.told(s, "signal", err) && !refused(err) {
 			a.mu.Lock()
 			s.signals = append(signals[i:], s.signals...) // the supervisor knows which ones it has delivered

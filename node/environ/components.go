@@ -1,8 +1,11 @@
 package environ
 
 import (
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // ofComponent is in the names of variables about one component of a heterogeneous job: SLURM_NTASKS_HET_GROUP_1.
@@ -25,6 +28,8 @@ func (r Request) components(v *vars) {
 		for _, name := range []string{"SLURM_JOB_ACCOUNT", "SLURM_JOB_ID", "SLURM_JOB_NAME", "SLURM_JOB_PARTITION", "SLURM_JOB_QOS"} {
 			v.setIf(name+suffix, v.get(name))
 		}
+		v.setIf("SLURM_JOB_PARTITION"+suffix, asks[i].GetComponentPartition())
+		v.setIf("SLURM_JOB_NAME"+suffix, asks[i].GetComponentName())
 		number := func(name string, n uint64) { v.setPositive(name+suffix, n) }
 		v.set("SLURM_JOB_NODELIST"+suffix, c.GetNodeList())
 		v.set("SLURM_JOB_CPUS_PER_NODE"+suffix, c.GetCpusPerNode())
@@ -40,6 +45,14 @@ func (r Request) components(v *vars) {
 		number("SLURM_GPUS_PER_TASK", uint64(asks[i].GetGpusPerTask()))
 		number("SLURM_MEM_PER_NODE", asks[i].GetMemoryPerNodeMb())
 		number("SLURM_MEM_PER_CPU", asks[i].GetMemoryPerCpuMb())
+		number("SLURM_MEM_PER_GPU", asks[i].GetMemoryPerGpuMb())
+		number("SLURM_GPUS", uint64(asks[i].GetGpusTotal()))
+	}
+	for i, c := range all {
+		if nodes, _ := notation.Expand(c.GetNodeList()); slices.Contains(nodes, r.Node) { // The controllers wrote the list.
+			v.setIf("SLURM_JOB_PARTITION", asks[i].GetComponentPartition())
+			v.setIf("SLURM_JOB_NAME", asks[i].GetComponentName())
+		}
 	}
 	v.set("SLURM_JOB_NODELIST", all[0].GetNodeList())
 	v.setNumber("SLURM_JOB_NUM_NODES", CountNodes(all[0].GetNodeList()))

@@ -259,9 +259,11 @@ func (r Request) batchStep(v *vars) {
 		v.setNumber("SLURM_NTASKS", uint64(r.Order.GetNumTasks()))
 		v.setNumber("SLURM_NPROCS", uint64(r.Order.GetNumTasks()))
 	}
-	if text := r.Order.GetJob().GetSpec().GetTaskOptions().GetDistribution(); text != "" { // for its steps
-		v.set("SLURM_DISTRIBUTION", distributionWord(v, text))
+	distribution := distributionWord(v, r.Order.GetJob().GetSpec().GetTaskOptions().GetDistribution()) // for its steps
+	if res.GetPackTasks() {
+		distribution = strings.TrimPrefix(distribution+",pack", ",")
 	}
+	v.setIf("SLURM_DISTRIBUTION", distribution)
 	asked(v, res)
 	if all := r.Order.GetComponents(); len(all) > 0 { // As in Slurm, what has no number of a component is about the first.
 		first := all[0]

@@ -113,7 +113,15 @@ func distributionWord(v *vars, distribution string) string {
 		v.setIf("SLURM_DIST_PLANESIZE", plane)
 		return "plane"
 	}
-	return distribution
+	levels := strings.Split(distribution, ":")
+	for i := 1; i < len(levels); i++ {
+		if levels[i] == "*" && i == 1 {
+			levels[i] = "cyclic"
+		} else if levels[i] == "*" { // Cores follow sockets.
+			levels[i] = levels[i-1]
+		}
+	}
+	return strings.Join(levels, ":")
 }
 
 // variables sets what depends on what the part asked for.
@@ -124,6 +132,9 @@ func (p *Portion) variables(v *vars) {
 		if p.tasks <= p.nodes {
 			distribution = "cyclic"
 		}
+	}
+	if p.Resources.GetPackTasks() {
+		distribution = strings.TrimPrefix(distributionWord(v, p.Options.GetDistribution())+",pack", ",")
 	}
 	v.set("SLURM_DISTRIBUTION", distribution)
 	if p.Options.GetLabel() {
@@ -162,6 +173,7 @@ func stepResources(order *nodev1.DesiredAttempt, step *apiv1.Step) *apiv1.Resour
 		GpuType:          cmp.Or(own.GetGpuType(), job.GetGpuType()),
 		GpusOption:       cmp.Or(own.GetGpusOption(), job.GetGpusOption()),
 		OneThreadPerCore: cmp.Or(own, job).GetOneThreadPerCore(),
+		PackTasks:        own.GetPackTasks(),
 		MemoryPerCpuMb:   own.GetMemoryPerCpuMb(),
 		MemoryPerGpuMb:   own.GetMemoryPerGpuMb(),
 		MemoryPerNodeMb:  own.GetMemoryPerNodeMb(),

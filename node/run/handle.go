@@ -130,6 +130,11 @@ func (h *Handle) Suspend(ctx context.Context, suspended bool) (*supervisorv1.Ste
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Suspend{Suspend: &supervisorv1.Suspend{Suspended: suspended}}})
 }
 
+// Notify writes a text to the standard error of rank 0, once for an ordinal as Signal does.
+func (h *Handle) Notify(ctx context.Context, ordinal uint32, text string) (*supervisorv1.StepState, error) {
+	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{Signal: &supervisorv1.Signal{Ordinal: ordinal, Notification: text}}})
+}
+
 // Signal delivers a signal once: an ordinal at or below the last delivered is ignored. tree: to all processes of the
 // step on this node instead of each task's first one.
 func (h *Handle) Signal(ctx context.Context, ordinal, signal uint32, tree bool) (*supervisorv1.StepState, error) {

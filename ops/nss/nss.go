@@ -36,6 +36,7 @@ type Resolver struct {
 	sources  *sources
 	users    cache[User]
 	groups   cache[string]
+	groupIDs cache[uint32]
 	accounts cache[Account]
 }
 
@@ -44,7 +45,7 @@ var System = newResolver("/etc", findGetent, time.Now)
 
 func newResolver(etc string, getent func() string, now func() time.Time) *Resolver {
 	r := &Resolver{sources: &sources{etc: etc, getent: getent, now: now, timeout: queryTimeout}}
-	r.users.now, r.groups.now, r.accounts.now = now, now, now
+	r.users.now, r.groups.now, r.groupIDs.now, r.accounts.now = now, now, now, now
 	return r
 }
 
@@ -78,6 +79,22 @@ func (r *Resolver) GroupName(gid uint32) (string, error) {
 		return "", fmt.Errorf("group %d: %w", gid, err)
 	}
 	return name, nil
+}
+
+// GroupID returns the id of the group with a name.
+func (r *Resolver) GroupID(name string) (uint32, error) {
+	gid, err := r.groupIDs.get(byName(name), func(*uint32) (uint32, bool, error) {
+		fields, local, err := r.sources.find(groupDatabase, byName(name))
+		if err != nil {
+			return 0, false, err
+		}
+		gid, err := parseID(fields[idField])
+		return gid, local, err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("group %q: %w", name, err)
+	}
+	return gid, nil
 }
 
 // Account returns a user with all groups. The caller must not change Groups.

@@ -88,6 +88,9 @@ func (s accountService) ListShares(ctx context.Context, request *apiv1.ListShare
 			response.Shares = append(response.Shares, share)
 		}
 	}
+	if request.Limits {
+		response.Limits = limitUses(view, response.Shares)
+	}
 	return response, nil
 }
 

@@ -11,7 +11,9 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -46,6 +48,11 @@ func (s reservationService) ListReservations(ctx context.Context, request *apiv1
 		for e := range view.Entries(state.EntryReservation) {
 			response.Reservations = append(response.Reservations, e.GetReservation())
 		}
+	}
+	if request.UsageStartTime != nil {
+		now := clustertime.Now().Unix()
+		period := reserve.Span{Begin: request.UsageStartTime.Seconds, End: cmp.Or(request.UsageEndTime.GetSeconds(), reserve.Ever)}
+		response.Usage = fsm.ReservationUsage(view, period, now)
 	}
 	slices.SortStableFunc(response.Reservations, func(a, b *apiv1.Reservation) int {
 		return cmp.Or(cmp.Compare(a.StartTime.GetSeconds(), b.StartTime.GetSeconds()), cmp.Compare(a.Name, b.Name))
@@ -89,7 +96,15 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 		if refusal != nil && view.Request(intake.RequestKey(request.RequestId)) == nil {
 			return nil, rpc.FromDetail(refusal)
 		}
+		if request.ValidateOnly {
+			if refusal := fsm.CheckReservation(view, asked, nodes); refusal != nil {
+				return nil, rpc.FromDetail(refusal)
+			}
+			return &apiv1.ChangeReservationResponse{Warnings: warnings}, nil
+		}
 		change.Nodes = nodes
+	} else if request.ValidateOnly {
+		return nil, intake.Malformed("validate_only", "only a creation or an update can be validated")
 	}
 	command.Op = &logv1.Command_ChangeReservation{ChangeReservation: change}
 	result, err := s.core.Commit(ctx, command, false)
@@ -99,7 +114,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	response := &apiv1.ChangeReservationResponse{Revision: result.Revision}
 	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {
 		response.Reservation = reservationOf(view, cmp.Or(asked.GetName(), request.GetSkip()))
-		response.Warnings = slices.Concat(overrun(view, response.Reservation), warnings, unknownUsers(asked.GetUsers()))
+		response.Warnings = slices.Concat(overrun(view, response.Reservation), warnings, unknownUsers(asked.GetUsers()), unknownGroups(asked.GetGroups()))
 	}
 	return response, nil
 }
@@ -143,4 +158,16 @@ func unknownUsers(users []string) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("the controller knows no user named %s; names are case-sensitive", strings.Join(unknown, ", "))}
+}
+
+// unknownGroups is unknownUsers for groups.
+func unknownGroups(groups []string) (warnings []string) {
+	for _, name := range groups[:min(len(groups), intake.MaxUserLookups)] {
+		if _, err := nss.System.GroupID(name); errors.Is(err, nss.ErrNotFound) {
+			warnings = append(warnings, "the controller knows no group named "+name)
+		} else if err != nil {
+			break
+		}
+	}
+	return warnings
 }

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/muster-hpc/muster/node/run"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-	"golang.org/x/sys/unix"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // handle carries out a request. Refusals begin with a code; see run.Refused.
@@ -189,7 +191,7 @@ func (s *supervisor) settleStages(stages []*staged) {
 
 // signal delivers a signal once.
 func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
-	if q.GetSignal() == 0 || q.GetSignal() > 64 {
+	if q.GetSignal() == 0 && q.GetNotification() == "" || q.GetSignal() > 64 {
 		return fmt.Sprintf("INVALID: there is no signal %d", q.GetSignal())
 	}
 	if q.GetOrdinal() <= s.signals {
@@ -199,7 +201,11 @@ func (s *supervisor) signal(q *supervisorv1.Signal) (refusal string) {
 	if !s.executed() || s.over() {
 		return ""
 	}
-	s.deliver(unix.Signal(q.GetSignal()), q.GetTree())
+	if q.GetSignal() != 0 {
+		s.deliver(unix.Signal(q.GetSignal()), q.GetTree())
+	} else if s.tasks[0].plan.GetRank() == 0 {
+		s.print(0, s.voice()+notation.Printable(q.GetNotification()))
+	}
 	return ""
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
 	g "maragu.dev/gomponents"
 	h "maragu.dev/gomponents/html"
 
@@ -48,7 +49,8 @@ func showSchedule(r *page.Request) (page.Response, error) {
 	if err != nil {
 		return page.Response{}, err
 	}
-	listed, err := apiv1connect.NewReservationServiceClient(r.API).ListReservations(r.Context(), &apiv1.ListReservationsRequest{})
+	request := &apiv1.ListReservationsRequest{UsageStartTime: timestamppb.New(r.Clock.Now.Add(-usageDays * day))}
+	listed, err := apiv1connect.NewReservationServiceClient(r.API).ListReservations(r.Context(), request)
 	if err != nil {
 		return page.Response{}, err
 	}
@@ -67,6 +69,7 @@ func showSchedule(r *page.Request) (page.Response, error) {
 		ui.Heading("Reservations"),
 		g.If(len(reservations)+len(jobs) > 0, ui.Section("Timeline", h.ID("timeline"), renderRanges(chosen), renderTimeline(lanes, axis, now, r.Clock))),
 		ui.Section("Advance reservations", h.ID("reservations"), renderReservations(reservations, len(listed.Reservations), r.Clock)),
+		g.If(len(listed.Usage) > 0, renderUsage(listed.Usage)),
 		ui.Section("Planned starts", h.ID("planned"), planned),
 	}
 	return page.Response{Title: "Reservations", Body: body, Refresh: refresh}, nil

@@ -85,6 +85,7 @@ func describeAccess(r *apiv1.Reservation) string {
 		}
 	}
 	add("users", r.Users)
+	add("groups", r.Groups)
 	add("accounts", r.Accounts)
 	add("QOS", r.Qos)
 	return cmp.Or(strings.Join(parts, "; "), "no jobs")
@@ -98,6 +99,9 @@ func describeOptions(r *apiv1.Reservation) string {
 		}
 	}
 	add(r.Maintenance, "maintenance")
+	add(len(r.Cores) > 0, "cores only")
+	add(r.Gpus > 0, ui.Count(r.Gpus, "GPU"))
+	add(r.MaxStartDelayS > 0, "lends to jobs that leave within "+(time.Duration(r.MaxStartDelayS)*time.Second).String())
 	add(r.Spares > 0, ui.Count(r.Spares, "spare"))
 	add(r.Lend, "lends idle nodes")
 	add(r.Magnetic, "magnetic")

@@ -54,7 +54,7 @@ func (s *Service) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReque
 		}
 		result, err := s.core.Commit(ctx, partOf(command, part, &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{
 			JobIds: jobs.IDs[:n], Elements: jobs.Elements[:m], Signal: request.Signal, BatchOnly: request.BatchOnly, Full: request.Full, Step: request.Step,
-			Complete: request.Complete, ExitCode: request.ExitCode, ExitSignal: request.ExitSignal}}}), false)
+			Complete: request.Complete, ExitCode: request.ExitCode, ExitSignal: request.ExitSignal, Notification: request.Notification}}}), false)
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +70,7 @@ func (s *Service) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReque
 // cancellationID returns the caller's request id, or a new one if the caller has none and repeating the request does no harm.
 func cancellationID(request *apiv1.CancelJobsRequest) string {
 	namesJobs := len(request.Filter.GetJobIds())+len(request.Filter.GetElements()) > 0
-	isRepeatable := namesJobs && request.Signal == 0 && request.Step == nil
+	isRepeatable := namesJobs && request.Signal == 0 && request.Step == nil && request.Notification == ""
 	if isRepeatable && intake.CheckRequestID(request.RequestId) != nil {
 		return requestid.New()
 	}

@@ -60,6 +60,11 @@ func (s *Service) submit(ctx context.Context, request *apiv1.SubmitJobsRequest) 
 	if err != nil {
 		return nil, err
 	}
+	if caller := rpc.PrincipalOf(ctx); caller.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
+		if view, err = s.recordGroups(ctx, view, caller.Uid, caller.Name); err != nil {
+			return nil, err
+		}
+	}
 	// What a view here refuses is looked at again in one that is certainly new: partitions and nodes may have come.
 	newest := sync.OnceValues(func() (*fsm.View, error) { return s.core.View(ctx, nil) })
 	// Nearly always the request as a whole has no control character; then its jobs need not be looked at one by one.
@@ -173,6 +178,9 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 	}
 	if view.Level() < level.NodeRequests {
 		sub.warnings = advisory.Drop(spec)
+	}
+	if view.Level() < level.NodeSharing {
+		sub.warnings = append(sub.warnings, advisory.DropForLevel8(spec)...)
 	}
 	sub.spec = spec
 	if s.checkSpec(ctx, view, spec) != nil {

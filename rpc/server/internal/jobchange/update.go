@@ -44,6 +44,9 @@ type refusedTarget struct {
 // reviewUpdate returns the operation for the jobs of a request that pass, and the review with the refusals of the others.
 func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequest) (*logv1.UpdateJobs, *updateReview, error) {
 	view, err := s.core.View(ctx, nil)
+	if err == nil && changesFit(request) {
+		view, err = s.recordOwnersGroups(ctx, view, request)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
