@@ -30,7 +30,7 @@ type site struct {
 func newSite(t *testing.T) *site {
 	me, err := user.Current()
 	fatal.On(t, err)
-	return &site{Cluster: cluster.Up(t, "--controllers", "1", "--nodes", "3"), t: t, user: me.Username}
+	return &site{Cluster: cluster.Up(t, "--controllers", "1", "--nodes", "3", "--cpus", "4", "--gpus", "4"), t: t, user: me.Username}
 }
 
 func (s *site) try(line string) cluster.Outcome {
@@ -62,6 +62,13 @@ func (s *site) refuses(line, message string) {
 func (s *site) await(line, pattern string) {
 	s.t.Helper()
 	s.Eventually(patience, line+" prints "+pattern, func() bool { return regexp.MustCompile(pattern).MatchString(s.try(line).Stdout) })
+}
+
+func (s *site) prints(line, pattern string) {
+	s.t.Helper()
+	if got := s.try(line); !regexp.MustCompile(pattern).MatchString(got.Stdout + got.Stderr) {
+		s.t.Errorf("%s: %+v; want %q", line, got, pattern)
+	}
 }
 
 func (s *site) submit(options string) string {
@@ -179,5 +186,5 @@ func TestLimits(t *testing.T) {
 func TestOptionsOfOtherSitesGetWhatTheyAskFor(t *testing.T) {
 	s := newSite(t)
 	id := s.submit("--requeue=expedite --exclusive=user")
-	s.await("muster --json show job "+id, `(?s)"exclusive": ?true.*"automaticRecovery": ?true`)
+	s.await("muster --json show job "+id, `(?s)"exclusiveUser": ?true.*"automaticRecovery": ?true`)
 }

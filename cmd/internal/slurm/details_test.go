@@ -168,7 +168,7 @@ func TestTestOnlyAsksTheCluster(t *testing.T) {
 	c.Refuse = func(*apiv1.JobSubmission) *apiv1.ErrorDetail {
 		return &apiv1.ErrorDetail{Reason: "REQUEST_INVALID", Sentence: "asks for node n1 and excludes it"}
 	}
-	want := "sbatch: error: allocation failure: Requested node configuration is not available\nsbatch: error: asks for node n1 and excludes it\n"
+	want := "sbatch: error: allocation failure: Requested node configuration is not available\nsbatch: asks for node n1 and excludes it\n"
 	if got := c.Run(t, sbatch.Run, "sbatch", "--test-only", "-w", "n1", "-x", "n1", "--wrap", "true"); got.Code != 1 || got.Stderr != want {
 		t.Errorf("refused: %+v", got)
 	}

@@ -101,7 +101,7 @@ func TestNoSourceIgnoresAnOption(t *testing.T) {
 			continue // the job options have TestEveryRowHasAnEffect in package submit
 		}
 		code := ""
-		for _, room := range append(rooms[command], "session") {
+		for _, room := range append(rooms[command], "session", "record") {
 			entries, err := os.ReadDir(room)
 			if err != nil {
 				t.Fatal(err)

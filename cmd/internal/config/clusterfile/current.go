@@ -87,7 +87,8 @@ func Format(content *apiv1.ClusterFile, emptySections bool) string {
 	fields := message.Descriptor().Fields()
 	for i := range fields.Len() {
 		field := fields.Get(i)
-		if message.Has(field) || (emptySections && field.IsList()) {
+		// Reservations come and go without a new version, so pruning must not cover them unasked.
+		if message.Has(field) || (emptySections && field.IsList() && field.Name() != "reservations") {
 			sections = append(sections, strings.Join(yamlproto.FieldLines(message, field), "\n")+"\n")
 		}
 	}

@@ -28,7 +28,7 @@ var signs = map[Action]string{Add: "+", Update: "~", Remove: "-"}
 // Change is the change of one entry.
 type Change struct {
 	Action Action `json:"action"`
-	// Kind is "partition", "pool", "settings", "license", "switch", "qos", "account", "user" or "order".
+	// Kind is "partition", "pool", "settings", "license", "switch", "qos", "account", "user", "reservation" or "order".
 	Kind   string        `json:"kind"`
 	Name   string        `json:"name"`
 	Values []ValueChange `json:"values"`

@@ -57,6 +57,7 @@ func Parse(name, text string) (*File, error) {
 		}
 	}
 	f.liftSections()
+	f.checkReservations()
 	NormalizePartitions(f.content.Partitions)
 	for _, qos := range f.content.Qos {
 		qos.PreemptMode = strings.TrimPrefix(strings.ToLower(qos.PreemptMode), "preempt_mode_")
@@ -142,8 +143,8 @@ func (f *File) Configuration(base *apiv1.Configuration) (*apiv1.Configuration, e
 
 // WholeConfiguration returns the configuration of a file that replaces one as it is, and so has no accounts.
 func (f *File) WholeConfiguration() (*apiv1.Configuration, error) {
-	if line := cmp.Or(f.sectionLine("qos"), f.sectionLine("accounts"), f.sectionLine("users")); line > 0 {
-		return nil, fmt.Errorf(`%s:%d: QOS, accounts and users cannot be set here; use "muster apply -f"`, f.document.Name, line)
+	if line := cmp.Or(f.sectionLine("qos"), f.sectionLine("accounts"), f.sectionLine("users"), f.sectionLine("reservations")); line > 0 {
+		return nil, fmt.Errorf(`%s:%d: QOS, accounts, users and reservations cannot be set here; use "muster apply -f"`, f.document.Name, line)
 	}
 	return configurationOf(f.content), nil
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func TestOrdinaryVariationsReadTheSame(t *testing.T) {
@@ -85,6 +86,8 @@ func fill(t *testing.T, message protoreflect.Message) {
 		case protoreflect.MessageKind:
 			if field.IsList() {
 				fill(t, message.Mutable(field).List().AppendMutable().Message())
+			} else if at, isTime := message.Mutable(field).Message().Interface().(*timestamppb.Timestamp); isTime {
+				at.Seconds = 1_800_000_000
 			} else {
 				fill(t, message.Mutable(field).Message())
 			}
@@ -99,6 +102,8 @@ func fill(t *testing.T, message protoreflect.Message) {
 			value = protoreflect.ValueOfEnum(field.Enum().Values().Get(1).Number())
 		case protoreflect.Uint32Kind:
 			value = protoreflect.ValueOfUint32(5400)
+		case protoreflect.Sint32Kind:
+			value = protoreflect.ValueOfInt32(-3600)
 		case protoreflect.Uint64Kind:
 			value = protoreflect.ValueOfUint64(1 << 40)
 		default:
@@ -116,6 +121,8 @@ func TestEveryFieldIsPrintedAndReadBack(t *testing.T) {
 	content := &apiv1.ClusterFile{}
 	fill(t, content.ProtoReflect())
 	content.Version, content.Settings.Licenses, content.Settings.Switches = "1.2.3", nil, nil
+	r := content.Reservations[0]
+	r.Nodes, r.Shares, r.Owner = nil, nil, "" // The cluster sets them.
 	text := Format(content, true)
 	if got := parse(t, text).content; !proto.Equal(got, content) {
 		t.Errorf("%s\nreads as %v", text, got)

@@ -36,6 +36,13 @@ func (f *File) Plan(cluster *apiv1.GetConfigurationResponse, prune bool) (*Plan,
 		return nil, errors.New(f.Locate(&apiv1.ErrorDetail{Subject: "cluster_name", Sentence: fmt.Sprintf(
 			"the file is for cluster %s, but this is cluster %s; correct or remove cluster_name", wanted.ClusterName, p.before.ClusterName)}))
 	}
+	for _, partition := range f.content.Partitions {
+		old := findNamed(p.before.Partitions, partition.Name)
+		if staysEmpty := old != nil && old.Nodes == ""; f.document.Line(partition, "nodes") == 0 && !staysEmpty {
+			return nil, errors.New(f.Locate(&apiv1.ErrorDetail{Subject: "partition " + partition.Name, Sentence: fmt.Sprintf(
+				`partition %s has no nodes; name them, write ALL, or write nodes: "" for none`, partition.Name)}))
+		}
+	}
 	if f.has("partitions") {
 		p.after.Partitions = mergeEntries(p, "partition ", p.after.Partitions, wanted.Partitions)
 	}

@@ -3,10 +3,12 @@ package yamlproto
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v4"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Decode reads the document into a message, and returns the top-level pairs whose keys are among extraKeys. Top-level keys that
@@ -74,6 +76,8 @@ func (d *Document) decodeField(message protoreflect.Message, field protoreflect.
 		d.decodeEntries(message.Mutable(field).List(), field.Message(), pair.Value)
 	case field.IsList():
 		d.decodeList(message.Mutable(field).List(), field, pair)
+	case isTime(field):
+		d.decodeTime(message, field, pair)
 	case field.Message() != nil:
 		d.decodeMessage(message.Mutable(field).Message(), pair.Value)
 	case field.Kind() == protoreflect.StringKind && isHostList(field):
@@ -83,6 +87,22 @@ func (d *Document) decodeField(message protoreflect.Message, field protoreflect.
 			message.Set(field, value)
 		}
 	}
+}
+
+func isTime(field protoreflect.FieldDescriptor) bool {
+	return field.Message() != nil && field.Message().FullName() == "google.protobuf.Timestamp"
+}
+
+// decodeTime reads a time in UTC unless it has an offset, so that a file means the same on every host.
+func (d *Document) decodeTime(message protoreflect.Message, field protoreflect.FieldDescriptor, pair Pair) {
+	text := d.Text(pair.Value)
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+		if at, err := time.Parse(layout, strings.Replace(text, " ", "T", 1)); err == nil {
+			message.Set(field, protoreflect.ValueOfMessage(timestamppb.New(at).ProtoReflect()))
+			return
+		}
+	}
+	d.ErrorAt(pair.Line, "%s: %.60q is no time; write 2027-01-11T08:00:00Z, or an offset such as +01:00 in place of the Z", pair.Key, text)
 }
 
 func (d *Document) decodeList(list protoreflect.List, field protoreflect.FieldDescriptor, pair Pair) {

@@ -6,9 +6,11 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
 )
@@ -52,6 +54,9 @@ func FieldLines(message protoreflect.Message, field protoreflect.FieldDescriptor
 
 // Inline writes a field's value on one line. It returns false for messages that have contents.
 func Inline(field protoreflect.FieldDescriptor, value protoreflect.Value) (string, bool) {
+	if isTime(field) {
+		return value.Message().Interface().(*timestamppb.Timestamp).AsTime().Format(time.RFC3339), true
+	}
 	if !field.IsList() {
 		if field.Message() != nil {
 			return "{}", proto.Size(value.Message().Interface()) == 0

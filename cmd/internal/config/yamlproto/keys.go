@@ -109,7 +109,7 @@ func isVerbatim(field protoreflect.FieldDescriptor) bool {
 
 // isHostList reports whether a string field holds names that may also be written as a list.
 func isHostList(field protoreflect.FieldDescriptor) bool {
-	return field.Name() == "nodes" || field.Name() == "keep_nodes" || field.Name() == "switches"
+	return field.Name() == "nodes" || field.Name() == "keep_nodes" || field.Name() == "node_list" || field.Name() == "switches"
 }
 
 // allowsUnlimited reports whether leaving a field unset means "no limit" rather than "the default".

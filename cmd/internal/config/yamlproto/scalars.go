@@ -89,6 +89,13 @@ func parseScalar(field protoreflect.FieldDescriptor, text string, keyHasUnit boo
 	case protoreflect.Uint64Kind:
 		number, err := parseQuantity(text, unitOf(field), keyHasUnit, math.MaxUint64)
 		return protoreflect.ValueOfUint64(number), err
+	case protoreflect.Sint32Kind:
+		digits, isNegative := strings.CutPrefix(text, "-")
+		number, err := parseWhole(strings.TrimPrefix(digits, "+"), math.MaxInt32)
+		if isNegative {
+			return protoreflect.ValueOfInt32(-int32(number)), err
+		}
+		return protoreflect.ValueOfInt32(int32(number)), err
 	case protoreflect.BytesKind:
 		data, err := base64.StdEncoding.DecodeString(text)
 		if err != nil {

@@ -73,6 +73,13 @@ func Send(ctx context.Context, jobs apiv1connect.JobServiceClient, in *apiv1.Sub
 		return answer, err
 	}
 	var warnings []string
+	for _, job := range in.GetJobs() {
+		warnings = append(warnings, advisory.DropForLevel8(job.Spec)...)
+	}
+	if len(warnings) > 0 {
+		answer, err = Send(ctx, jobs, in)
+		return withWarnings(answer, warnings), err
+	}
 	hasNewFields := false
 	for _, job := range in.GetJobs() {
 		hasNewFields = hasNewFields || job.ZeroUmask || len(job.Spec.SubmitMounts) > 0
@@ -83,8 +90,13 @@ func Send(ctx context.Context, jobs apiv1connect.JobServiceClient, in *apiv1.Sub
 		return answer, err
 	}
 	answer, err = jobs.SubmitJobs(ctx, in)
+	return withWarnings(answer, warnings), err
+}
+
+// withWarnings adds to the first result of an answer, which may be nil.
+func withWarnings(answer *apiv1.SubmitJobsResponse, warnings []string) *apiv1.SubmitJobsResponse {
 	if results := answer.GetResults(); len(results) > 0 {
 		results[0].Warnings = append(results[0].Warnings, slices.Compact(warnings)...)
 	}
-	return answer, err
+	return answer
 }

@@ -153,7 +153,7 @@ func timing(r *record.Row) Object {
 		{"preempt_time", Moment(r.Preempted())},
 		{"preemptable_time", Moment(r.Preemptable())},
 		{"pre_sus_time", Number(ranS)},
-		{"resize_time", Number(0)},
+		{"resize_time", Moment(record.At(status.GetNodeChange().GetTime()))},
 		{"start_time", Moment(r.Start())},
 		{"submit_time", Moment(record.At(status.GetSubmitTime()))},
 		{"suspend_time", Moment(since)},
@@ -171,6 +171,8 @@ func asked(r *record.Row, shares []*apiv1.NodeShare) Object {
 	shared := List()
 	if ask.GetExclusive() {
 		shared = List("none")
+	} else if ask.GetExclusiveUser() {
+		shared = List("user")
 	} else if ask.GetOversubscribe() {
 		shared = List("oversubscribe")
 	}
@@ -220,7 +222,7 @@ func asked(r *record.Row, shares []*apiv1.NodeShare) Object {
 		{"tasks_per_socket", Infinite()},
 		{"tasks_per_tres", Counted(ask.GetNtasksPerGpu())},
 		{"threads_per_core", Counted(r.ThreadsPerCore())},
-		{"tres_bind", ""},
+		{"tres_bind", gpuBinding(r)},
 		{"tres_freq", ""},
 		{"tres_per_job", r.TresPerJob()},
 		{"tres_per_node", r.TresPerNode()},
@@ -232,16 +234,23 @@ func asked(r *record.Row, shares []*apiv1.NodeShare) Object {
 	}
 }
 
+func gpuBinding(r *record.Row) string {
+	if binding := r.Job.GetSpec().GetTaskOptions().GetGpuBind(); binding != "" {
+		return "gres/gpu:" + binding
+	}
+	return ""
+}
+
 func allocation(r *record.Row, shares []*apiv1.NodeShare) Object {
-	nodes := []Object{}
+	nodes, uses := []Object{}, r.StepUses()
 	if len(shares) == 0 { // A listing has only the job's totals: each node gets the mean.
 		hosts, _ := notation.Expand(r.NodeList()) // the controllers wrote the list
 		for i, host := range hosts {
-			nodes = append(nodes, allocatedNode(i, host, int(r.CPUs())/len(hosts), r.Job.GetStatus().GetMemoryMb()/uint64(len(hosts))))
+			nodes = append(nodes, allocatedNode(i, host, int(r.CPUs())/len(hosts), r.Job.GetStatus().GetMemoryMb()/uint64(len(hosts)), uses[host]))
 		}
 	}
 	for i, share := range shares {
-		node := allocatedNode(i, share.GetNode(), Count(share.GetCpus()), share.GetMemoryMb())
+		node := allocatedNode(i, share.GetNode(), Count(share.GetCpus()), share.GetMemoryMb(), uses[share.GetNode()])
 		nodes = append(nodes, append(node, Pair{"gres", Gres(share)}, Pair{"cpu_ids", share.GetCpus()}))
 	}
 	return Object{
@@ -255,12 +264,12 @@ func allocation(r *record.Row, shares []*apiv1.NodeShare) Object {
 	}
 }
 
-func allocatedNode(index int, name string, cpus int, memoryMB uint64) Object {
+func allocatedNode(index int, name string, cpus int, memoryMB uint64, used record.StepUse) Object {
 	return Object{
 		{"index", index},
 		{"name", name},
-		{"cpus", Object{{"count", cpus}, {"used", 0}}},
-		{"memory", Object{{"used", 0}, {"allocated", memoryMB}}},
+		{"cpus", Object{{"count", cpus}, {"used", used.CPUs}}},
+		{"memory", Object{{"used", used.MemoryMB}, {"allocated", memoryMB}}},
 		{"sockets", []Object{}},
 	}
 }

@@ -52,9 +52,11 @@ func Partition(p *apiv1.Partition, nodes []*apiv1.Node, settings *apiv1.Settings
 	if s := p.GetDefaultTimeS(); s != 0 && s != 4294967295 {
 		usual = Number(s / 60)
 	}
-	most := Infinite()
-	if n := p.GetMaxNodes(); n > 0 {
-		most = Number(n)
+	most := func(n uint32) Object {
+		if n == 0 {
+			return Infinite()
+		}
+		return Number(n)
 	}
 	state := "UP"
 	if p.GetDown() {
@@ -82,14 +84,15 @@ func Partition(p *apiv1.Partition, nodes []*apiv1.Node, settings *apiv1.Settings
 			{"partition_memory_per_cpu", Counted(p.GetDefaultMemoryPerCpuMb())}, {"partition_memory_per_node", Unset()},
 		}},
 		{"maximums", Object{
-			{"nodes", most}, {"time", limit}, {"over_time_limit", Unset()}, {"cpus_per_node", Infinite()}, {"cpus_per_socket", Infinite()},
+			{"nodes", most(p.GetMaxNodes())}, {"time", limit}, {"over_time_limit", Unset()},
+			{"cpus_per_node", most(p.GetMaxCpusPerNode())}, {"cpus_per_socket", most(p.GetMaxCpusPerSocket())},
 			{"memory_per_cpu", 0}, {"partition_memory_per_cpu", Unset()}, {"partition_memory_per_node", Unset()},
 			{"shares", jobsPerCPU}, {"oversubscribe", Object{{"jobs", jobsPerCPU}, {"flags", List()}}},
 		}},
 		{"minimums", Object{{"nodes", p.GetMinNodes()}}},
 		{"accounts", Object{{"allowed", strings.Join(p.GetAllowAccounts(), ",")}, {"deny", strings.Join(p.GetDenyAccounts(), ",")}}},
-		{"groups", Object{{"allowed", ""}}},
-		{"qos", Object{{"allowed", strings.Join(p.GetAllowQos(), ",")}, {"deny", ""}, {"assigned", p.GetQos()}}},
+		{"groups", Object{{"allowed", strings.Join(p.GetAllowGroups(), ",")}}},
+		{"qos", Object{{"allowed", strings.Join(p.GetAllowQos(), ",")}, {"deny", strings.Join(p.GetDenyQos(), ",")}, {"assigned", p.GetQos()}}},
 		{"partition", Object{{"state", List(state)}}},
 		{"priority", Object{{"job_factor", p.GetPriorityFactor()}, {"tier", record.PriorityTier(p)}}},
 		{"tres", Object{{"billing_weights", ""}, {"configured", tres}}},

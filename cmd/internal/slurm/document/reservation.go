@@ -16,14 +16,14 @@ func Reservation(r *apiv1.Reservation) Object {
 	return Object{
 		{"accounts", strings.Join(r.GetAccounts(), ",")},
 		{"burst_buffer", ""},
-		{"core_count", 0},
+		{"core_count", record.ReservedCores(r)},
 		{"core_specializations", []Object{}},
 		{"end_time", Moment(r.GetEndTime().AsTime())},
 		{"features", r.GetConstraint()},
 		{"flags", record.ReservationFlags(r)},
-		{"groups", ""},
-		{"licenses", ""},
-		{"max_start_delay", 0},
+		{"groups", strings.Join(r.GetGroups(), ",")},
+		{"licenses", strings.Join(r.GetLicenses(), ",")},
+		{"max_start_delay", r.GetMaxStartDelayS()},
 		{"name", r.GetName()},
 		{"node_count", len(r.GetNodes())},
 		{"node_list", r.GetNodeList()},
@@ -31,7 +31,7 @@ func Reservation(r *apiv1.Reservation) Object {
 		{"purge_completed", Object{{"time", purge}}},
 		{"start_time", Moment(r.GetStartTime().AsTime())},
 		{"watts", Unset()},
-		{"tres", ""},
+		{"tres", record.ReservedTRES(r)},
 		{"users", strings.Join(r.GetUsers(), ",")},
 	}
 }

@@ -13,7 +13,7 @@ import (
 var Keys = []string{
 	"Nodes", "Default", "State", "MaxTime", "DefaultTime", "MinNodes", "MaxNodes", "Shared", "OverSubscribe", "DefMemPerCPU",
 	"Priority", "PriorityTier", "PriorityJobFactor", "PreemptMode", "GraceTime", "QOS", "AllowAccounts", "DenyAccounts", "AllowQos",
-	"ContainerImage", "ContainerMounts",
+	"AllowGroups", "DenyQos", "Hidden", "MaxCPUsPerNode", "MaxCPUsPerSocket", "ContainerImage", "ContainerMounts",
 }
 
 // ErrUnknownKey is returned for a key that is not among Keys.
@@ -39,7 +39,7 @@ func Set(p *apiv1.Partition, key, text string) error {
 	case "minnodes":
 		return assign(&p.MinNodes, text, ParseNumber)
 	case "maxnodes":
-		return assign(&p.MaxNodes, text, parseMaxNodes)
+		return assign(&p.MaxNodes, text, parseMaximum)
 	case "shared", "oversubscribe":
 		return assign(&p.Exclusive, text, parseExclusive)
 	case "defmempercpu":
@@ -66,6 +66,18 @@ func Set(p *apiv1.Partition, key, text string) error {
 		p.DenyAccounts = Names(text)
 	case "allowqos":
 		p.AllowQos = allowList(text)
+	case "denyqos":
+		p.DenyQos = Names(text)
+	case "allowgroups":
+		if p.AllowGroups = nil; !strings.EqualFold(text, "ALL") {
+			p.AllowGroups = strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
+		}
+	case "hidden":
+		return assign(&p.Hidden, text, ParseBool)
+	case "maxcpuspernode":
+		return assign(&p.MaxCpusPerNode, text, parseMaximum)
+	case "maxcpuspersocket":
+		return assign(&p.MaxCpusPerSocket, text, parseMaximum)
 	case "containerimage":
 		p.ContainerImage = text
 		if text == "" {
@@ -173,7 +185,7 @@ func parseTime(text string) (uint32, error) {
 	return seconds, nil
 }
 
-func parseMaxNodes(text string) (uint32, error) {
+func parseMaximum(text string) (uint32, error) {
 	if IsUnlimited(text) {
 		return 0, nil
 	}

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -26,7 +27,14 @@ func (r *Row) Components(shares []*apiv1.NodeShare) []*Row {
 			own.Job.Spec.Resources.Licenses = r.Job.GetSpec().GetResources().GetLicenses()
 		}
 		own.Component = fmt.Sprintf("%d+%d", r.Job.GetId(), i)
-		status := own.Job.Status
+		spec, status := own.Job.Spec, own.Job.Status
+		spec.Name = cmp.Or(ask.ComponentName, spec.Name)
+		if ask.ComponentPartition != "" {
+			spec.Partitions, status.Partition, own.Partition = []string{ask.ComponentPartition}, ask.ComponentPartition, ""
+		}
+		if ask.ComponentTimeLimitS != 0 {
+			status.TimeLimitS = min(status.TimeLimitS, ask.ComponentTimeLimitS)
+		}
 		status.NodeList, status.NumNodes, status.NumCpus, status.NumGpus, status.NumTasks, status.MemoryMb = "", 0, 0, 0, 0, 0
 		var names []string
 		for _, s := range shares {

@@ -66,6 +66,8 @@ type View struct {
 	Starts map[uint32]*apiv1.ExpectedStart
 	// Reservations has, by id, in which reservation jobs run whose request does not tell.
 	Reservations map[uint32]string
+	// Steps has the running steps of jobs, by id, without batch scripts.
+	Steps map[uint32][]*apiv1.Step
 	// Settings are the cluster's; nil stands for the defaults.
 	Settings *apiv1.Settings
 	// Times is how points in time are written.
@@ -482,6 +484,8 @@ func (r *Row) OverSubscribe() string {
 	switch ask := r.Job.GetSpec().GetResources(); {
 	case ask.GetExclusive():
 		return "NO"
+	case ask.GetExclusiveUser():
+		return "USER"
 	case ask.GetOversubscribe():
 		return "YES"
 	}

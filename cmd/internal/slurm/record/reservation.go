@@ -1,10 +1,12 @@
 package record
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // recurrences are the flags of reservations that come again.
@@ -47,6 +49,7 @@ var reservationFlags = []struct {
 	{"ONE_BLOCK", func(r *apiv1.Reservation) *bool { return &r.OneBlock }},
 	{"STATIC_ALLOC", func(r *apiv1.Reservation) *bool { return &r.StaticNodes }},
 	{"REPLACE", func(r *apiv1.Reservation) *bool { return &r.ReplaceAllocated }},
+	{"ANY_NODES", func(r *apiv1.Reservation) *bool { return &r.AnyNodes }},
 	{"PART_NODES", func(r *apiv1.Reservation) *bool { return &r.PartitionNodes }},
 }
 
@@ -66,6 +69,9 @@ func ReservationFlags(r *apiv1.Reservation) []string {
 	}
 	if word := recurrences[r.GetRecurrence()]; word != "" {
 		flags = append(flags, word)
+	}
+	if len(r.GetNodes()) == 0 && r.GetAnyNodes() {
+		return flags
 	}
 	if r.GetNodeCount() == 0 {
 		return append(flags, "SPEC_NODES")
@@ -88,4 +94,36 @@ func ReservationFlagNames() string {
 // Active reports whether a reservation is in force at a time.
 func Active(r *apiv1.Reservation, now time.Time) bool {
 	return !now.Before(r.GetStartTime().AsTime()) && now.Before(r.GetEndTime().AsTime())
+}
+
+// ReservedCores returns the number of cores that a reservation asks for; 0 if it names none.
+func ReservedCores(r *apiv1.Reservation) (cores uint32) {
+	for _, n := range r.GetCores() {
+		cores += n
+	}
+	return cores
+}
+
+// ReservedTRES writes the CPUs and GPUs of a reservation that has parts of nodes; empty for others.
+func ReservedTRES(r *apiv1.Reservation) string {
+	var cpus, gpus uint32
+	for _, share := range r.GetShares() {
+		cpus, gpus = cpus+share.GetCpus(), gpus+share.GetGpus()
+	}
+	if cpus == 0 {
+		return ""
+	}
+	return fmt.Sprint("cpu=", cpus, GPUTres(gpus))
+}
+
+// ReservedUnits returns how many units of a licence the reservations in force have.
+func ReservedUnits(all []*apiv1.Reservation, license string, now time.Time) (units uint32) {
+	for _, r := range all {
+		for _, entry := range r.GetLicenses() {
+			if name, count := notation.CutLicense(entry); name == license && Active(r, now) {
+				units += count
+			}
+		}
+	}
+	return units
 }

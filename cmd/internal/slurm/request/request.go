@@ -113,7 +113,7 @@ func WouldTake(ctx context.Context, s *session.Session, cluster session.Cluster,
 		submit.Explain(s, string(Test), err)
 		return submit.CodeRefused
 	case answer.GetRefusal() != nil:
-		submit.ExplainDetail(s, string(Test), answer.GetRefusal(), job.GetSpec())
+		Test.explain(s, answer.GetRefusal(), job.GetSpec())
 		return submit.CodeRefused
 	case at.GetStartTime() == nil:
 		s.Line("the request is valid; nobody can say when the job would begin: %s", cmp.Or(answer.GetSentence(), "jobs without a time limit are in the way"))
@@ -133,11 +133,21 @@ func (f Failure) ask(ctx context.Context, s *session.Session, cluster session.Cl
 	}
 	result := answer.GetResults()[0]
 	if refusal := result.GetRefusal(); refusal != nil {
-		submit.ExplainDetail(s, string(f), refusal, in.GetJobs()[0].GetSpec())
+		f.explain(s, refusal, in.GetJobs()[0].GetSpec())
 		return 0, nil, false
 	}
 	for _, warning := range result.GetWarnings() {
 		s.Line("warning: %s", warning)
 	}
 	return result.GetJobId(), answer.GetRevision(), true
+}
+
+// explain prints a refusal. That of --test-only has one error line, because wrappers count them.
+func (f Failure) explain(s *session.Session, refusal *apiv1.ErrorDetail, spec *apiv1.JobSpec) {
+	if f != Test || submit.Wording(refusal.GetReason()) == "" || refusal.GetSentence() == "" {
+		submit.ExplainDetail(s, string(f), refusal, spec)
+		return
+	}
+	submit.ExplainDetail(s, string(f), &apiv1.ErrorDetail{Reason: refusal.GetReason(), Subject: refusal.GetSubject()}, spec)
+	s.Line("%s", refusal.GetSentence())
 }

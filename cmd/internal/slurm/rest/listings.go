@@ -29,9 +29,9 @@ func showDiagnostics(ctx context.Context, c *call) *failure {
 // show lists the entities of a kind, or the one that the path names. unknownReason is the reason code if that one does not exist.
 func show(entity, unknownReason string) operation {
 	return func(ctx context.Context, c *call) *failure {
-		// A complete listing is a correct answer to any update_time, and nothing is hidden that other flags could show.
+		// A complete listing is a correct answer to any update_time and flags.
 		c.warnOfParameters("update_time", "flags")
-		var args []string
+		args := []string{"--all"}
 		if slices.Contains(c.flags(), "DETAIL") {
 			args = append(args, "--details")
 		}

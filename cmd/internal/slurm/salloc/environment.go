@@ -80,6 +80,7 @@ func environment(r *run, answer *apiv1.GetJobResponse, cluster string) []string 
 		number("SLURM_NTASKS", uint64(status.GetNumTasks()))
 		number("SLURM_NPROCS", uint64(status.GetNumTasks()))
 	}
+	maps.Copy(set, r.variables)
 	maps.Copy(set, submit.Salloc.StepDefaults(r.options, r.spec))
 	if ask.GetOneThreadPerCore() {
 		set["SLURM_THREADS_PER_CORE"] = "1"
@@ -109,6 +110,7 @@ func components(set map[string]string, now time.Time, job *apiv1.Job, shares []*
 	for i, row := range rows {
 		status, ask, suffix := row.Job.GetStatus(), row.Job.GetSpec().GetResources(), "_HET_GROUP_"+strconv.Itoa(i)
 		set["SLURM_JOB_ID"+suffix], set["SLURM_JOB_NODELIST"+suffix] = row.ID(), status.GetNodeList()
+		set["SLURM_JOB_PARTITION"+suffix], set["SLURM_JOB_NAME"+suffix] = status.GetPartition(), row.Job.GetSpec().GetName()
 		if ask.GetOneThreadPerCore() {
 			set["SLURM_THREADS_PER_CORE"+suffix] = "1"
 		}

@@ -23,6 +23,8 @@ const operands = "[COMMAND [ARGUMENTS...]]"
 
 // run is one call of salloc.
 type run struct {
+	// variables are those that options set for the job.
+	variables map[string]string
 	s         *session.Session
 	options   *option.Set
 	spec      *apiv1.JobSpec
@@ -89,6 +91,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err := submit.Together(r.spec, r.options, more, caller); err != nil {
 		return nil, err
 	}
+	r.variables = caller.Variables
 	r.spec.Kind = apiv1.JobKind_JOB_KIND_ALLOCATION
 	if r.options.Has("no-shell") && len(words) > 0 {
 		return nil, &submit.Error{Text: "--no-shell starts no command, and " + words[0] + " was given", Code: submit.CodeRefused}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -123,6 +124,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	}
 	spec.Args, spec.CommandLine = source.args, source.command
 	set := submit.Sbatch.StepDefaults(o, spec)
+	maps.Copy(set, caller.Variables)
 	set["SLURM_SUBMIT_DIR"], set["SLURM_SUBMIT_HOST"] = s.Dir, s.Host
 	environ, err := exportedEnvironment(s, o)
 	if err != nil {

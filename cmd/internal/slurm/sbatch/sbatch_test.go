@@ -436,8 +436,13 @@ func TestComponentsAreOneJob(t *testing.T) {
 	if got := try(t, c, "", nil, strings.Fields("-n1 : -N2 -o out --wrap true")...); got.Code != 0 || !strings.HasSuffix(c.Submitted[0].GetSpec().GetStdoutPath(), "/out") {
 		t.Errorf("options of the whole job behind the last component: %+v", got)
 	}
-	if got := try(t, server(t), "#!/bin/sh\n", nil, strings.Fields("-p main : -p debug")...); got.Code != 1 || !strings.Contains(got.Stderr, "--partition=debug of component 1") {
-		t.Errorf("components in two partitions: %+v", got)
+	got := try(t, c, "#!/bin/sh\n", nil, strings.Fields("-p main -t20 -J a : -p debug -t10 -J b : -p main")...)
+	parts := c.Submitted[1].GetSpec().GetResources().GetComponents()
+	if own := parts[1]; got.Code != 0 || own.ComponentPartition != "debug" || own.ComponentTimeLimitS != 600 || own.ComponentName != "b" || parts[2].ComponentPartition != "" {
+		t.Errorf("components with their own properties: %+v, %v", got, parts)
+	}
+	if got := try(t, c, "#!/bin/sh\n", nil, strings.Fields("-q a : -q b")...); got.Code != 1 || !strings.Contains(got.Stderr, "--qos=b of component 1") {
+		t.Errorf("components with two QOS: %+v", got)
 	}
 }
 

@@ -102,6 +102,12 @@ func Run(ctx context.Context, s *session.Session) int {
 		return request.Refuse(s, err)
 	}
 	defer c.file.Close() // only read
+	if c.options.Has("verbose") {
+		s.Line("force      = %t", c.force)
+		s.Line("preserve   = %t", c.options.Has("preserve"))
+		s.Line("modes      = %o", c.mode)
+		s.Line("jobid      = %d", c.job)
+	}
 	cluster, err := s.Cluster(ctx)
 	if err != nil {
 		s.Errorf("Unable to contact the cluster\n%s", s.Sentence(err))

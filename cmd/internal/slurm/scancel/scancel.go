@@ -394,7 +394,9 @@ func (r *request) call(ctx context.Context, s *session.Session, cluster session.
 	verbose, quiet := r.options.Has("verbose"), r.options.Has("quiet")
 	if verbose {
 		for _, id := range filter.GetJobIds() {
-			if r.signal != 0 {
+			if r.signal != 0 && r.options.Has("batch") {
+				s.Line("Signal %d to batch job %d", r.signal, id)
+			} else if r.signal != 0 {
 				s.Line("Signal %d to job %d", r.signal, id)
 			} else {
 				s.Line("Terminating job %d", id)

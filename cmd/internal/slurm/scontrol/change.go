@@ -58,8 +58,10 @@ func (c *call) changeJobs(ctx context.Context, verb string, change *apiv1.Update
 		switch low := strings.ToLower(word); {
 		case low == "incomplete" && change.GetRequeue():
 			jobs.states = []apiv1.JobState{apiv1.JobState_JOB_STATE_CONFIGURING, apiv1.JobState_JOB_STATE_RUNNING}
+		case change.GetRequeueHold() && (low == "state=specialexit" || low == "state=se"):
+			change.SpecialExit = true
 		case strings.HasPrefix(low, "state="):
-			return fmt.Errorf("%s %s is not supported yet: there is no state SPECIAL_EXIT; use requeuehold without it", verb, word)
+			return fmt.Errorf("Invalid input: %s; only requeuehold takes a state, State=SpecialExit", word)
 		default:
 			if err := jobs.addWord(word); err != nil {
 				return err
@@ -77,7 +79,7 @@ func (c *call) changeJobs(ctx context.Context, verb string, change *apiv1.Update
 	if err != nil || ids.Empty() {
 		return err
 	}
-	if !change.GetRequeue() {
+	if !change.GetRequeue() || change.GetSpecialExit() {
 		return c.send(ctx, cluster, ids, change)
 	}
 	// An element that names itself as Slurm does is asked for by its own id, so that what is left of an old attempt ends no new one.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -26,6 +27,10 @@ func showLicenses(ctx context.Context, c *call, name string) error {
 	if err != nil {
 		return c.fail(fetch.Error("slurm_load_licenses", err))
 	}
+	listed, err := cluster.Reservations().ListReservations(ctx, &apiv1.ListReservationsRequest{})
+	if err != nil {
+		return c.fail(fetch.Error("slurm_load_licenses", err))
+	}
 	used := map[string]uint32{}
 	for _, j := range jobs.Jobs {
 		for _, l := range j.GetSpec().GetResources().GetLicenses() {
@@ -38,12 +43,12 @@ func showLicenses(ctx context.Context, c *call, name string) error {
 		if name != "" && name != l.GetName() {
 			continue
 		}
-		held := used[l.GetName()]
+		held, reserved := used[l.GetName()], record.ReservedUnits(listed.GetReservations(), l.GetName(), jobs.Now)
 		records = append(records, []string{
 			"LicenseName=" + l.GetName(),
-			fmt.Sprintf("    Total=%d Used=%d Free=%d Reserved=0 Remote=no", l.GetCount(), held, l.GetCount()-min(held, l.GetCount())),
+			fmt.Sprintf("    Total=%d Used=%d Free=%d Reserved=%d Remote=no", l.GetCount(), held, l.GetCount()-min(held, l.GetCount()), reserved),
 		})
-		objects = append(objects, document.License(l, held))
+		objects = append(objects, document.License(l, held, reserved))
 	}
 	switch {
 	case len(records) == 0 && name != "":

@@ -369,10 +369,13 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 		}
 		return value.Padded(int64(seconds))
 	}
-	most, share, state := "UNLIMITED", "NO", "UP"
-	if p.GetMaxNodes() > 0 {
-		most = strconv.Itoa(int(p.GetMaxNodes()))
+	most := func(n uint32) string {
+		if n == 0 {
+			return "UNLIMITED"
+		}
+		return strconv.Itoa(int(n))
 	}
+	share, state := "NO", "UP"
 	if p.GetExclusive() {
 		share = "EXCLUSIVE"
 	}
@@ -387,13 +390,17 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 	if denied := p.GetDenyAccounts(); len(denied) > 0 {
 		accounts += " DenyAccounts=" + strings.Join(denied, ",")
 	}
+	qos := "AllowQos=" + cmp.Or(strings.Join(p.GetAllowQos(), ","), "ALL")
+	if denied := p.GetDenyQos(); len(denied) > 0 {
+		qos += " DenyQos=" + strings.Join(denied, ",")
+	}
 	lines := []string{
 		"PartitionName=" + p.GetName(),
-		"   AllowGroups=ALL " + accounts + " AllowQos=" + cmp.Or(strings.Join(p.GetAllowQos(), ","), "ALL"),
+		"   AllowGroups=" + cmp.Or(strings.Join(p.GetAllowGroups(), ","), "ALL") + " " + accounts + " " + qos,
 		"   AllocNodes=ALL Default=" + yes[p.GetIsDefault()] + " QoS=" + cmp.Or(p.GetQos(), "N/A"),
-		"   DefaultTime=" + limit(p.GetDefaultTimeS(), "NONE") + fmt.Sprintf(" DisableRootJobs=NO ExclusiveUser=NO ExclusiveTopo=NO GraceTime=%d Hidden=NO", grace),
-		"   MaxNodes=" + most + " MaxTime=" + limit(p.GetMaxTimeS(), "UNLIMITED") +
-			fmt.Sprintf(" MinNodes=%d LLN=NO MaxCPUsPerNode=UNLIMITED MaxCPUsPerSocket=UNLIMITED", p.GetMinNodes()),
+		"   DefaultTime=" + limit(p.GetDefaultTimeS(), "NONE") + fmt.Sprintf(" DisableRootJobs=NO ExclusiveUser=NO ExclusiveTopo=NO GraceTime=%d Hidden=%s", grace, yes[p.GetHidden()]),
+		"   MaxNodes=" + most(p.GetMaxNodes()) + " MaxTime=" + limit(p.GetMaxTimeS(), "UNLIMITED") +
+			fmt.Sprintf(" MinNodes=%d LLN=NO MaxCPUsPerNode=%s MaxCPUsPerSocket=%s", p.GetMinNodes(), most(p.GetMaxCpusPerNode()), most(p.GetMaxCpusPerSocket())),
 		"   Nodes=" + record.NodeNames(members),
 		fmt.Sprintf("   PriorityJobFactor=%d PriorityTier=%d RootOnly=NO ReqResv=NO OverSubscribe=%s", p.GetPriorityFactor(), record.PriorityTier(p), share),
 		"   OverTimeLimit=NONE PreemptMode=" + mode,

@@ -160,6 +160,8 @@ func resolveListEdit(p *apiv1.Partition, a assignment) (string, error) {
 		return editNodeList(p.Nodes, a)
 	case "denyaccounts":
 		return strings.Join(editNames(p.DenyAccounts, a.sign, partition.Names(a.text)), ","), nil
+	case "denyqos":
+		return strings.Join(editNames(p.DenyQos, a.sign, partition.Names(a.text)), ","), nil
 	case "allowaccounts":
 		return editAllowList(p.AllowAccounts, a)
 	case "allowqos":

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
@@ -29,9 +30,9 @@ const defaultPurgeS = 300
 
 // refusedFlags are flags of Slurm's that mean something that Muster does not do, with what to do instead; an empty text: the flag says how it is anyway.
 var refusedFlags = map[string]string{
-	"SPEC_NODES": "", "REPLACE_DOWN": "", "ANY_NODES": "", "NO_HOLD_JOBS_AFTER": "", "NO_HOLD_JOBS_AFTER_END": "",
-	"FIRST_CORES": "whole nodes are reserved", "FORCE_START": "a recurring one begins on a day on which it comes again",
-	"LICENSE_ONLY": "licences can't be reserved yet", "USER_DELETE": "operators delete reservations",
+	"SPEC_NODES": "", "REPLACE_DOWN": "", "NO_HOLD_JOBS_AFTER": "", "NO_HOLD_JOBS_AFTER_END": "",
+	"FIRST_CORES": "", "FORCE_START": "a recurring one begins on a day on which it comes again",
+	"USER_DELETE": "operators delete reservations",
 }
 
 // createReservation is "create [reservation] KEY=VALUE...".
@@ -89,7 +90,7 @@ func (c *call) ofReservation(verb string) ([]assignment, error) {
 // reservationKeys are in the order in which they claim an abbreviation.
 var reservationKeys = []string{
 	"accounts", "duration", "endtime", "flags", "features", "nodes", "nodecnt", "nodecount", "partitionname", "reservationname", "starttime",
-	"users", "comment", "qos", "spares",
+	"users", "comment", "qos", "spares", "corecnt", "corecount", "groups", "licenses", "maxstartdelay", "tres", "trespernode",
 }
 
 // spellOutReservationKey returns the key that a prefix stands for, or else the word itself.
@@ -130,11 +131,11 @@ func freeName(ctx context.Context, cluster session.Cluster, r *apiv1.Reservation
 // assign writes what the words say into a reservation.
 func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	var length time.Duration
-	nodes, floatS := false, r.FloatS
+	nodes, floatS, perNode := false, r.FloatS, ""
 	for _, a := range list {
 		a.key = spellOutReservationKey(a.key)
 		wrong := func() error { return fmt.Errorf("Invalid %s value: %s", a.key, a.text) }
-		if a.sign != 0 && a.key != "flags" && a.key != "users" && a.key != "user" && a.key != "accounts" && a.key != "account" {
+		if a.sign != 0 && !slices.Contains([]string{"flags", "users", "accounts", "groups"}, a.key) {
 			return fmt.Errorf("%s%c= is not supported", a.key, a.sign)
 		}
 		switch a.key {
@@ -185,6 +186,27 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 			r.Users = names(r.Users, a)
 		case "accounts", "account":
 			r.Accounts = names(r.Accounts, a)
+		case "groups":
+			r.Groups = names(r.Groups, a)
+		case "licenses":
+			r.Licenses = splitList(a.text)
+		case "corecnt", "corecount":
+			var err error
+			if r.Cores, err = parseCores(a.text); err != nil {
+				return err
+			}
+		case "tres":
+			if err := assignTRES(r, a.text, 1); err != nil {
+				return err
+			}
+		case "trespernode":
+			perNode = a.text
+		case "maxstartdelay":
+			seconds, err := value.TimeLimit(cmp.Or(a.text, "0"))
+			if err != nil {
+				return wrong()
+			}
+			r.MaxStartDelayS = seconds % value.Unlimited // TimeLimit reads 0 as Unlimited.
 		case "qos":
 			r.Qos = names(r.Qos, a)
 		case "features", "feature":
@@ -200,9 +222,18 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 		case "skip":
 			return errors.New("Skip stands alone: scontrol update ReservationName=NAME Skip")
 		default:
-			return fmt.Errorf("%s of a reservation is not supported: StartTime, EndTime, Duration, Nodes, NodeCnt, Features, PartitionName, Users, Accounts, QOS, "+
-				"Flags, Comment and Spares are", a.key)
+			return fmt.Errorf("%s of a reservation is not supported: StartTime, EndTime, Duration, Nodes, NodeCnt, CoreCnt, TRES, TRESPerNode, Licenses, "+
+				"Features, PartitionName, Users, Groups, Accounts, QOS, MaxStartDelay, Flags, Comment and Spares are", a.key)
 		}
+	}
+	if perNode != "" {
+		named, _ := notation.Count(r.NodeList) // The controllers refuse a list that cannot be read.
+		if err := assignTRES(r, perNode, max(cmp.Or(r.NodeCount, uint32(named)), 1)); err != nil {
+			return err
+		}
+	}
+	if len(r.Licenses) > 0 && r.NodeList+r.Constraint+r.Partition == "" && r.NodeCount+r.Gpus == 0 && len(r.Cores) == 0 {
+		r.AnyNodes = true
 	}
 	switch {
 	case length > 0 && r.StartTime != nil:
@@ -218,9 +249,13 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	return nil
 }
 
+func splitList(text string) []string {
+	return strings.FieldsFunc(text, func(c rune) bool { return c == ',' })
+}
+
 // names changes a list of names: it is replaced, or added to with "+=", or taken from with "-=".
 func names(old []string, a assignment) []string {
-	given := strings.FieldsFunc(a.text, func(c rune) bool { return c == ',' })
+	given := splitList(a.text)
 	switch a.sign {
 	case '+':
 		for _, name := range given {
@@ -230,6 +265,9 @@ func names(old []string, a assignment) []string {
 		}
 		return old
 	case '-':
+		if a.key != "groups" && (len(old) == 0 || strings.HasPrefix(old[0], "-")) { // There is no allowed name to take away: it denies.
+			return names(old, assignment{text: "-" + strings.Join(given, ",-"), sign: '+'})
+		}
 		return slices.DeleteFunc(slices.Clone(old), func(name string) bool { return slices.Contains(given, name) })
 	default:
 		return given
@@ -244,6 +282,7 @@ func flags(r *apiv1.Reservation, a assignment) error {
 		r.FloatS, r.PurgeAfterS = 0, 0
 	}
 	for name := range strings.SplitSeq(strings.ToUpper(a.text), ",") {
+		name = strings.Replace(name, "LICENSE_ONLY", "ANY_NODES", 1)
 		again := r.Recurrence
 		why, known := refusedFlags[name]
 		switch flag, after, _ := strings.Cut(name, "="); {
@@ -369,14 +408,24 @@ func reservationLines(r *apiv1.Reservation, now time.Time, times value.TimeForma
 	begin, end := r.GetStartTime().AsTime().In(time.Local), r.GetEndTime().AsTime().In(time.Local)
 	some := func(names []string) string { return value.Null(strings.Join(names, ",")) }
 	flags := strings.Replace(strings.Join(record.ReservationFlags(r), ","), "PURGE_COMP", "PURGE_COMP="+value.Padded(int64(r.GetPurgeAfterS())), 1)
+	cores, delay := "", "(null)"
+	if n := record.ReservedCores(r); n > 0 {
+		cores = fmt.Sprint(" CoreCnt=", n)
+	}
+	if r.GetMaxStartDelayS() > 0 {
+		delay = value.Padded(int64(r.GetMaxStartDelayS()))
+	}
 	lines := []string{
 		fmt.Sprintf("ReservationName=%s StartTime=%s EndTime=%s Duration=%s", r.GetName(), times.Stamp(begin, "Unknown"), times.Stamp(end, "Unknown"),
 			value.Padded(int64(end.Sub(begin).Seconds()))),
-		fmt.Sprintf("   Nodes=%s NodeCnt=%d Features=%s PartitionName=%s Flags=%s", r.GetNodeList(), len(r.GetNodes()), value.Null(r.GetConstraint()),
+		fmt.Sprintf("   Nodes=%s NodeCnt=%d%s Features=%s PartitionName=%s Flags=%s", value.Null(r.GetNodeList()), len(r.GetNodes()), cores, value.Null(r.GetConstraint()),
 			value.Null(r.GetPartition()), flags),
-		fmt.Sprintf("   Users=%s Groups=(null) Accounts=%s Licenses=(null) State=%s BurstBuffer=(null)", some(r.GetUsers()), some(r.GetAccounts()), state),
-		"   MaxStartDelay=(null)",
 	}
+	if tres := record.ReservedTRES(r); tres != "" {
+		lines = append(lines, "   TRES="+tres)
+	}
+	lines = append(lines, fmt.Sprintf("   Users=%s Groups=%s Accounts=%s Licenses=%s State=%s BurstBuffer=(null)",
+		some(r.GetUsers()), some(r.GetGroups()), some(r.GetAccounts()), some(r.GetLicenses()), state), "   MaxStartDelay="+delay)
 	if len(r.GetQos()) > 0 {
 		lines = append(lines, "   QOS="+some(r.GetQos()))
 	}

@@ -275,8 +275,7 @@ func TestASilentNodeIsNotResponding(t *testing.T) {
 }
 
 func TestWhatIsNotSupportedIsRefusedByName(t *testing.T) {
-	for _, words := range []string{"notify 6 hello", "update JobId=7 CoreSpec=2",
-		"update NodeName=n1 Weight=5", "update PartitionName=main AllowGroups=staff", "requeuehold State=SpecialExit 7", "shutdown"} {
+	for _, words := range []string{"listpids 6", "update JobId=7 CoreSpec=2", "update NodeName=n1 Weight=5", "update PartitionName=main LLN=yes", "shutdown"} {
 		c := slurmtest.Recorded(t)
 		got := c.Run(t, Run, append([]string{"scontrol"}, strings.Fields(words)...)...)
 		if got.Code != 1 || !strings.Contains(got.Stderr, "not supported yet") || len(c.Updated)+len(c.NodeCalls) != 0 {
@@ -410,7 +409,7 @@ func TestReservations(t *testing.T) {
 	if out := c.Run(t, Run, "scontrol", "delete", "ReservationName=alice_1"); out.Code != 0 || c.Changes[3].GetRemove() != "alice_1" {
 		t.Errorf("%+v", out)
 	}
-	for _, words := range []string{"create partitionname=x", "create reservation StartTime=now Users=alice Flags=PURGE_COMP", "create reservation StartTime=now CoreCnt=4",
+	for _, words := range []string{"create partitionname=x", "create reservation StartTime=now Users=alice Flags=PURGE_COMP", "create reservation StartTime=now TRES=mem=4",
 		"create reservation StartTime=now Flags=NONSENSE", "create reservation StartTime=now Users=alice Flags=DAILY,WEEKLY", "create reservation Users=alice"} {
 		if out := c.Run(t, Run, append([]string{"scontrol"}, strings.Fields(words)...)...); out.Code == 0 || out.Stderr == "" || len(c.Changes) != 4 {
 			t.Errorf("%s: %+v", words, out)

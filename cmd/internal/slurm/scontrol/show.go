@@ -28,7 +28,7 @@ var entities = []struct {
 	refuse      string
 }{
 	{name: "aliases", least: "al", refuse: "nodes are known by their names only"},
-	{name: "assoc_mgr", least: "ass", refuse: "use sacctmgr show associations, and sshare"},
+	{name: "assoc_mgr", least: "ass", run: showAssocMgr},
 	{name: "bbstat", least: "bbs", refuse: "Muster has no burst buffers"},
 	{name: "burstbuffer", least: "bu", refuse: "Muster has no burst buffers"},
 	{name: "config", least: "con", run: showConfig},
@@ -136,6 +136,9 @@ func showJobs(ctx context.Context, c *call, id string) error {
 	}
 	if err == nil {
 		err = fetch.AddAwaitedArrays(ctx, cluster, view, listed, nil)
+	}
+	if err == nil && json {
+		err = fetch.AddRunningSteps(ctx, cluster, view, listed, nil)
 	}
 	if err == nil {
 		err = fetch.SetScriptExits(ctx, cluster, listed)
@@ -384,7 +387,7 @@ func showPartitions(ctx context.Context, c *call, word string) error {
 	var records [][]string
 	rows := []document.Object{}
 	for _, p := range list.Partitions {
-		if word != "" && word != p.GetName() {
+		if word != "" && word != p.GetName() || word == "" && record.IsHidden(p, c.options, c.s.UID) {
 			continue
 		}
 		members := record.Members(p, list.Nodes)

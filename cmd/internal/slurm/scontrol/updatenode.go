@@ -69,6 +69,7 @@ func (c *call) updateNode(ctx context.Context, hosts string, list []assignment) 
 
 func parseNodeUpdate(list []assignment) (*nodeUpdate, error) {
 	update := &nodeUpdate{}
+	var features *apiv1.NodeFeatures
 	for _, a := range list {
 		text := strings.Trim(a.text, "\"'")
 		switch a.key {
@@ -80,13 +81,23 @@ func parseNodeUpdate(list []assignment) (*nodeUpdate, error) {
 			update.changes = append(update.changes, &apiv1.UpdateNodesRequest{Change: &apiv1.UpdateNodesRequest_Comment{Comment: text}})
 		case "extra":
 			update.changes = append(update.changes, &apiv1.UpdateNodesRequest{Change: &apiv1.UpdateNodesRequest_Extra{Extra: text}})
+		case "availablefeatures", "features", "activefeatures":
+			if a.sign != 0 {
+				return nil, fmt.Errorf("%s%c= is not supported; give the whole list", a.key, a.sign)
+			}
+			if features == nil || a.key == "activefeatures" { // Constraints match the active ones, and no reboot changes them.
+				features = &apiv1.NodeFeatures{Names: splitList(text)}
+			}
 		default:
-			return nil, fmt.Errorf("update of a node's %s is not supported yet: State, Reason, Comment and Extra are; "+
-				"a node's agent reports its features and GRES", a.key)
+			return nil, fmt.Errorf("update of a node's %s is not supported yet: State, Reason, Comment, Extra and AvailableFeatures are; "+
+				"a node's agent reports its GRES", a.key)
 		}
 	}
+	if features != nil {
+		update.changes = append(update.changes, &apiv1.UpdateNodesRequest{Change: &apiv1.UpdateNodesRequest_Features{Features: features}})
+	}
 	if update.state == "" && update.reason == "" && len(update.changes) == 0 {
-		return nil, errors.New("update of a node needs State=drain, resume or down, a Reason, a Comment or Extra")
+		return nil, errors.New("update of a node needs State=drain, resume or down, a Reason, a Comment, Extra or AvailableFeatures")
 	}
 	return update, nil
 }

@@ -24,7 +24,7 @@ func Table() *option.Table {
 	const none, required, optional = option.None, option.Required, option.Optional
 	const oneCluster = "there is one cluster here, and no federation"
 	return &option.Table{Options: []option.Option{
-		{Long: "all", Short: 'a', Arity: none, Help: "all partitions", Harmless: "no partition is hidden", Env: "SINFO_ALL"},
+		{Long: "all", Short: 'a', Arity: none, Help: "all partitions", Env: "SINFO_ALL"},
 		{Long: "clusters", Short: 'M', Arity: required, Meta: "NAMES", Help: "must name this cluster, or all", Env: "SLURM_CLUSTERS"},
 		{Long: "dead", Short: 'd', Arity: none, Help: "nodes that do not answer"},
 		{Long: "exact", Short: 'e', Arity: none, Help: "do not put nodes of different sizes in one line"},
@@ -36,7 +36,7 @@ func Table() *option.Table {
 		{Long: "helpformat", Arity: none, Help: "the letters of --format"},
 		{Long: "helpFormat", Arity: none, Help: "the names of --Format"},
 		{Long: "helpstate", Arity: none, Help: "the words of --states"},
-		{Long: "hide", Arity: none, Help: "leave out hidden partitions", Harmless: "no partition is hidden"},
+		{Long: "hide", Arity: none, Help: "leave out hidden partitions"},
 		{Long: "iterate", Short: 'i', Arity: required, Meta: "SECONDS", Help: "list again and again"},
 		{Long: "json", Arity: optional, Meta: "PARSER", Help: "everything, as JSON"},
 		{Long: "list-reasons", Short: 'R', Arity: none, Help: "why nodes are down or drained"},
@@ -390,6 +390,9 @@ func (q *query) list(ctx context.Context, s *session.Session) int {
 		if settings, err = fetch.Settings(ctx, cluster, list.Read); err != nil {
 			return s.Fail(fetch.Error("slurm_load_partitions", err))
 		}
+	}
+	if q.partitions == nil {
+		list.Partitions = slices.DeleteFunc(list.Partitions, func(p *apiv1.Partition) bool { return record.IsHidden(p, q.options, s.UID) })
 	}
 	groups := q.how.gather(list, settings, cluster.ClusterName(), q.partitions, q.keep)
 	order(groups, q.sort)

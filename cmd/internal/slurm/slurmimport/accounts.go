@@ -325,7 +325,7 @@ func (im *importer) convertQos(line statement) {
 	}
 }
 
-// completeQos defines every QOS that is referred to, and converts what needs the list of all QOS.
+// completeQos defines every QOS that is referred to.
 func (im *importer) completeQos() {
 	refer := func(list []string, byDefault string) {
 		for _, name := range append(slices.Clip(list), byDefault) {
@@ -334,7 +334,6 @@ func (im *importer) completeQos() {
 			}
 		}
 	}
-	isComplete := len(im.cluster.Qos) > 0
 	for _, a := range im.cluster.Accounts {
 		refer(a.Qos, a.DefaultQos)
 		for _, member := range a.Users {
@@ -342,12 +341,7 @@ func (im *importer) completeQos() {
 		}
 	}
 	for _, p := range im.cluster.Partitions {
-		refer(p.AllowQos, p.Qos)
-	}
-	for _, p := range im.cluster.Partitions {
-		if f := im.partitionLines[p.Name].find("DenyQos"); f != nil && isComplete {
-			im.convertDenyQos(p, f)
-		}
+		refer(slices.Concat(p.AllowQos, p.DenyQos), p.Qos)
 	}
 	// Jobs without a QOS are "normal" by themselves, but get the limits of a QOS of that name only as their default.
 	im.cluster.Qos = slices.DeleteFunc(im.cluster.Qos, func(qos *apiv1.Qos) bool {
@@ -358,20 +352,5 @@ func (im *importer) completeQos() {
 		if root.DefaultQos == "" && (root.Qos == nil || slices.Contains(root.Qos, quota.Normal)) {
 			root.DefaultQos = quota.Normal
 		}
-	}
-}
-
-func (im *importer) convertDenyQos(p *apiv1.Partition, f *field) {
-	if len(p.AllowQos) > 0 {
-		im.note(NotNeeded, f, "Slurm ignores it beside AllowQos")
-		return
-	}
-	for _, qos := range im.cluster.Qos {
-		if !slices.Contains(partition.Names(f.value), qos.Name) {
-			p.AllowQos = append(p.AllowQos, qos.Name)
-		}
-	}
-	if len(p.AllowQos) > 0 {
-		im.note(Changed, f, "allow_qos lists all other QOS; add new ones to it")
 	}
 }

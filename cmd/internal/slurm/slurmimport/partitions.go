@@ -64,6 +64,10 @@ func (im *importer) resolveConflicts(p *apiv1.Partition, s statement) {
 		p.DenyAccounts = nil
 		im.note(NotNeeded, s.find("DenyAccounts"), "Slurm ignores it beside AllowAccounts")
 	}
+	if len(p.AllowQos) > 0 && len(p.DenyQos) > 0 {
+		p.DenyQos = nil
+		im.note(NotNeeded, s.find("DenyQos"), "Slurm ignores it beside AllowQos")
+	}
 	for _, other := range im.cluster.Partitions {
 		if p.IsDefault && other.IsDefault {
 			other.IsDefault = false

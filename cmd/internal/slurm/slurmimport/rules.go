@@ -90,18 +90,17 @@ var rules = map[scope][]rule{
 		{keys: "Feature Features Gres RealMemory MemSpecLimit", kind: NotNeeded, reason: unusedDefault},
 	},
 	partitionScope: {
-		{keys: "AllowGroups AllocNodes", kind: NotCarried, reason: "the partition is OPEN to all groups and hosts; restrict it with allow_accounts or a submit_hook", neutral: "all"},
+		{keys: "AllocNodes", kind: NotCarried, reason: "the partition is OPEN to all hosts; restrict it with allow_accounts or a submit_hook", neutral: "all"},
 		{keys: "RootOnly ReqResv DisableRootJobs", kind: NotCarried, reason: "the partition is OPEN to all jobs; restrict it with allow_accounts or a submit_hook", neutral: offValues},
-		{keys: "DenyQos", kind: NotCarried, reason: "the partition is OPEN to these QOS; list the others in allow_qos"},
-		{keys: "Hidden", kind: NotCarried, reason: "every partition is listed", neutral: offValues},
 		{keys: "LLN", kind: NotCarried, reason: "nodes are chosen by best fit", neutral: offValues},
-		{keys: "DefMemPerNode DefMemPerGPU MaxMem* DefCpuPerGPU MaxCPUsPer*", kind: NotCarried,
+		{keys: "DefMemPerNode DefMemPerGPU MaxMem* DefCpuPerGPU", kind: NotCarried,
 			reason: "the only such rule is default_memory_per_cpu; use a submit_hook or a QOS", neutral: offValues},
 		{keys: "PowerDownOnIdle", kind: NotCarried, reason: "give the nodes' pool a short idle_time", neutral: "no"},
 		{keys: "Suspend* Resume*", kind: NotCarried, reason: noPowerPrograms, neutral: "-1 infinite"},
 		{keys: "Exclusive* OverTimeLimit Alternate CpuBind SelectTypeParameters", kind: NotCarried, reason: "Muster has no such setting", neutral: "0 no none"},
 		{keys: "TRESBillingWeights", kind: NotNeeded, reason: unusedDefault},
-		{keys: "Nodes Default State MaxTime DefaultTime M??Nodes Shared OverSubscribe DefMemPerCPU Priority* PreemptMode GraceTime QOS AllowQos *Accounts",
+		{keys: "Nodes Default State MaxTime DefaultTime M??Nodes Shared OverSubscribe DefMemPerCPU Priority* PreemptMode GraceTime QOS *Qos *Accounts " +
+			"AllowGroups Hidden MaxCPUsPer*",
 			kind: NotNeeded, reason: unusedDefault},
 	},
 	gresScope: {

@@ -407,6 +407,9 @@ func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cl
 	if err == nil && (full || q.uses(dependencyHeaders)) {
 		err = fetch.AddAwaitedArrays(ctx, cluster, view, listing.Jobs, request.Read)
 	}
+	if err == nil && q.options.Has("json") && !q.steps {
+		err = fetch.AddRunningSteps(ctx, cluster, view, listing.Jobs, request.Read)
+	}
 	if list := q.options.Text("qos"); err == nil && list != "" {
 		q.qos, err = fetch.Qos(ctx, cluster, list, request.Read)
 	}

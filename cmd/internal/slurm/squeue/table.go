@@ -10,7 +10,7 @@ func Table() *option.Table {
 	return &option.Table{Options: []option.Option{
 		{Long: "account", Short: 'A', Arity: required, Meta: "NAMES", Help: "jobs of these accounts", Env: "SQUEUE_ACCOUNT"},
 		{Long: "accounts", Same: "account", Arity: required, Meta: "NAMES"},
-		{Long: "all", Short: 'a', Arity: none, Help: "jobs of all partitions", Harmless: "no partition is hidden", Env: "SQUEUE_ALL"},
+		{Long: "all", Short: 'a', Arity: none, Help: "jobs of all partitions", Harmless: "jobs of hidden partitions are always listed", Env: "SQUEUE_ALL"},
 		{Long: "array", Short: 'r', Arity: none, Help: "a line for each element of an array", Env: "SQUEUE_ARRAY"},
 		{Long: "array-unique", Arity: none, Help: "a line for each element of an array that waits", Env: "SQUEUE_ARRAY_UNIQUE"},
 		{Long: "clusters", Short: 'M', Arity: required, Meta: "NAMES", Help: "must name this cluster, or all", Env: "SLURM_CLUSTERS"},
@@ -22,7 +22,7 @@ func Table() *option.Table {
 		{Long: "helpformat", Arity: none, Help: "the letters of --format"},
 		{Long: "helpFormat", Arity: none, Help: "the names of --Format"},
 		{Long: "helpstate", Arity: none, Help: "the words of --states"},
-		{Long: "hide", Arity: none, Help: "leave out hidden partitions", Harmless: "no partition is hidden"},
+		{Long: "hide", Arity: none, Help: "leave out hidden partitions", Harmless: "jobs of hidden partitions are always listed"},
 		{Long: "iterate", Short: 'i', Arity: required, Meta: "SECONDS", Help: "list again and again"},
 		{Long: "jobs", Short: 'j', Arity: optional, Meta: "IDS", Help: "these jobs"},
 		{Long: "json", Arity: optional, Meta: "PARSER", Help: "everything, as JSON"},

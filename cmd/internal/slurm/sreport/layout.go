@@ -51,9 +51,10 @@ func respellFields(fields string) string {
 		"propername", "proper name").Replace(strings.ToLower(fields))
 }
 
+const stampLayout = "2006-01-02T15:04:05"
+
 func formatTitle(q *query, u *usage) string {
-	const stamp = "2006-01-02T15:04:05"
-	period := u.start.Format(stamp) + " - " + u.end.Add(-time.Second).Format(stamp)
+	period := u.start.Format(stampLayout) + " - " + u.end.Add(-time.Second).Format(stampLayout)
 	length := fmt.Sprintf(" (%.0f secs)", u.end.Sub(u.start).Seconds())
 	resources := "CPU"
 	if q.options.Has("tres") {
@@ -67,6 +68,8 @@ func formatTitle(q *query, u *usage) string {
 	switch q.report {
 	case clusterUtilization:
 		name, length = "Cluster Utilization", ""
+	case reservationUtilization:
+		name, length = "Reservation Utilization", ""
 	case accountByUser:
 		name = "Cluster/Account/User Utilization"
 	case userByAccount:

@@ -19,6 +19,7 @@ const (
 	userByAccount
 	topUsers
 	jobSizes
+	reservationUtilization
 )
 
 // reportNames have the fewest letters that select each report.
@@ -34,6 +35,7 @@ var reportNames = []struct {
 	{"cluster", "userutilizationbyaccount", 2, userByAccount, []string{"accounts", "users"}},
 	{"user", "topusage", 1, topUsers, []string{"accounts", "users", "topcount", "group"}},
 	{"job", "sizesbyaccount", 1, jobSizes, []string{"accounts", "users", "grouping", "flatview", "printjobcount"}},
+	{"reservation", "utilization", 1, reservationUtilization, nil},
 }
 
 var commonKeys = []string{"start", "end", "format", "clusters", "all_clusters"}
@@ -103,7 +105,7 @@ func (q *query) selectReport(words []string) ([]string, error) {
 		}
 	}
 	return nil, errors.New("name a report: cluster Utilization, cluster AccountUtilizationByUser, cluster UserUtilizationByAccount, " +
-		"user TopUsage or job SizesByAccount")
+		"user TopUsage, job SizesByAccount or reservation Utilization")
 }
 
 func (q *query) setCondition(key, text string, now time.Time) (err error) {

@@ -40,6 +40,7 @@ const purpose = `Reports allocated resource time. The default period is yesterda
   cluster UserUtilizationByAccount [Accounts=LIST] [Users=LIST]
   user TopUsage [Accounts=LIST] [Users=LIST] [TopCount=N] [Group]
   job SizesByAccount [Accounts=LIST] [Users=LIST] [Grouping=N,...] [FlatView] [PrintJobCount]
+  reservation Utilization
 
 Every report takes Start=TIME, End=TIME and Format=FIELDS.`
 
@@ -67,6 +68,16 @@ func Run(ctx context.Context, s *session.Session) int {
 	}
 	if q.clusters != "" && !session.NamesCluster(q.clusters, cluster.ClusterName()) {
 		return s.Wrong(fmt.Errorf("cluster %s is not known: this is cluster %s", q.clusters, cluster.ClusterName()))
+	}
+	if q.report == reservationUtilization {
+		rows, err := readReservations(ctx, cluster, q)
+		if err != nil {
+			return s.Fail(fetch.Error("sreport", err))
+		}
+		if err := writeReservations(s.Stdout, q, cluster.ClusterName(), rows); err != nil {
+			return s.Wrong(err)
+		}
+		return 0
 	}
 	used, err := readUsage(ctx, s, cluster, q)
 	var settings *apiv1.Settings

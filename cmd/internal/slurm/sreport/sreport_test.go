@@ -71,7 +71,7 @@ func TestTheTitleNamesPeriodAndUnit(t *testing.T) {
 func TestMistakesAreRefusedWithTheRemedy(t *testing.T) {
 	for words, want := range map[string]string{
 		"":                          "name a report",
-		"reservation utilization":   "name a report",
+		"wckey utilization":         "name a report",
 		"cluster util users=ann":    "Unknown condition",
 		"cluster util start=today":  "End=now",
 		"cluster util start=x":      "start=x",

@@ -155,6 +155,7 @@ func (q *queue) await(ctx context.Context, far func(*apiv1.JobStatus) bool) (*ap
 		for range jobs { // closed when the watch has ended
 		}
 	}()
+	saidDown := false
 	timer := time.NewTimer(max(0, sayQueued-r.s.Now().Sub(q.since)))
 	defer timer.Stop()
 	for {
@@ -166,6 +167,10 @@ func (q *queue) await(ctx context.Context, far func(*apiv1.JobStatus) bool) (*ap
 			status := job.GetStatus()
 			if value.Ended(status.GetState()) || far(status) {
 				return job, nil
+			}
+			if status.GetReason() == apiv1.WaitReason_WAIT_REASON_PARTITION_DOWN && !saidDown && !r.options.Has("quiet") {
+				saidDown = true
+				r.s.Line("Requested partition configuration not available now: partition %s is in DOWN state", status.GetPartition())
 			}
 		case <-timer.C:
 			if !q.said && !r.options.Has("quiet") {

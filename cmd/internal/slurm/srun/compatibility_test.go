@@ -52,7 +52,7 @@ func TestVariablesChooseTheExitCodeOfSrunsOwnFailures(t *testing.T) {
 func TestVerboseNamesOptionsJobAndStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := try(t, quick(t), inside, "-v", "x")
-		for _, want := range []string{"ntasks              : 2", "verbose             : set", "jobid 6: nodes(2):`n[1-2]'", "launching StepId=6.0 on host n2, 1 tasks"} {
+		for _, want := range []string{"ntasks              : 2", "verbose             : 1", "jobid 6: nodes(2):`n[1-2]'", "launching StepId=6.0 on host n2, 1 tasks"} {
 			if !strings.Contains(got.Stderr, "srun: "+want+"\n") {
 				t.Errorf("%q is not in %+v", want, got)
 			}

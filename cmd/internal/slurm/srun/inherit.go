@@ -86,9 +86,6 @@ func (r *run) within(line, env *option.Set) error {
 	}
 	r.bindsGPUs = r.bindsGPUs || count(r.s.Get("SLURM_GPUS_ON_NODE")) > 0
 	err := r.inherit(line, env)
-	if err == nil {
-		err = r.applyPack(line, env)
-	}
 	if !slices.ContainsFunc(gpuNames, func(name string) bool { return onLine(name) || env.Has(name) }) || submit.NoGres(line) {
 		env.Drop("mem-per-gpu") // It counts no GPUs, and may use what its nodes have.
 		env.Drop("cpus-per-gpu")

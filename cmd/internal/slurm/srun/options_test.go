@@ -43,19 +43,10 @@ func TestFilesOfEachTaskHaveLabels(t *testing.T) {
 	}
 }
 
-func TestPackFillsNodesInOrderAndLeavesATaskForEach(t *testing.T) {
-	for words, want := range map[string]string{
-		"-m pack -n5 x":                 "n1 n1 n1 n1 n2",
-		"-m block:cyclic,Pack -n4 x":    "n1 n1 n1 n2",
-		"-m pack -n3 -c2 x":             "n1 n1 n2",
-		"-m nopack -n4 x":               "",
-		"-m cyclic,pack -n4 x":          "",
-		"-m pack --ntasks-per-node=2 x": "",
-	} {
-		request, stderr := createStep(t, "SLURM_JOB_NODELIST=n[1-2] SLURM_JOB_CPUS_PER_NODE=4(x2)", words)
-		got := strings.Join(request.GetSpec().GetResources().GetTaskNodes(), " ")
-		if got != want || (want != "" && stderr != "") {
-			t.Errorf("%s: %q, want %q; %s", words, got, want, stderr)
+func TestPackIsLeftToTheControllers(t *testing.T) {
+	for words, want := range map[string]bool{"-m pack -n5 x": true, "-m block:cyclic,Pack -n4 x": true, "-m nopack -n4 x": false} {
+		if request, stderr := createStep(t, "", words); request.GetSpec().GetResources().GetPackTasks() != want || stderr != "" {
+			t.Errorf("%s: %v; %s", words, request, stderr)
 		}
 	}
 }

@@ -19,6 +19,7 @@ func (r *run) checkPartOptions(line *option.Set, number int) error {
 		switch {
 		case submit.IsPerStepPart(name), !r.differsFromStep(line, name):
 		case name == "output", name == "error", name == "export":
+		case r.job == 0 && (name == "partition" || name == "time" || name == "job-name"): // of its component
 		case name == "job-name":
 			r.s.Line("warning: --job-name of part %d is ignored: the step has the name of its first part", number)
 		default:

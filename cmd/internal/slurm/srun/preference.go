@@ -3,6 +3,7 @@ package srun
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/proto/advisory"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -15,4 +16,15 @@ func withoutPreference(r *apiv1.ResourceRequest) *apiv1.ResourceRequest {
 	step := proto.CloneOf(r)
 	step.Prefer = ""
 	return step
+}
+
+// dropAdvice clears what a cluster below feature level 9 would refuse of a step, and reports whether there was any.
+func (r *run) dropAdvice(step *apiv1.StepSpec) (dropped bool) {
+	for _, part := range append([]*apiv1.StepSpec{step}, step.Parts...) {
+		for _, warning := range advisory.DropForLevel8(&apiv1.JobSpec{Resources: part.Resources, WarnSignal: part.WarnSignal}) {
+			r.s.Line("warning: %s", warning)
+			dropped = true
+		}
+	}
+	return dropped
 }

@@ -36,7 +36,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		return nil, err
 	}
 	words = pieces[0].words
-	r := &run{s: s, table: table}
+	r := &run{s: s, table: table, variables: map[string]string{}}
 	if err := r.enclosing(line); err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err := r.readStreams(); err != nil {
 		return nil, err
 	}
-	set := map[string]string{}
+	set := r.variables
 	if r.job == 0 {
 		set["SLURM_SUBMIT_DIR"], set["SLURM_SUBMIT_HOST"] = s.Dir, s.Host
 	}
@@ -155,7 +155,9 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 		}
 	}
 	options := submit.Merge(line, env, &option.Set{})
-	spec, err := submit.Job(options, submit.Srun.CalledIn(r.s))
+	caller := submit.Srun.CalledIn(r.s)
+	caller.Variables = r.variables
+	spec, err := submit.Job(options, caller)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -195,6 +197,9 @@ func (r *run) readRun(words []string) error {
 	if r.epilog, err = submit.FindProgram(r.s.Dir, "epilog", r.options.Text("epilog")); err != nil {
 		return err
 	}
+	if r.options.Has("bcast") && r.options.Has("multi-prog") {
+		return refused("--bcast sends one program, and --multi-prog names several; send them with sbcast")
+	}
 	if r.options.Has("multi-prog") {
 		r.multiProg = submit.Absolute(r.s.Dir, words[0])
 	}
@@ -230,6 +235,11 @@ func (r *run) addPart(line *option.Set, words []string) error {
 	if err != nil {
 		return err
 	}
+	if r.job == 0 { // The part is a component of a new job.
+		if err := submit.KeepOwnProperties(spec, r.spec); err != nil {
+			return err
+		}
+	}
 	spec.TaskOptions.Mpi = r.spec.GetTaskOptions().GetMpi()
 	spec.TaskOptions.StdinRank, spec.TaskOptions.StdinAll = r.spec.GetTaskOptions().GetStdinRank(), r.spec.GetTaskOptions().GetStdinAll()
 	if err := r.addPartFiles(line); err != nil {
@@ -262,7 +272,7 @@ func (r *run) alone() error {
 		}
 		ask.Exact, ask.Overlap = false, false // it is the only step
 	}
-	if len(r.parts) > 0 {
+	if r.needsAllocation() {
 		return r.checkTogether()
 	}
 	ask := r.spec.GetResources()

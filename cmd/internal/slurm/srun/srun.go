@@ -28,8 +28,10 @@ type run struct {
 	spec    *apiv1.JobSpec
 	parts   []*apiv1.StepSpec // further parts of the step (A : B)
 	env     []byte
-	streams streams
-	heard   <-chan os.Signal // nil hears nothing
+	// variables are set in env, whatever --export says.
+	variables map[string]string
+	streams   streams
+	heard     <-chan os.Signal // nil hears nothing
 
 	wait      time.Duration    // after the first end; 0: for ever
 	immediate *time.Duration   // how long to wait for resources; nil: for ever
@@ -93,7 +95,7 @@ func (r *run) connect(ctx context.Context) int {
 		return request.WouldTake(ctx, s, cluster, r.submission())
 	case r.job != 0:
 		return r.step(ctx, cluster, false)
-	case len(r.parts) > 0:
+	case r.needsAllocation():
 		return r.together(ctx, cluster)
 	}
 	return r.allocate(ctx, cluster)

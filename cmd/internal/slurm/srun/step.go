@@ -28,6 +28,11 @@ func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int
 		}
 		return request.ErrorCode(r.s)
 	}
+	if r.options.Has("bcast") {
+		if code := r.broadcast(ctx); code != 0 {
+			return code
+		}
+	}
 	spec, err := r.stepSpec()
 	if err != nil {
 		return request.Allocation.Say(r.s, err)
@@ -85,6 +90,11 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		}
 		created, err := r.requestStep(ctx, cluster, step)
 		isClusterTooOld := rpc.Reason(err) == "UNKNOWN_FIELD" || rpc.Reason(err) == "LEVEL_TOO_LOW"
+		if isClusterTooOld && r.dropAdvice(spec) {
+			step.RequestId = r.s.RequestID()
+			created, err = r.requestStep(ctx, cluster, step)
+			isClusterTooOld = rpc.Reason(err) == "UNKNOWN_FIELD" || rpc.Reason(err) == "LEVEL_TOO_LOW"
+		}
 		if spec.OpenTruncate && isClusterTooOld {
 			r.s.Line("warning: below feature level 8, a restarted job appends to its tasks' own files unless sbatch had --open-mode=truncate")
 			step.RequestId, spec.OpenTruncate = r.s.RequestID(), false

@@ -18,7 +18,7 @@ import (
 func (r *run) checkTogether() error {
 	for _, o := range recovery.Options {
 		if r.options.Has(o.Name) {
-			return refused("--%s applies to a job that restarts, but srun runs several programs (A : B) once: give it to sbatch OPTIONS : OPTIONS", o.Name)
+			return refused("--%s applies to a job that restarts, but srun runs several programs (A : B), or one with --bcast, once: give it to sbatch", o.Name)
 		}
 	}
 	if !r.options.Has("kill-on-bad-exit") && slices.ContainsFunc(r.asks(), submit.RequestsGPUs) { // each part has nodes of its own: see killByDefault
@@ -27,10 +27,13 @@ func (r *run) checkTogether() error {
 	return nil
 }
 
+// needsAllocation reports whether srun's own job must exist before its step: one of several parts, or with a program to copy.
+func (r *run) needsAllocation() bool { return len(r.parts) > 0 || r.options.Has("bcast") }
+
 // submission is the job that srun asks for: one that runs the program, or for several parts an allocation with a component for each. That names the
 // program too, so that the controllers end it if srun is killed.
 func (r *run) submission() *apiv1.JobSubmission {
-	if len(r.parts) == 0 {
+	if !r.needsAllocation() {
 		return &apiv1.JobSubmission{Spec: r.spec, Environment: r.env}
 	}
 	asks := r.asks()
@@ -39,6 +42,9 @@ func (r *run) submission() *apiv1.JobSubmission {
 	}
 	spec := proto.CloneOf(r.spec)
 	spec.Kind, spec.Resources, spec.TaskOptions = apiv1.JobKind_JOB_KIND_ALLOCATION, submit.Join(asks), &apiv1.TaskOptions{}
+	if len(asks) == 1 {
+		spec.Resources = proto.CloneOf(r.spec.Resources)
+	}
 	// The containers decide which nodes qualify.
 	spec.TaskOptions.Container = r.spec.GetTaskOptions().GetContainer()
 	var further []*apiv1.TaskOptions
@@ -85,6 +91,7 @@ func onShares(asked *apiv1.ResourceRequest, component uint32, shares []*apiv1.No
 		NtasksPerNode: asked.GetNtasksPerNode(), CpusPerTask: asked.GetCpusPerTask(), Overcommit: asked.GetOvercommit(), OneThreadPerCore: asked.GetOneThreadPerCore(),
 		GpusPerTask: asked.GetGpusPerTask(), GpusPerNode: asked.GetGpusPerNode(), GpusTotal: asked.GetGpusTotal(), GpusOption: asked.GetGpusOption(),
 		GpuType: asked.GetGpuType(), NtasksPerGpu: asked.GetNtasksPerGpu(), CpusPerGpu: asked.GetCpusPerGpu(), Gres: asked.GetGres(),
+		PackTasks: asked.GetPackTasks(),
 	}
 	for _, share := range shares {
 		if share.GetComponent() == component {

@@ -29,6 +29,9 @@ type Caller struct {
 	Now time.Time
 	// Hostfile is SLURM_HOSTFILE, which says on which node each rank is; empty if it is not set.
 	Hostfile string
+	// Getenv returns a variable of the caller, and Variables receives those that options set for the job. Only the Slurm commands have them.
+	Getenv    func(name string) string
+	Variables map[string]string
 	// Warn receives warnings; nil discards them.
 	Warn func(message string)
 	// Remote is set if this process is not the submitter's. Options that would read its files or limits are refused.
@@ -41,6 +44,7 @@ type Caller struct {
 func (c Command) CalledIn(s *session.Session) Caller {
 	return Caller{
 		Command: c, Dir: s.Dir, Host: s.Host, Umask: s.Umask, UID: s.UID, UserID: s.UserID, Now: s.Now(), Hostfile: s.Get("SLURM_HOSTFILE"),
+		Getenv: s.Get, Variables: map[string]string{},
 		Warn: func(sentence string) { s.Line("warning: %s", sentence) },
 	}
 }

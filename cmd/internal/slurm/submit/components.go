@@ -1,6 +1,10 @@
 package submit
 
 import (
+	"fmt"
+	"slices"
+	"strings"
+
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -57,7 +61,7 @@ func (c Command) GatherJobOptions(first *option.Set, more []*option.Set) *option
 	for _, later := range more {
 		ofJob := later.Over(&option.Set{})
 		for _, name := range later.Names() {
-			if c.hasScope(name, perComponent|firstComponentWins) {
+			if c.hasScope(name, perComponent|firstComponentWins) && !c.hasScope(name, defaultsFirst) {
 				ofJob.Drop(name)
 			}
 		}
@@ -75,13 +79,16 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 	var taskOptions []*apiv1.TaskOptions
 	for i, o := range more {
 		for _, name := range o.Names() {
+			repeatsFirst := first.Has(name) && first.Text(name) == o.Text(name)
 			if c.Command.hasScope(name, firstComponentWins) {
+				if !repeatsFirst && c.Warn != nil && o.Text(name) != "" {
+					c.Warn(fmt.Sprintf("--%s of component %d is ignored: the job has that of its first component", name, i+1))
+				}
 				o.Drop(name)
 				continue
 			}
-			repeatsFirst := first.Has(name) && first.Text(name) == o.Text(name)
 			if !repeatsFirst && !c.Command.hasScope(name, perComponent) {
-				return refused("--%s=%s of component %d: it is for the whole job, whose components start and end together in one partition; give it once",
+				return refused("--%s=%s of component %d: it is for the whole job, whose components start and end together; give it once",
 					name, o.Text(name), i+1)
 			}
 		}
@@ -89,11 +96,32 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 		if err != nil {
 			return err
 		}
+		if err := KeepOwnProperties(component.JobSpec, spec); err != nil {
+			return err
+		}
 		asks = append(asks, component.Resources)
 		taskOptions = append(taskOptions, component.TaskOptions)
 	}
 	spec.Resources = Join(asks)
 	spec.ComponentContainers = ComponentContainers(taskOptions)
+	return nil
+}
+
+// KeepOwnProperties stores in a component's request where its partition, name and time limit differ from the job's.
+func KeepOwnProperties(component, job *apiv1.JobSpec) error {
+	r := component.Resources
+	if len(component.Partitions) > 0 && !slices.Equal(component.Partitions, job.Partitions) {
+		if len(component.Partitions) > 1 {
+			return refused("--partition=%s: only the first component can name several partitions", strings.Join(component.Partitions, ","))
+		}
+		r.ComponentPartition = component.Partitions[0]
+	}
+	if component.Name != job.Name {
+		r.ComponentName = component.Name
+	}
+	if component.TimeLimitS != job.TimeLimitS {
+		r.ComponentTimeLimitS = component.TimeLimitS
+	}
 	return nil
 }
 

@@ -54,7 +54,9 @@ func containerRows() []row {
 	for i := range rows {
 		rows[i].commands, rows[i].scope = allCommands, sizing
 	}
-	return rows
+	fromFile := row{name: "environment", meta: "FILE|NAME", commands: slurmCommands, scope: sizing, set: setEnvironmentFile, example: "./train.toml",
+		help: "take the image, mounts, working directory and variables from a TOML file; NAME is ~/.edf/NAME.toml"}
+	return append([]row{fromFile}, rows...)
 }
 
 func containerSwitch(name, variable, help string, assign func(c *apiv1.Container, on *bool)) row {
@@ -87,15 +89,23 @@ func setContainerImage(a argument) error {
 	if a.isEmptyVariable() {
 		return nil
 	}
-	reference, err := imageref.Parse(a.text)
+	image, err := a.job.parseImage(a.text)
 	if err != nil {
 		return refused("--container-image: %v", err)
 	}
-	if strings.HasPrefix(reference.Path, ".") {
-		reference.Path = path.Join(a.job.caller.Dir, reference.Path)
-	}
-	a.job.container().Image = reference.String()
+	a.job.container().Image = image
 	return nil
+}
+
+func (j *job) parseImage(text string) (string, error) {
+	reference, err := imageref.Parse(text)
+	if err != nil {
+		return "", err
+	}
+	if strings.HasPrefix(reference.Path, ".") {
+		reference.Path = path.Join(j.caller.Dir, reference.Path)
+	}
+	return reference.String(), nil
 }
 
 func setContainerMounts(a argument) error {
@@ -104,7 +114,7 @@ func setContainerMounts(a argument) error {
 		return refused("--container-mounts: %v", err)
 	}
 	if len(mounts) > 0 {
-		a.job.container().Mounts = mounts
+		a.job.container().Mounts = append(a.job.container().Mounts, mounts...)
 	}
 	return nil
 }
@@ -149,7 +159,7 @@ func setContainerSave(a argument) error {
 
 func setContainerEnv(a argument) error {
 	if names := a.items(); len(names) > 0 {
-		a.job.container().Env = names
+		a.job.container().Env = append(a.job.container().Env, names...)
 	}
 	return nil
 }

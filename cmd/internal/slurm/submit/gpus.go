@@ -2,6 +2,7 @@ package submit
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -56,6 +57,31 @@ func storeGPUs(parse parser[gpuCount], assign func(r *apiv1.ResourceRequest, cou
 			return refused("--%s asks for GPUs of type %s, another option for type %s: a job has one type, or several in --gres", a.name, gpus.kind, r.GpuType)
 		}
 		r.GpuType = gpus.kind
+		return nil
+	}
+}
+
+// orGPUList lets --gpus and --gpus-per-node take several types. Every node then gets the same of each, as with --gres.
+func orGPUList(setOne setter) setter {
+	return func(a argument) error {
+		if !strings.Contains(a.text, ",") {
+			return setOne(a)
+		}
+		r, nodes := a.job.Resources, uint32(1)
+		if a.name == "gpus" {
+			nodes = max(r.NodesMin, 1)
+			r.NodesMin, r.NodesMax = nodes, nodes
+		}
+		for item := range strings.SplitSeq(a.text, ",") {
+			kind, count, err := value.GPUs(item)
+			if err != nil {
+				return err
+			}
+			if count%nodes != 0 {
+				return refused("--gpus=%s: %d nodes cannot have equal parts of each type; use a component for each type: --gpus=A : --gpus=B", a.text, nodes)
+			}
+			r.Gres = append(r.Gres, &apiv1.GresRequest{Name: "gpu", Type: kind, Count: count / nodes})
+		}
 		return nil
 	}
 }

@@ -54,6 +54,8 @@ const (
 	notInStep
 	// firstComponentWins options are accepted with every component, and only the first component's value counts, as in Slurm.
 	firstComponentWins
+	// defaultsFirst options of a later component also apply to the first, if that has none.
+	defaultsFirst
 	// anyComponent options apply to the whole sbatch call, whichever component they follow on the command line.
 	anyComponent
 

@@ -54,9 +54,11 @@ func setSwitches(a argument) error {
 
 func setExclusive(a argument) error {
 	if strings.EqualFold(a.text, "user") {
-		a.job.warn("--exclusive=user allocates whole nodes: not even your other jobs share them")
-	} else if a.text != "" {
-		return refused("--exclusive=%s is not supported yet: only whole nodes (--exclusive)", a.text)
+		a.job.Resources.ExclusiveUser = true
+		return nil
+	}
+	if a.text != "" {
+		return refused("--exclusive=%s is not supported: use --exclusive or --exclusive=user", a.text)
 	}
 	a.job.Resources.Exclusive = true
 	return nil
@@ -65,11 +67,10 @@ func setExclusive(a argument) error {
 func setDistribution(a argument) error {
 	levels := strings.ToLower(a.text)
 	if a.job.caller.Command.isIn(slurmCommands) {
-		var packs bool
-		levels, packs = cutPacking(levels)
-		if packs {
-			a.job.warn("Pack in --distribution is ignored: tasks are spread evenly over the nodes; set --ntasks-per-node to fill them")
+		if strings.HasPrefix(levels, ",") {
+			return value.ErrInvalid
 		}
+		levels, a.job.Resources.PackTasks = cutPacking(levels)
 		if levels == "" && a.text != "" {
 			return nil
 		}

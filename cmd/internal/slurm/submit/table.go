@@ -56,7 +56,7 @@ const (
 func jobRows() []row {
 	text := dialects(shortText, verbatim) // the controller enforces the limit for the muster commands
 	return []row{
-		{name: "job-name", short: 'J', meta: "NAME", commands: allCommands, scope: firstComponentWins, env: "*_JOB_NAME", freeText: true,
+		{name: "job-name", short: 'J', meta: "NAME", commands: allCommands, scope: perComponent, env: "*_JOB_NAME", freeText: true,
 			help: "job name (default: the script's or program's name)", example: "train", muster: variant{name: "name"},
 			set: store(text, func(j *job, name string) { j.Name = name })},
 		{name: "comment", meta: "TEXT", commands: allCommands, freeText: true,
@@ -74,7 +74,7 @@ func jobRows() []row {
 		{name: "wckey", meta: "KEY", commands: allCommands, env: "*_WCKEY",
 			help: "workload characterization key; only stored and shown", example: "vision",
 			set: store(verbatim, func(j *job, key string) { j.Wckey = key })},
-		{name: "partition", short: 'p', meta: "NAMES", commands: allCommands, env: "*_PARTITION",
+		{name: "partition", short: 'p', meta: "NAMES", commands: allCommands, scope: perComponent, env: "*_PARTITION",
 			help: "partitions in order of preference (default: the cluster's default)", example: "gpu,main",
 			set: store(commaList, func(j *job, names []string) { j.Partitions = names })},
 		{name: "reservation", meta: "NAMES", commands: allCommands, env: "*_RESERVATION",
@@ -101,7 +101,7 @@ func jobRows() []row {
 
 func schedulingRows() []row {
 	return []row{
-		{name: "time", short: 't', meta: "TIME", commands: allCommands, env: "*_TIMELIMIT",
+		{name: "time", short: 't', meta: "TIME", commands: allCommands, scope: perComponent | defaultsFirst, env: "*_TIMELIMIT",
 			help: "time limit: minutes, H:M:S or D-H:M:S, rounded up to minutes; 0 is unlimited", example: "1:30:00",
 			muster: variant{help: "time limit: minutes, H:M:S, D-H:M:S or unlimited; 0 is the partition's default"},
 			set:    store(dialects(plain(value.TimeLimit), plain(value.Seconds)), func(j *job, s uint32) { j.TimeLimitS = s })},
@@ -134,8 +134,8 @@ func schedulingRows() []row {
 		{name: "nice", meta: "N", optional: true, implied: "100", commands: allCommands,
 			help: "lower the priority by N (100 without a value)", example: "10", muster: variant{help: "lower the priority by N"},
 			set: store(dialects(slurmNice, signed), func(j *job, n int32) { j.Nice = n })},
-		{name: "signal", meta: "[B:]SIGNAL[@SECONDS]", commands: allCommands, env: "*_SIGNAL",
-			help: "signal the steps this long (60 s) before the time limit; B: signals only the batch shell", example: "USR1@120",
+		{name: "signal", meta: "[R][B:]SIGNAL[@SECONDS]", commands: allCommands, env: "*_SIGNAL",
+			help: "signal the steps this long (60 s) before the time limit; B: signals only the batch shell; R: may borrow nodes of reservations with MaxStartDelay", example: "USR1@120",
 			set: store(warnSignal, func(j *job, w *apiv1.WarnSignal) { j.WarnSignal = w })},
 		{name: "grace", meta: "SECONDS", commands: musterCommands,
 			help: "time between SIGTERM and SIGKILL (default: the cluster's)", example: "60",
@@ -181,7 +181,7 @@ func sizeRows() []row {
 			help: "nomultithread and compute_bound are the same as --threads-per-core=1", example: "nomultithread",
 			set: store(threadHint, func(j *job, one bool) { j.Resources.OneThreadPerCore = one })},
 		{name: "exclusive", optional: true, commands: allCommands, scope: sizing, env: "*_EXCLUSIVE",
-			help: "allocate whole nodes", muster: variant{boolean: true},
+			help: "allocate whole nodes; with =user, share nodes only with your other such jobs", muster: variant{boolean: true, help: "allocate whole nodes"},
 			set: setExclusive},
 		{name: "overcommit", short: 'O', commands: allCommands, scope: sizing, env: "*_OVERCOMMIT", passedToSteps: Sbatch | Salloc,
 			help: "allow more tasks than CPUs on a node",
@@ -223,10 +223,10 @@ func deviceRows() []row {
 			set: store(dialects(gresListAndGPUs, gresList), assignGres)},
 		{name: "gpus", short: 'G', meta: "[TYPE:]N", commands: allCommands, scope: sizing, env: "*_GPUS", passedToSteps: Salloc,
 			help: "total GPUs of the job", example: "h100:2",
-			set: storeGPUs(gpus, func(r *apiv1.ResourceRequest, n uint32) error { r.GpusTotal = n; return nil })},
+			set: orGPUList(storeGPUs(gpus, func(r *apiv1.ResourceRequest, n uint32) error { r.GpusTotal = n; return nil }))},
 		{name: "gpus-per-node", meta: "[TYPE:]N", commands: allCommands, scope: sizing, env: "*_GPUS_PER_NODE", passedToSteps: Salloc,
 			help: "GPUs per node", example: "h100:8",
-			set: storeGPUs(dialects(slurmGPUs, countedGPUs), assignGPUsPerNode)},
+			set: orGPUList(storeGPUs(dialects(slurmGPUs, countedGPUs), assignGPUsPerNode))},
 		{name: "gpus-per-socket", meta: "[TYPE:]N", commands: slurmCommands, scope: sizing, env: "*_GPUS_PER_SOCKET",
 			help: "N times --sockets-per-node GPUs per node, on any sockets", example: "2",
 			set: setGPUsPerSocket},
@@ -326,6 +326,8 @@ func launchRows() []row {
 			help: "program to run on this host after the step, with the command as its arguments"},
 		{name: "preserve-env", short: 'E', commands: Srun, env: "SLURM_PRESERVE_ENV",
 			help: "in a job, give tasks the caller's SLURM_NNODES and SLURM_NTASKS instead of the step's"},
+		{name: "bcast", meta: "PATH", optional: true, commands: Srun, env: "SLURM_BCAST",
+			help: "copy the program to this file or directory/ on the job's nodes (default: the working directory), and run the copy"},
 		{name: "mpi", meta: "pmix|pmi2|none|list", commands: Srun, env: "SLURM_MPI_TYPE", help: "process management interface for MPI tasks"},
 		{name: "multi-prog", commands: Srun, env: "SLURM_MULTI_PROG", help: "read PROGRAM as a file that gives each rank's command"},
 		{name: "multi-prog", meta: "FILE", commands: MusterRun, help: "file that gives each rank's command, instead of COMMAND"},

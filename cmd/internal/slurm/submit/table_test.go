@@ -26,8 +26,10 @@ var testNow = time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 func workDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "hosts.txt"), []byte("n1\nn2\n"), 0o600); err != nil {
-		t.Fatal(err)
+	for name, text := range map[string]string{"hosts.txt": "n1\nn2\n", "train.toml": `image = "debian"`} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return dir
 }
@@ -44,7 +46,7 @@ func specOf(t *testing.T, c Command, dir string, words ...string) (*apiv1.JobSpe
 	} else {
 		setFlags(t, c.Flags(options), words)
 	}
-	return Job(options, Caller{Command: c, Dir: dir, Now: testNow, UserID: func(string) (uint32, error) { return 1, nil }})
+	return Job(options, Caller{Command: c, Dir: dir, Now: testNow, Getenv: os.Getenv, UserID: func(string) (uint32, error) { return 1, nil }})
 }
 
 func setFlags(t *testing.T, flags []*Flag, words []string) {
@@ -196,7 +198,8 @@ func TestRowsAreCompleteAndUnambiguous(t *testing.T) {
 
 func TestMusterSubmitHasTheJobOptionsOfSbatch(t *testing.T) {
 	dir := workDir(t)
-	onlyForCompatibility := []string{"uid", "oversubscribe", "tasks-per-node", "workdir", "extra", "gpus-per-socket", "use-min-nodes", "tres-per-task", "tres-bind"}
+	onlyForCompatibility := []string{"uid", "oversubscribe", "tasks-per-node", "workdir", "extra", "gpus-per-socket", "use-min-nodes", "tres-per-task", "tres-bind",
+		"environment"}
 	for _, r := range Sbatch.rows() {
 		if !changesSpec(r) || slices.Contains(onlyForCompatibility, r.name) {
 			continue

@@ -8,6 +8,7 @@ const (
 	noShifter         = "Muster has no Shifter; use --container-image and --container-mounts, and leave out the shifter command"
 	noPowerManagement = "Muster does not manage power"
 	notApplicable     = "Muster has nothing that this could change"
+	onlyTheProgram    = "--bcast sends only the program, as it is"
 	singleCluster     = "there is one cluster here"
 )
 
@@ -24,26 +25,23 @@ func unsupportedRows() []row {
 			unsupported: "a task that is killed for memory ends by itself; give srun --kill-on-bad-exit to end the others"},
 		{name: "reboot", commands: slurmCommands, unsupported: noPowerManagement},
 		{name: "batch", meta: "VALUE", commands: Sbatch, unsupported: useConstraint, env: "SBATCH_BATCH"},
-		{name: "bcast", optional: true, commands: Srun, unsupported: "send the program to the nodes with sbcast before", env: "SLURM_BCAST"},
-		{name: "bcast-exclude", meta: "VALUE", commands: Srun, unsupported: "there is no --bcast", env: "SLURM_BCAST_EXCLUDE"},
-		{name: "compress", optional: true, commands: Srun, unsupported: "there is no --bcast"},
+		{name: "bcast-exclude", meta: "VALUE", commands: Srun, unsupported: onlyTheProgram, env: "SLURM_BCAST_EXCLUDE"},
+		{name: "compress", optional: true, commands: Srun, unsupported: onlyTheProgram},
 		{name: "interactive", commands: Srun, unsupported: "for a shell on a node of the allocation use --overlap --pty"},
 		{name: "no-allocate", short: 'Z', commands: Srun, unsupported: "work runs only within an allocation"},
 		{name: "resv-ports", optional: true, commands: slurmCommands, unsupported: "each step gets MASTER_PORT", env: "SLURM_RESV_PORTS"},
-		{name: "send-libs", optional: true, commands: Srun, unsupported: "there is no --bcast", env: "SLURM_SEND_LIBS"},
+		{name: "send-libs", optional: true, commands: Srun, unsupported: onlyTheProgram, env: "SLURM_SEND_LIBS"},
 		{name: "wait-for-children", commands: Srun, unsupported: "a task ends with its first process"},
 		{name: "x11", optional: true, commands: Srun | Salloc, unsupported: "X11 is not forwarded"},
 	}
 	return append(rows, otherContainerRows()...)
 }
 
-// otherContainerRows are the options of Shifter, and --environment of the CSCS container engine.
+// otherContainerRows are the options of Shifter.
 func otherContainerRows() []row {
 	return []row{
 		{name: "image", meta: "VALUE", commands: slurmCommands, unsupported: noShifter},
 		{name: "module", meta: "VALUE", commands: slurmCommands, unsupported: noShifter},
 		{name: "volume", meta: "VALUE", commands: slurmCommands, unsupported: noShifter},
-		{name: "environment", meta: "VALUE", commands: slurmCommands,
-			unsupported: "give the file's image, mounts and workdir as --container-image, --container-mounts and --container-workdir"},
 	}
 }

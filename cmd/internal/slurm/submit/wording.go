@@ -76,6 +76,7 @@ var wordings = []struct {
 		"REQUEST_MALFORMED", "SUBMIT_HOOK", "BLOB_UNKNOWN", "BLOB_INVALID", "BLOB_OFFSET", "BLOB_HASH_MISMATCH", "INTERNAL",
 	}},
 	{"Invalid account or account/partition combination specified", []string{"ACCOUNT_INVALID"}},
+	{"User's group not permitted to use this partition", []string{"GROUP_INVALID"}},
 	{"Invalid qos specification", []string{"QOS_INVALID"}},
 	{"Invalid license specification", []string{"LICENSE_INVALID"}},
 	{"Job violates accounting/QOS policy (job submit limit, user's size and/or time limits)", []string{"LIMIT_EXCEEDED"}},
@@ -104,6 +105,9 @@ func ExplainDetail(s *session.Session, what string, detail *apiv1.ErrorDetail, s
 		s.Errorf("invalid partition specified: %s", cmp.Or(strings.TrimPrefix(detail.GetSubject(), "partition "), strings.Join(spec.GetPartitions(), ",")))
 	}
 	text := Wording(detail.GetReason())
+	if detail.GetSubject() == "time_min" || detail.GetReason() == "DEADLINE_INVALID" && spec.GetTimeMinS() > 0 {
+		text = "Invalid time-min specification (exceeds job's time or other limits)"
+	}
 	switch {
 	case text == "":
 		s.Errorf("%s: %s", what, detail.GetSentence())

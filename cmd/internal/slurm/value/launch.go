@@ -17,8 +17,7 @@ const (
 	warnMost = 65_535
 )
 
-// WarnSignal reads "[{R|B}:]SIGNAL[@SECONDS]" of --signal. R speaks of reservations, of which there are none; B (batch) is refused
-// unless it is allowed.
+// WarnSignal reads "[{R|B}:]SIGNAL[@SECONDS]" of --signal. B (batch) is refused unless it is allowed.
 func WarnSignal(s string, batch bool) (*apiv1.WarnSignal, error) {
 	w := &apiv1.WarnSignal{LeadS: warnLead}
 	if flags, rest, given := strings.Cut(s, ":"); given {
@@ -27,6 +26,7 @@ func WarnSignal(s string, batch bool) (*apiv1.WarnSignal, error) {
 			case flag == 'B' && batch:
 				w.BatchOnly = true
 			case flag == 'R':
+				w.OverlapsReservations = true
 			default:
 				return nil, ErrInvalid
 			}

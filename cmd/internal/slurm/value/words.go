@@ -40,10 +40,13 @@ var Completing = State{"CG", "COMPLETING"}
 // Suspended is the state of a job whose tasks are stopped.
 var Suspended = State{"S", "SUSPENDED"}
 
+// SpecialExit is the state of a job that was requeued and held with State=SpecialExit.
+var SpecialExit = State{"SE", "SPECIAL_EXIT"}
+
 // unusedStates are states of Slurm that no job of Muster is ever in; filters accept them and select nothing.
 var unusedStates = map[string]bool{
-	"ST": true, "STOPPED": true, "SI": true, "SIGNALING": true, "SE": true,
-	"SPECIAL_EXIT": true, "SO": true, "STAGE_OUT": true, "RS": true, "RESIZING": true, "RQ": true, "REQUEUED": true,
+	"ST": true, "STOPPED": true, "SI": true, "SIGNALING": true,
+	"SO": true, "STAGE_OUT": true, "RS": true, "RESIZING": true, "RQ": true, "REQUEUED": true,
 	"RF": true, "REQUEUE_FED": true, "RH": true, "REQUEUE_HOLD": true, "RD": true, "RESV_DEL_HOLD": true,
 	"RV": true, "REVOKED": true,
 }
@@ -55,6 +58,9 @@ func StateOf(status *apiv1.JobStatus) State {
 	}
 	if suspension.Holds(status.GetSuspension()) {
 		return Suspended
+	}
+	if status.GetSpecialExit() {
+		return SpecialExit
 	}
 	return states[status.GetState()]
 }
@@ -77,6 +83,8 @@ type StateFilter struct {
 	States map[apiv1.JobState]bool
 	// Completing selects jobs that are completing, Suspended those that are suspended.
 	Completing, Suspended bool
+	// SpecialExit selects the jobs in that state.
+	SpecialExit bool
 	// Requeued selects the accounting records of attempts that a user or operator requeued.
 	Requeued bool
 }
@@ -92,7 +100,7 @@ func (f StateFilter) Match(status *apiv1.JobStatus) bool {
 	if suspension.Holds(status.GetSuspension()) {
 		return f.Suspended
 	}
-	return f.States[status.GetState()]
+	return f.States[status.GetState()] || f.SpecialExit && status.GetSpecialExit()
 }
 
 // ParseStates reads a list such as "PD,RUNNING" or "all", in any case.
@@ -110,6 +118,10 @@ func ParseStates(list string) (StateFilter, error) {
 		}
 		if word == Suspended.Code || word == Suspended.Word {
 			f.Suspended = true
+			continue
+		}
+		if word == SpecialExit.Code || word == SpecialExit.Word {
+			f.SpecialExit = true
 			continue
 		}
 		f.Requeued = f.Requeued || word == "RQ" || word == "REQUEUED"

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -187,14 +188,14 @@ func (c *Cluster) Leader(ctx context.Context) (string, error) {
 type Variable struct{ Name, Value string }
 
 // Env returns the variables with which commands find this cluster as users of the given node; an empty name means the
-// first. PATH is to be put before the present one.
+// first whose agent runs. PATH is to be put before the present one.
 func (c *Cluster) Env(nodeName string) ([]Variable, error) {
 	s, err := localcluster.Load(c.dir)
 	if err != nil {
 		return nil, err
 	}
 	if nodeName == "" {
-		nodeName = s.Agents()[0].Name
+		nodeName = firstAnswering(s)
 	}
 	p, err := s.Find(nodeName)
 	if err != nil {
@@ -230,4 +231,15 @@ func (c *Cluster) JobProcesses(job uint32) ([]localcluster.JobProcess, error) {
 		return nil, err
 	}
 	return s.JobProcesses(job)
+}
+
+// firstAnswering names the first node whose agent accepts a connection, or the first node if none does.
+func firstAnswering(s *localcluster.State) string {
+	for _, p := range s.Agents() {
+		if conn, err := net.Dial("unix", s.Socket(p.Name)); err == nil {
+			conn.Close()
+			return p.Name
+		}
+	}
+	return s.Agents()[0].Name
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -59,7 +60,8 @@ func ApplyCommand(a *cli.App) *cobra.Command {
 			return nil
 		},
 		Long: `Make the cluster match a YAML or JSON file, in the format that "muster cluster export" prints.
-The command prints the differences and the affected jobs, and makes all changes or none. It stops no running job.
+The command prints the differences and the affected jobs, and makes all changes or none; reservations follow, one by one.
+It stops no running job.
 
 A section that the file does not have is left alone. An entry that the file omits from a section is kept,
 unless --prune is given. A file with a version is refused if the cluster has changed since.
@@ -106,13 +108,18 @@ func applyToCluster(ctx context.Context, a *cli.App, api *client.Client, file *c
 	if err != nil {
 		return err
 	}
-	if !a.JSON {
-		printPlan(a, plan)
+	reservations, err := file.PlanReservations(ctx, api.Reservations(), o.prune)
+	if err != nil {
+		return err
 	}
 	report := applyReport{
-		Changes: append([]clusterfile.Change{}, plan.Changes...), Kept: append([]string{}, plan.Kept...),
+		Changes:  append([]clusterfile.Change{}, slices.Concat(plan.Changes, reservations.Changes)...),
+		Kept:     append([]string{}, slices.Concat(plan.Kept, reservations.Kept)...),
 		Affected: []affectedJobs{}, Warnings: append([]string{}, file.Warnings()...),
 		Version: fsm.FormatRevision(clusterfile.VersionOf(cluster)),
+	}
+	if !a.JSON {
+		printPlan(a, report)
 	}
 	if len(plan.Changes) > 0 {
 		if err := file.CheckVersion(cluster, file.Version); err != nil {
@@ -124,12 +131,23 @@ func applyToCluster(ctx context.Context, a *cli.App, api *client.Client, file *c
 		}
 		report.addResponse(file, response)
 	}
+	// In a dry run the accounts, licences and partitions that a reservation names may not exist yet.
+	if len(reservations.Changes) > 0 && (!o.dryRun || len(plan.Changes) == 0) {
+		warnings, err := reservations.Send(ctx, o.dryRun)
+		if err != nil && report.Applied {
+			return fmt.Errorf("%w\nThe other sections were applied", err)
+		}
+		if err != nil {
+			return err
+		}
+		report.Warnings, report.Applied = append(report.Warnings, warnings...), !o.dryRun
+	}
 	if a.JSON {
 		err = a.PrintValue(report)
 	} else {
 		printApplyReport(a, report)
 	}
-	if err == nil && o.dryRun && len(plan.Changes) > 0 {
+	if err == nil && o.dryRun && len(report.Changes) > 0 {
 		return &cli.ExitError{Code: exitChanges}
 	}
 	return err
@@ -149,7 +167,7 @@ func (r *applyReport) addResponse(file *clusterfile.File, response *apiv1.ApplyC
 	}
 }
 
-func printPlan(a *cli.App, plan *clusterfile.Plan) {
+func printPlan(a *cli.App, plan applyReport) {
 	for _, change := range plan.Changes {
 		fmt.Fprintln(a.Out, change)
 	}

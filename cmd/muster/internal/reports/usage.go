@@ -21,7 +21,7 @@ import (
 type usageOptions struct {
 	from, to, zone      string
 	by, accounts, users []string
-	csv                 bool
+	csv, reservations   bool
 }
 
 // UsageCommand is `muster usage`.
@@ -47,6 +47,9 @@ A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 33
 				return err
 			}
 			return a.WithClient(c.Context(), func(api *client.Client) error {
+				if o.reservations {
+					return reportReservations(c.Context(), a, api, request, zone, o.csv)
+				}
 				answer, err := api.Usage().GetUsageReport(c.Context(), request)
 				if err != nil {
 					return err
@@ -74,6 +77,10 @@ A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 33
 	flags.StringSliceVarP(&o.accounts, "account", "A", nil, "only jobs of these `accounts`, without their sub-accounts")
 	flags.StringSliceVarP(&o.users, "user", "u", nil, "only jobs of these `users`")
 	flags.BoolVar(&o.csv, "csv", false, "print CSV that is safe to open in a spreadsheet")
+	flags.BoolVar(&o.reservations, "reservations", false, "report how much of each reservation was used, lent and idle, in whole days of UTC")
+	for _, name := range []string{"by", "account", "user"} {
+		c.MarkFlagsMutuallyExclusive("reservations", name)
+	}
 	return c
 }
 

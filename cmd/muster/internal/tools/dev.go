@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -220,11 +221,16 @@ func devKill(a *cli.App, dir *string) *cobra.Command {
 		Use: "kill NAME|leader", Short: "Kill a controller, or a node with all its processes (SIGKILL)", Args: cli.ExactlyOne("a process name, or \"leader\""),
 		Long: `Kill a process with SIGKILL. For a node, kill its agent, its supervisors and all tasks, as in a power failure; its next start
 counts as a reboot. With --agent-only, kill only the agent and leave the tasks running.
-Commands authenticate through the agent of n1, so they fail until you start it again.
+Commands authenticate through the first agent that ran at ` + "`muster dev env`" + `. After you kill it, evaluate that command again.
 
 With --json, print {"name","role","pid","others","at"}, as pause, resume and start do.`,
 		RunE: onProcess(a, dir, "killed", func(cluster *dev.Cluster, ctx context.Context, name string) (localcluster.Action, error) {
-			return cluster.Kill(ctx, name, agentOnly)
+			before, _ := cluster.Env("") // Kill reports a cluster that cannot be read
+			action, err := cluster.Kill(ctx, name, agentOnly)
+			if after, _ := cluster.Env(""); err == nil && !slices.Equal(before, after) {
+				fmt.Fprintf(a.ErrOut, "Commands authenticated through %s. To use another node, run: eval \"$(muster dev env --dir %s)\"\n", name, quote(*dir))
+			}
+			return action, err
 		}),
 	}
 	c.Flags().BoolVar(&agentOnly, "agent-only", false, "kill only the node's agent")

@@ -10,6 +10,7 @@ partitions:
     priority_tier: 7
     default_memory_per_cpu: 512M
     priority_factor: 7
+    allow_groups: [staff]
   - name: b
     nodes: n[1-2,4-6]
     default: true
@@ -25,7 +26,7 @@ partitions:
     down: true
     exclusive: true
     default_memory_per_cpu: 512M
-    allow_qos: [normal, scav]
+    deny_qos: [high]
   - name: e
     nodes: n1
     default_time: 10m
