@@ -41,7 +41,7 @@ func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obsta
 			o := obstacles{v: v, job: j, now: now, end: endOf(now, j.TimeLimitS), kept: v.keptBefore(j, reservations), groups: map[string]*Obstacle{},
 				lastPoweredDown: map[*nodePool]*node{}}
 			if in := v.idx.reservationsFor(j.class); len(in) > 0 && (j.Windowed || in[0] != nil && in[0].slots.count() >= int(s.nodesMin)) {
-				o.in = in[0]
+				o.in, o.end = in[0], endOf(now, cmp.Or(j.TimeMinS, j.TimeLimitS))
 			}
 			components := s.parts
 			if len(components) == 0 {
@@ -186,6 +186,10 @@ func (o *obstacles) busy(n *node) {
 	f := o.v.idx.base.capacityOf(n.slot, o.s.typ)
 	f.threads = n.Cores.Threads
 	if o.takes(n, f, nil) {
+		if found, isKeptOut := o.sharingRule(n, f); isKeptOut {
+			o.add(n, found)
+			return
+		}
 		if r := o.kept[n.ID]; r != nil {
 			o.add(n, Obstacle{Sentence: "free, but reserved for a job ahead in the queue", Jobs: []JobID{r.Job}, Kept: true, Free: Never})
 			return

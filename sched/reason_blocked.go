@@ -113,7 +113,8 @@ func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 // describeShares names a reservation that has a part of nodes that the job could use.
 func (e *explainer) describeShares(q *query, s *classShape) string {
 	for _, w := range e.ledger.idx.windows {
-		if w.shares != nil && w.overlaps(e.ledger.now, q.endAt(e.ledger.now)) && Mask(w.slots).Overlaps(Mask(s.slots())) {
+		if w.shares != nil && w.overlaps(e.ledger.now, q.endAt(e.ledger.now)) && Mask(w.slots).Overlaps(Mask(s.slots())) &&
+			(len(s.include) < int(s.nodesMax) || slices.ContainsFunc(s.include, w.slots.has)) {
 			return fmt.Sprintf(", and reservation %s has a part of %s", w.Name, plural(len(w.Nodes), "node"))
 		}
 	}
@@ -133,6 +134,9 @@ func (e *explainer) waitsInReservation(q *query, shapes []classShape) (first, re
 		return why, why
 	}
 	w := allowed[0]
+	if shortest := *q; q.job.TimeMinS > 0 { // It would start with any limit down to this one.
+		shortest.limitS, q = q.job.TimeMinS, &shortest
+	}
 	if !w.admits(e.ledger.now, q.endAt(e.ledger.now)) {
 		why := e.notAdmitted(q, w)
 		return why, why

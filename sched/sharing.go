@@ -180,3 +180,33 @@ func (x *index) fitsShares(s *classShape, w *advanceReservation) bool {
 	})
 	return fewestNodesFor(&s.shape, picks, 0, new([]int)) > 0
 }
+
+// sharingRule says which rule keeps the job from a node whose free capacity would suffice.
+func (o *obstacles) sharingRule(n *node, f freeCapacity) (found Obstacle, isKeptOut bool) {
+	rules := sharing{ledger: o.v.newLedger(o.now, &o.v.idx.base)}
+	q := &query{job: o.job, within: o.in, limitS: o.job.TimeLimitS}
+	if !rules.applies(o.s, n.slot) {
+		return found, false
+	}
+	if rules.limit(q, o.s, n.slot, o.now, &f); o.s.capacity(f) > 0 {
+		return found, false
+	}
+	blame := func(sentence string, selects func(*tenant) bool) Obstacle {
+		found := Obstacle{Sentence: sentence}
+		for _, a := range n.allocations { // By their ends.
+			if selects(a.tenant) {
+				found.Jobs, found.Free = append(found.Jobs, a.job), max(a.end, o.now)
+			}
+		}
+		return found
+	}
+	if found = blame("--exclusive=user keeps the jobs apart", func(t *tenant) bool { return t.user != o.s.user }); found.Jobs != nil {
+		return found, true
+	}
+	if partial := rules.partialOn(q, n.slot); slices.Contains(partial, o.in) {
+		return blame("the part that reservation "+o.in.Name+" has is in use", func(t *tenant) bool { return t.window == o.in.Name }), true
+	} else if len(partial) > 0 {
+		return Obstacle{Sentence: "reservation " + partial[0].Name + " has a part of it", Free: Never}, true
+	}
+	return blame("partition "+o.s.part.Name+" has reached its limit of CPUs there", func(t *tenant) bool { return t.partition == o.s.part.Name }), true
+}

@@ -12,6 +12,10 @@ func TestComponentsHaveTheirOwnPartitionNameAndTimeLimit(t *testing.T) {
 	s.refuses("srun -p gpu true : -p cpu -N2 true", "component 1")
 	s.run("sbatch --wrap 'srun --het-group=1 sleep 1000' " + job)
 	s.await("squeue -h -S i -o %P:%j:%l:%N", `^gpu:train:20:00:n\[1-2\]\ncpu:feed:10:00:n3\n$`)
+	for _, line := range []string{"squeue -h -o %j -p cpu", "squeue -h -o %j -n feed", "sacct -nXP -s R -o jobname -r cpu"} {
+		s.prints(line, "^feed\n$")
+	}
+	s.refuses("scontrol update TimeLimit=1 JobId=$(squeue -h -o %i -p cpu)", "has its own timelimit")
 	s.await("squeue -hs -o %l", `(?m)^(9:\d\d|10:00)$`)
 }
 
@@ -25,6 +29,10 @@ func TestPartitionKeys(t *testing.T) {
 	s.prints("sinfo -h --all -o %R", "^main\np\n$")
 	s.run("srun -p p -c2 true")
 	s.refuses("srun -p p -c3 true", "MaxCPUsPerNode")
+	s.WaitState(patience, s.submit("-p p -c2"), "RUNNING")
+	s.await("muster why "+s.submit("-p p"), "partition p has reached its limit of CPUs")
+	s.WaitState(patience, s.submit("-w n2 --exclusive=user"), "RUNNING")
+	s.await("muster why "+s.submit("-w n2"), "--exclusive=user keeps the jobs apart")
 	s.run("sacctmgr -i add qos low")
 	s.refuses("srun -p p -q low true", "Invalid qos")
 }

@@ -114,7 +114,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	response := &apiv1.ChangeReservationResponse{Revision: result.Revision}
 	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {
 		response.Reservation = reservationOf(view, cmp.Or(asked.GetName(), request.GetSkip()))
-		response.Warnings = slices.Concat(overrun(view, response.Reservation), warnings, unknownUsers(asked.GetUsers()), unknownGroups(asked.GetGroups()))
+		response.Warnings = slices.Concat(overrun(view, response.Reservation), outlasting(view, response.Reservation), warnings, unknownUsers(asked.GetUsers()), unknownGroups(asked.GetGroups()))
 	}
 	return response, nil
 }
@@ -142,6 +142,24 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 	}
 	return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts, and will continue: %s", len(there), named)}
 }
+
+// outlasting warns of a reservation's own jobs that may run beyond its end. r may be nil.
+func outlasting(view *fsm.View, r *apiv1.Reservation) []string {
+	count := 0
+	for a := range view.LiveAttempts() {
+		end := cmp.Or(a.StartTime, a.PlaceTime).GetSeconds() + int64(a.TimeLimitS)
+		if r != nil && !r.Flex && a.Reservation == r.Name && a.EndTime == nil && end > r.EndTime.Seconds+startSlackS {
+			count++
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d of its jobs may run beyond its end, and will continue; see `squeue --reservation=%s`", count, r.Name)}
+}
+
+// startSlackS is how much later than its placement a job that fitted may have started.
+const startSlackS = 60
 
 // unknownUsers warns of users of a reservation whom this controller's name service does not know.
 func unknownUsers(users []string) []string {

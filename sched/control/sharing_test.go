@@ -143,6 +143,18 @@ func TestABorrowerHasTheLeadOfItsSignalToLeave(t *testing.T) {
 	})
 }
 
+func TestReservedGPUsMoveFromAFailedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := sharedCluster(t, 3)
+		defer r.end()
+		r.reserveForAlice(&apiv1.Reservation{Gpus: 12}, 0)
+		drain := &apiv1.UpdateNodesRequest{Names: []string{"n1"}, Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, Reason: "a fan"}
+		r.must(&logv1.Command{Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: drain}}})
+		r.eventually(5*time.Minute, "replaced", func() bool { return fsm.BookOf(r.log.View()).Named("a").NodeList == "n[2-3]" })
+		r.eventually(time.Second, "started", r.running(r.share("A ra N2 g6")))
+	})
+}
+
 // findOverreach names a rule of sharing that the running jobs break, when reservation a has shares of nodes and b two licences.
 func findOverreach(v *fsm.View, areInForce bool) string {
 	a, licensesOutside := fsm.BookOf(v).Named("a"), uint32(0)

@@ -159,6 +159,9 @@ func Complete(v *state.View, book *reserve.Book, asked *apiv1.Reservation, chose
 			txn.FormatTime(h.begin), h.why(), h.remedy())
 	}
 	if isPartial(r) {
+		if len(chosen) > 0 { // As with any count, failed nodes are replaced.
+			r.NodeCount = uint32(len(chosen))
+		}
 		return r, cmp.Or(h.setShares(), h.checkLicenses())
 	}
 	return r, h.checkLicenses()

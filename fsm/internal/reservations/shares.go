@@ -154,7 +154,7 @@ func deal(total int64, limits []int64) (dealt []int64, left int64) {
 func (h *honour) setShares() *apiv1.ErrorDetail {
 	r := h.r
 	lacks := func(format string, args ...any) *apiv1.ErrorDetail {
-		return txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s asks for %s from %s on; ask for less, for other nodes or for "+
+		return txn.Refuse("RESERVATION_IMPOSSIBLE", "reservation "+r.Name, "reservation %s asks for %s from %s on; ask for less, for more nodes (NodeCnt) or for "+
 			"another time, or set IGNORE_JOBS", r.Name, fmt.Sprintf(format, args...), txn.FormatTime(h.begin))
 	}
 	var freeCores, freeGPUs []int64

@@ -110,6 +110,9 @@ func atPresentTime(declared, stored *apiv1.Reservation, now int64) *apiv1.Reserv
 func asDeclared(stored, declared *apiv1.Reservation) *apiv1.Reservation {
 	r := proto.CloneOf(stored)
 	r.Nodes, r.Shares, r.Owner = nil, nil, ""
+	if declared.NodeList == "" && declared.NodeCount == 0 && len(stored.Shares) > 0 {
+		r.NodeCount = 0
+	}
 	if declared.NodeList == "" || declared.NodeList == "ALL" && declared.NodeCount == stored.NodeCount || sameHosts(declared.NodeList, stored.NodeList) {
 		r.NodeList = declared.NodeList
 	}

@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -82,4 +83,9 @@ func total[N uint32 | uint64](r *Row, of func(*Row) N) (sum N) {
 		sum += of(part)
 	}
 	return sum
+}
+
+// Passes reports whether a component has one of a filter's names and partitions. The controllers match whole jobs.
+func (r *Row) Passes(f *apiv1.JobFilter) bool {
+	return r.InPartition(f.GetPartitions()) && (len(f.GetNames()) == 0 || slices.Contains(f.GetNames(), r.Job.GetSpec().GetName()))
 }

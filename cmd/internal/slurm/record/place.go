@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -16,8 +17,11 @@ func (r *Row) Reservation() string {
 // InReservation tells whether the job runs in, or waits for, one of these reservations. No names are any.
 func (r *Row) InReservation(names []string) bool { return among(r.Reservation(), names) }
 
-// InPartition tells whether the job was placed in, or waits for, one of these partitions. No names are any.
-func (r *Row) InPartition(names []string) bool { return among(r.PartitionName(), names) }
+// InPartition tells whether the job or a component was placed in, or waits for, one of these partitions. No names are any.
+func (r *Row) InPartition(names []string) bool {
+	isThere := func(c *apiv1.ResourceRequest) bool { return slices.Contains(names, c.ComponentPartition) }
+	return among(r.PartitionName(), names) || slices.ContainsFunc(r.Job.GetSpec().GetResources().GetComponents(), isThere)
+}
 
 // OnNodes tells whether the row's present or last nodes include one of these. No names are any.
 // The API's filter is wider: it also takes a job that had the node in an earlier attempt.

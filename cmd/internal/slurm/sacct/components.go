@@ -56,7 +56,7 @@ func (q *query) splitComponents(r *record.Row, detail *apiv1.GetJobResponse, lin
 	}
 	split := slices.Clone(lines[:first])
 	for _, part := range r.Components(shares) {
-		if q.showsComponent(r.Job.GetId(), part.Offset) {
+		if q.showsComponent(r.Job.GetId(), part.Offset) && part.Passes(q.filter) {
 			split = append(split, componentLines(part, lines[first:], componentOf)...)
 		}
 	}

@@ -135,7 +135,7 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 	for _, a := range list {
 		a.key = spellOutReservationKey(a.key)
 		wrong := func() error { return fmt.Errorf("Invalid %s value: %s", a.key, a.text) }
-		if a.sign != 0 && !slices.Contains([]string{"flags", "users", "accounts", "groups"}, a.key) {
+		if a.sign != 0 && !slices.Contains([]string{"flags", "users", "accounts", "groups", "duration"}, a.key) {
 			return fmt.Errorf("%s%c= is not supported", a.key, a.sign)
 		}
 		switch a.key {
@@ -161,6 +161,14 @@ func assign(r *apiv1.Reservation, list []assignment, now time.Time) error {
 			}
 			if length = time.Duration(seconds) * time.Second; seconds == value.Unlimited {
 				length = longest
+			}
+			if before := r.GetEndTime().AsTime().Sub(r.GetStartTime().AsTime()); a.sign == '+' {
+				length = before + length
+			} else if a.sign == '-' {
+				length = before - length
+			}
+			if length <= 0 {
+				return wrong()
 			}
 		case "nodes":
 			r.NodeList, r.Nodes, r.NodeCount, nodes = a.text, nil, 0, true
@@ -259,6 +267,10 @@ func names(old []string, a assignment) []string {
 	switch a.sign {
 	case '+':
 		for _, name := range given {
+			if i := slices.Index(old, "-"+name); i >= 0 { // It lifts the denial.
+				old = slices.Delete(slices.Clone(old), i, i+1)
+				continue
+			}
 			if !slices.Contains(old, name) {
 				old = append(slices.Clone(old), name)
 			}

@@ -27,7 +27,8 @@ func parseCores(text string) (cores []uint32, err error) {
 func assignTRES(r *apiv1.Reservation, text string, perNode uint32) error {
 	var licenses []string
 	for item := range strings.SplitSeq(text, ",") {
-		name, digits, _ := strings.Cut(item, "=")
+		at := max(strings.LastIndexAny(item, "=:"), 0)
+		name, digits := item[:at], strings.TrimLeft(item[at:], "=:")
 		n, err := strconv.ParseUint(digits, 10, 24)
 		if err != nil {
 			return fmt.Errorf("Invalid TRES value: %s; write NAME=COUNT", item)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -49,6 +50,9 @@ func (c *call) updateJob(ctx context.Context, list []assignment) error {
 	if err != nil {
 		return err
 	}
+	if err := checkComponentKeys(ctx, cluster, chosen, list); err != nil {
+		return err
+	}
 	c.gaveTotalCPUs = slices.ContainsFunc(update.resources, func(a assignment) bool { return a.key == "numcpus" })
 	for _, change := range update.changes {
 		if err := c.send(ctx, cluster, chosen, change); err != nil {
@@ -70,6 +74,27 @@ func (c *call) updateJob(ctx context.Context, list []assignment) error {
 	}
 	// Last, so that TimeMin is checked against a TimeLimit of the same line.
 	return c.send(ctx, cluster, chosen, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Edit{Edit: update.edit}})
+}
+
+// checkComponentKeys refuses a key that a named component has its own value of, because it would change the whole job instead.
+func checkComponentKeys(ctx context.Context, cluster session.Cluster, chosen *fetch.Named, list []assignment) error {
+	for _, id := range slices.Sorted(maps.Keys(chosen.Components)) {
+		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
+		if err != nil {
+			return errors.New(fetch.Error("slurm_load_jobs", err))
+		}
+		for offset, own := range answer.GetJob().GetSpec().GetResources().GetComponents() {
+			isOwn := func(a assignment) bool {
+				key := spellJobKey(a.key)
+				return (key == "timelimit" || key == "endtime") && own.ComponentTimeLimitS != 0 || isJobNameKey(key) && own.ComponentName != "" ||
+					key == "partition" && own.ComponentPartition != ""
+			}
+			if i := slices.IndexFunc(list, isOwn); i >= 0 && slices.Contains(chosen.Components[id], uint32(offset)) {
+				return fmt.Errorf("component %d+%d has its own %s, which cannot be changed; JobId=%[1]d changes that of the whole job", id, offset, list[i].key)
+			}
+		}
+	}
+	return nil
 }
 
 func (c *call) parseJobUpdate(list []assignment) (*jobUpdate, error) {

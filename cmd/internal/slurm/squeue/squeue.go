@@ -321,7 +321,7 @@ func (q *query) components(ctx context.Context, cluster session.Cluster, rows []
 			}
 		}
 		for _, part := range r.Components(shares) {
-			if q.ids.HasComponent(r.Job.GetId(), part.Offset) && (shares == nil || part.OnNodes(q.filter.GetNodes())) {
+			if q.ids.HasComponent(r.Job.GetId(), part.Offset) && part.Passes(q.filter) && (shares == nil || part.OnNodes(q.filter.GetNodes())) {
 				all = append(all, part)
 			}
 		}

@@ -99,6 +99,9 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 		if err := KeepOwnProperties(component.JobSpec, spec); err != nil {
 			return err
 		}
+		if spec.TimeLimitS != 0 && component.TimeLimitS > spec.TimeLimitS && c.Warn != nil {
+			c.Warn(fmt.Sprintf("component %d ends with the job, at the first component's shorter --time", i+1))
+		}
 		asks = append(asks, component.Resources)
 		taskOptions = append(taskOptions, component.TaskOptions)
 	}

@@ -360,6 +360,11 @@ func (m *matcher) onlyActive() bool {
 	return true
 }
 
+// hasComponent reports whether a component has its own value of a property among the wanted ones.
+func hasComponent(job *apiv1.Job, wanted map[string]bool, property func(*apiv1.ResourceRequest) string) bool {
+	return slices.ContainsFunc(job.Spec.GetResources().GetComponents(), func(c *apiv1.ResourceRequest) bool { return property(c) != "" && wanted[property(c)] })
+}
+
 // job reports whether a job matches. It costs no allocation.
 func (m *matcher) job(job *apiv1.Job) bool {
 	status := job.Status
@@ -368,14 +373,14 @@ func (m *matcher) job(job *apiv1.Job) bool {
 	}
 	if m.uids != nil && !m.uids[job.Owner.GetUid()] ||
 		m.states != nil && !m.states[status.State] ||
-		m.names != nil && !m.names[job.Spec.GetName()] ||
+		m.names != nil && !m.names[job.Spec.GetName()] && (fsm.Ended(status.State) || !hasComponent(job, m.names, (*apiv1.ResourceRequest).GetComponentName)) ||
 		m.accounts != nil && !m.accounts[job.Spec.GetAccount()] {
 		return false
 	}
 	if !m.named(job) || !m.viewer.Sees(job) {
 		return false
 	}
-	if m.partitions != nil && !m.partitions[status.Partition] &&
+	if m.partitions != nil && !m.partitions[status.Partition] && !hasComponent(job, m.partitions, (*apiv1.ResourceRequest).GetComponentPartition) &&
 		(status.State != apiv1.JobState_JOB_STATE_PENDING && status.Attempt > 0 ||
 			!slices.ContainsFunc(job.Spec.GetPartitions(), func(p string) bool { return m.partitions[p] })) {
 		return false
