@@ -8,7 +8,7 @@ import (
 )
 
 // A flexible job can start in more than one way: on nodes with its preferred features, or with a shorter time limit. Both
-// are only tried for a start now. Its backfill reservation and its reason are those of its plain request.
+// are only tried for a start now. Its backfill reservation and its reason are those of its plain request; but see waiting.
 
 const (
 	// limitStepS is the step in which a lowered time limit grows from the minimum.
@@ -108,6 +108,15 @@ func (st *starter) fitsNow(q *query, s *classShape) bool {
 	return slices.ContainsFunc(q.allowedReservations(st.ledger.idx), func(w *advanceReservation) bool {
 		return st.fitter.fit(q.in(w), s) != nil
 	})
+}
+
+// waiting returns the query by which a blocked job is booked and preempts. A job in an advance reservation waits with its minimum,
+// because its whole limit may never fit there.
+func (q *query) waiting() *query {
+	if q.class.windowed && q.job.TimeMinS > 0 {
+		return q.withLimit(min(q.limitS, q.job.TimeMinS))
+	}
+	return q
 }
 
 // withLimit returns the query with another time limit.

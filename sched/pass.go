@@ -279,6 +279,7 @@ func (p *pass) waitForQuota(q *query, short *shortfall) outcome {
 
 // waitForNodes records that a job did not fit, and makes its backfill reservation and quota holds.
 func (p *pass) waitForNodes(q *query, shapes []classShape) outcome {
+	q = q.waiting()
 	c := q.class
 	if c.windowed && !c.blocked {
 		c.verdict.first, c.verdict.rest = p.explainer.waitsInReservation(q, shapes)

@@ -30,8 +30,15 @@ func (e *explainer) missingNodes(q *query, shapes []classShape) string {
 func (e *explainer) missingFor(q *query, s *classShape) string {
 	s = s.withSpares()
 	free, reserved := e.describeFreeNodes(q, s), e.describeReservedNodes(q, s)
-	message := fmt.Sprintf("needs %s in partition %s; %s%s%s%s", need(s), s.part.Name,
-		free, e.inventory.absent(s, false), reserved, e.ledger.idx.describePools(s))
+	where, usable := "partition "+s.part.Name, *s
+	if s.reach != nil {
+		where = "the partitions of its components"
+	}
+	if q.within != nil && q.within.confines() {
+		usable.reach = both(s.slots(), q.within.slots)
+	}
+	message := fmt.Sprintf("needs %s in %s; %s%s%s%s", need(s), where,
+		free, e.inventory.absent(&usable, false), reserved, e.ledger.idx.describePools(s))
 	e.obstacles[message] = obstacle.Obstacle{IsReservation: reserved != "" && q.within == nil}
 	return message
 }
@@ -83,7 +90,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 // ", 2 are reserved (maint, from 2026-01-01 00:00:00 UTC)".
 func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 	x, now := e.ledger.idx, e.ledger.now
-	if w := q.within; w != nil && w.Spares > 0 {
+	if w := q.within; w != nil && w.Spares > 0 && !q.restarting {
 		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose a node", isAre(int(w.Spares)), w.Name)
 	}
 	if x.windows == nil || q.within != nil {
@@ -134,9 +141,6 @@ func (e *explainer) waitsInReservation(q *query, shapes []classShape) (first, re
 		return why, why
 	}
 	w := allowed[0]
-	if shortest := *q; q.job.TimeMinS > 0 { // It would start with any limit down to this one.
-		shortest.limitS, q = q.job.TimeMinS, &shortest
-	}
 	if !w.admits(e.ledger.now, q.endAt(e.ledger.now)) {
 		why := e.notAdmitted(q, w)
 		return why, why

@@ -90,7 +90,7 @@ func dropOvertakers(ordered []*backfillReservation) []*backfillReservation {
 // revalidate reports whether a reservation can be kept. One that is due moves with the clock until its nodes are free.
 func (rs *rebooker) revalidate(r *backfillReservation) bool {
 	x := rs.inventory.idx
-	q := queryFor(rs.jobs[r.job])
+	q := queryFor(rs.jobs[r.job]).waiting()
 	q.place, q.firm, q.victims = r.place, r.firm, r.victims
 	if r.within != "" {
 		q.within = x.reservationNamed(r.within)
@@ -175,7 +175,7 @@ func (rs *rebooker) preemptingJobs() (jobs []*job) {
 // reserveFreedNodes makes sure that a job whose victims have been notified has a firm reservation. It has none if an
 // earlier leader decided the preemption.
 func (rs *rebooker) reserveFreedNodes(j *job) {
-	q := queryFor(j)
+	q := queryFor(j).waiting()
 	q.firm = true
 	old := rs.timeline.reservationAt(q.place)
 	if old != nil && old.firm {

@@ -35,7 +35,7 @@ func sharedCluster(t *testing.T, nodes int) *rig {
 }
 
 // share submits a job of ten minutes for bob. Its words are A(lice's), U (--exclusive=user) and X (--exclusive), or c(pus), g(pus),
-// N(odes), L(icences), t(ime in minutes), p(artition), r(eservation) and R (seconds of --signal=R:), each followed by the value.
+// m(inimum of minutes), N(odes), L(icences), t(ime in minutes), p(artition), r(eservation) and R (seconds of --signal=R:), each followed by the value.
 func (r *rig) share(words string) uint32 {
 	s, user, uid := spec(1), "bob", uint32(1001)
 	s.TimeLimitS, s.Resources = 600, &apiv1.ResourceRequest{NodesMin: 1}
@@ -58,6 +58,8 @@ func (r *rig) share(words string) uint32 {
 			ask.Licenses = []*apiv1.LicenseRequest{{Name: "x", Count: n}}
 		case 't':
 			s.TimeLimitS = n * 60
+		case 'm':
+			s.TimeMinS = n * 60
 		case 'p':
 			s.Partitions = []string{word[1:]}
 		case 'r':
@@ -110,6 +112,8 @@ func TestWhoGetsWhichPartOfANode(t *testing.T) {
 		{"licences are free until it begins", licenses, time.Hour, "L4 t61; L4 t59", "P0 R1"},
 		{"only jobs that leave in time borrow", delay, 0, "c1; c1 R61; c1 R60", "P0 P0 R1"},
 		{"a borrower leaves for its jobs", delay, 0, "c64 R60; A ra c64", "P1 R1"},
+		{"also for one that takes what time is left", delay, 0, "c64 R60; A ra c64 t1440 m1", "P1 R1"},
+		{"which later jobs do not pass", cores, 0, "A ra c8; A ra c16 t1440 m1; A ra c8 t60; A ra c8 t5", "R1 P0 P0 R1"},
 		{"an exclusive user keeps others out", nil, 0, "U; A; A U; U t5", "R1 P0 P0 R1"},
 		{"and does not join them", nil, 0, "A; U", "R1 P0"},
 		{"a partition has only some CPUs", nil, 0, "pcapped c20; pcapped c5; c40; pcapped c4", "R1 P0 R1 R1"},
