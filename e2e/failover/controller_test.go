@@ -93,6 +93,21 @@ func killLeaders(t *testing.T, rounds int) []time.Duration {
 	return gaps
 }
 
+func TestFiveControllersOutlastTheLossOfTwo(t *testing.T) {
+	c := cluster.Up(t, "--controllers", "5")
+	job := watch(c, 4)
+	load := submitters(c, 4)
+	settle(c)
+	for range 2 {
+		leader, before := c.Leader(), time.Now()
+		c.Dev("kill", leader)
+		load.outage(c, leader, before)
+	}
+	job.goesOn(t, 8)
+	load.finish(t)
+	job.finish(t)
+}
+
 func TestAPausedLeaderIsReplacedAndAcknowledgesNothingStale(t *testing.T) {
 	c := cluster.Up(t)
 	job := watch(c, 4)

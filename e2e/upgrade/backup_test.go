@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/hosts"
+	"github.com/muster-hpc/muster/e2e/upgrade/release"
 )
 
 func TestOneUpgradedControllerIsEnoughForABackup(t *testing.T) {
@@ -22,4 +24,27 @@ func TestOneUpgradedControllerIsEnoughForABackup(t *testing.T) {
 	s.mustRefuse(current, "muster backup create before.mbak", "muster backup key generate")
 	s.mustRefuse(current, "muster backup key set --key-file key", "muster backup create --key-file")
 	s.must(old, "sbatch --hold --wrap true") // the old controllers met nothing that they do not know
+}
+
+func TestABackupOfThePreviousReleaseIsRestored(t *testing.T) {
+	site := hosts.OnLoopback(t)
+	c1 := site.Host("c1")
+	c1.Bin = release.Previous(t).Build(t)
+	key := c1.Init("").RecoveryKey
+	c1.Must("sacctmgr -i add account lab && scontrol create reservation ReservationName=r StartTime=now+2days Duration=60 Nodes=ALL Users=root")
+	site.Eventually("a job has run", func() bool { return c1.Run("srun -t1 -J done true").Code == 0 })
+	held := c1.Must("sbatch --parsable --hold -t1 -J held --wrap 'echo kept >out'")
+	const records = "sacct -nXP -o jobid,jobname,state; sacctmgr -nP show account; sinfo -hT"
+	before := c1.Must(records)
+	c1.Must("muster backup create lab.mbak")
+	c1.Wipe()
+
+	c1.Bin = site.Bin
+	c1.Must("echo " + key + " >key && muster backup restore lab.mbak --key-file key --yes")
+
+	if after := c1.Must(records); after != before {
+		t.Errorf("before the backup:\n%s\nafter the restore:\n%s", before, after)
+	}
+	c1.Must("scontrol release " + held)
+	site.Eventually("the held job has run", func() bool { return c1.Run("grep -x kept out").Code == 0 })
 }
