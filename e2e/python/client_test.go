@@ -33,8 +33,9 @@ func startCluster(t *testing.T) (c *cluster.Cluster, leader string, environment 
 	fatal.On(t, err)
 	c.Script("credentials.json", string(encoded))
 	cluster.Files(t, "../../rpc/python/*/*.py")
+	bin := cluster.Bin(t)
 	return c, first.Name, []string{
-		"HOME=" + t.TempDir(), "PATH=" + cluster.Bin(t) + ":" + os.Getenv("PATH"), "PYTHONDONTWRITEBYTECODE=1", "TEST_DIRECTORY=" + c.Dir,
+		"HOME=" + t.TempDir(), "PATH=" + bin + ":" + bin + "/slurm:" + os.Getenv("PATH"), "PYTHONDONTWRITEBYTECODE=1", "TEST_DIRECTORY=" + c.Dir,
 	}
 }
 

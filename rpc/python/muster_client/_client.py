@@ -10,6 +10,7 @@ import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 from ._records import JSON, Checkpoint, Job, Message, MusterError, Outcome, read_checkpoint, read_job, read_outcome
@@ -64,9 +65,10 @@ class Client:
         return result.read("jobId", int)
 
     def find(self, key: str) -> Job | None:
-        """Returns the job that this user has submitted under a key, if there is one."""
+        """Returns the job that this user has submitted under a key, if there is one. An array has its state as a whole."""
         try:
-            return read_job(self._transport.call("JobService/GetJob", {"idempotencyKey": key}).child("job"))
+            job = read_job(self._transport.call("JobService/GetJob", {"idempotencyKey": key}).child("job"))
+            return replace(job, state=self.wait(job.id, timeout_s=0).state) if job.is_array else job
         except MusterError as error:
             if error.code != "not_found":
                 raise
@@ -114,10 +116,18 @@ class Client:
     def logs(self, job_id: int, *, follow: bool = False, stderr: bool = False, array_index: int | None = None) -> Iterator[str]:
         """Yields the script's output in pieces. With `follow` it waits for more until the job has ended, through restarts."""
         decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
-        offset = 0
+        job = self._transport.call("JobService/GetJob", {"jobId": job_id}).child("job")
+        if array_index is None and job.child("status").read("arrayJobId", int) == job_id:
+            raise ValueError(f"job {job_id} is an array; name an element with array_index")
+        truncates = job.child("spec").read("openTruncate", bool) and not job.child("spec").read("openAppend", bool)
+        offset = attempt = 0
         while True:
             request: dict[str, JSON] = {"jobId": job_id, "arrayIndex": array_index, "stderr": stderr, "offset": offset, "raw": True}
             piece = self._transport.call("LogService/ReadLog", {**request, "waitS": POLL_S if follow else 0})
+            before, attempt = attempt, piece.read("attempt", int) or attempt
+            if truncates and attempt != before and piece.read("offset", int) > 0 and before > 0:
+                offset = 0  # The new attempt has overwritten the file.
+                continue
             offset = piece.read("nextOffset", int)
             is_last = piece.read("end", bool) or (not follow and offset >= piece.read("size", int))
             if text := decoder.decode(base64.b64decode(piece.read("data", str)), final=is_last):

@@ -45,6 +45,23 @@ class ClientTest(unittest.TestCase):
         self.client.cancel(second)
         self.assertEqual(self.client.wait(second, PATIENCE_S).state, "CANCELLED")
 
+    def test_logs_follow_a_restart_that_overwrites_the_file(self) -> None:
+        first = "echo first; until [ -e requeue ]; do sleep 0.1; done; scontrol requeue $SLURM_JOB_ID; exec sleep 600"
+        job_id = self.submit("a", f'#SBATCH --open-mode=truncate\n[ -n "$SLURM_RESTART_COUNT" ] || {{ {first}; }}\necho the second attempt')
+        pieces = self.client.logs(job_id, follow=True)
+        self.assertEqual(next(pieces), "first\n")
+        Path(DIRECTORY, "requeue").touch()
+        self.assertTrue(self.client.wait(job_id, PATIENCE_S).succeeded)
+        self.assertEqual("".join(pieces), "the second attempt\n")
+
+    def test_an_array_is_not_mistaken_for_one_of_its_elements(self) -> None:
+        job_id = self.submit("a", '#SBATCH -a 1-3\n[ "$SLURM_ARRAY_TASK_ID" != 2 ]')
+        outcome = self.client.wait(job_id, PATIENCE_S)
+        found = self.client.find(f"{self.id()}/a")
+        self.assertEqual((outcome.state, found and found.state), ("FAILED", "FAILED"))
+        with self.assertRaisesRegex(ValueError, "array_index"):
+            next(self.client.logs(job_id))
+
     def test_checkpoints_are_listed(self) -> None:
         job_id = self.submit("a", "#SBATCH --checkpoint-dir=saves\nmkdir -p saves/7; echo w > saves/7/w; muster checkpoint commit --step 7 saves/7")
         self.assertTrue(self.client.wait(job_id, PATIENCE_S).succeeded, "".join(self.client.logs(job_id)))
