@@ -413,10 +413,9 @@ func ChooseNodes(v *View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDetail) {
 	return reservations.ChooseNodes(v, r)
 }
 
-// CheckReservation says why Apply would refuse to store a reservation with the nodes of ChooseNodes.
-func CheckReservation(v *View, r *apiv1.Reservation, chosen []uint32) *apiv1.ErrorDetail {
-	_, refusal := reservations.Complete(v, reservations.BookOf(v), r, chosen)
-	return refusal
+// CheckReservation says why Apply would refuse to create or update a reservation with the nodes of ChooseNodes.
+func CheckReservation(v *View, request *apiv1.ChangeReservationRequest, chosen []uint32) *apiv1.ErrorDetail {
+	return reservations.Check(v, request, chosen)
 }
 
 // ReservationUsage reports by name how reservations were used in a period, up to now in seconds since 1970.

@@ -88,21 +88,22 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 		if err != nil {
 			return nil, err
 		}
-		// A repeated request is answered as before, also if no nodes are left by now.
-		nodes, refusal := fsm.ChooseNodes(view, asked)
-		var mistyped *apiv1.ErrorDetail
-		mistyped, warnings = fsm.CheckReservationLists(view, asked)
-		refusal = cmp.Or(mistyped, refusal)
-		if refusal != nil && view.Request(intake.RequestKey(request.RequestId)) == nil {
-			return nil, rpc.FromDetail(refusal)
+		var refusal *apiv1.ErrorDetail
+		isOperator := fsm.IsOperator(view, rpc.PrincipalOf(ctx))
+		if isOperator { // The refusals name other users' jobs. Apply refuses everybody else, and audits that.
+			change.Nodes, warnings, refusal = reviewReservation(view, asked)
 		}
-		if request.ValidateOnly {
-			if refusal := fsm.CheckReservation(view, asked, nodes); refusal != nil {
+		switch {
+		case request.ValidateOnly && !isOperator:
+			return nil, rpc.Refuse(connect.CodePermissionDenied, "PERMISSION_DENIED", "reservation "+asked.Name, "only operators can validate a reservation")
+		case request.ValidateOnly:
+			if refusal = cmp.Or(refusal, fsm.CheckReservation(view, request, change.Nodes)); refusal != nil {
 				return nil, rpc.FromDetail(refusal)
 			}
 			return &apiv1.ChangeReservationResponse{Warnings: warnings}, nil
+		case refusal != nil && view.Request(intake.RequestKey(request.RequestId)) == nil: // A repeated request is answered as before.
+			return nil, rpc.FromDetail(refusal)
 		}
-		change.Nodes = nodes
 	} else if request.ValidateOnly {
 		return nil, intake.Malformed("validate_only", "only a creation or an update can be validated")
 	}
@@ -114,7 +115,7 @@ func (s reservationService) ChangeReservation(ctx context.Context, request *apiv
 	response := &apiv1.ChangeReservationResponse{Revision: result.Revision}
 	if view, err := s.core.ViewAt(ctx, result.Revision); err == nil && request.GetRemove() == "" {
 		response.Reservation = reservationOf(view, cmp.Or(asked.GetName(), request.GetSkip()))
-		response.Warnings = slices.Concat(overrun(view, response.Reservation), outlasting(view, response.Reservation), warnings, unknownUsers(asked.GetUsers()), unknownGroups(asked.GetGroups()))
+		response.Warnings = slices.Concat(overrun(view, response.Reservation), outlasting(view, response.Reservation), warnings)
 	}
 	return response, nil
 }
@@ -141,6 +142,13 @@ func overrun(view *fsm.View, r *apiv1.Reservation) []string {
 			"or terminated if they cannot be requeued: %s", len(there), named)}
 	}
 	return []string{fmt.Sprintf("%d jobs may still be running on its nodes when it starts, and will continue: %s", len(there), named)}
+}
+
+// reviewReservation chooses a reservation's nodes, and checks the names in its lists.
+func reviewReservation(view *fsm.View, r *apiv1.Reservation) (nodes []uint32, warnings []string, refusal *apiv1.ErrorDetail) {
+	nodes, refusal = fsm.ChooseNodes(view, r)
+	mistyped, warnings := fsm.CheckReservationLists(view, r)
+	return nodes, slices.Concat(warnings, unknownUsers(r.Users), unknownGroups(r.Groups)), cmp.Or(mistyped, refusal)
 }
 
 // outlasting warns of a reservation's own jobs that may run beyond its end. r may be nil.

@@ -38,8 +38,15 @@ func TestReservationsAreMadeOnce(t *testing.T) {
 		!strings.Contains(rpc.Sentence(err), "1 of 4 can be had") || !strings.Contains(rpc.Sentence(err), fmt.Sprintf("by job %d", job)) {
 		t.Errorf("the refusal: %v", err)
 	}
-	if _, err := c.user(1000, "alice").Reservations().ChangeReservation(t.Context(), create("mine", 1)); rpc.Reason(err) != "PERMISSION_DENIED" {
-		t.Errorf("a user reserves nodes: %v", err)
+	for _, validateOnly := range []bool{false, true} {
+		tooLarge, again := create("mine", 2), create("course", 1)
+		tooLarge.ValidateOnly, again.ValidateOnly = validateOnly, validateOnly
+		if _, err := c.user(1001, "bob").Reservations().ChangeReservation(t.Context(), tooLarge); rpc.Reason(err) != "PERMISSION_DENIED" {
+			t.Errorf("a user learns what keeps nodes from a reservation: %v", err)
+		}
+		if _, err := root.ChangeReservation(t.Context(), again); rpc.Reason(err) != "RESERVATION_EXISTS" {
+			t.Errorf("a name that is taken: %v", err)
+		}
 	}
 	fans := create("fans", 0)
 	r := fans.GetCreate()

@@ -232,7 +232,7 @@ func ChooseNodes(v *state.View, r *apiv1.Reservation) ([]uint32, *apiv1.ErrorDet
 		len(chosen), total, txn.FormatTime(h.begin), why)
 }
 
-// chooseShares is the end of ChooseNodes for a partial reservation. Complete finds out whether the nodes offer enough.
+// chooseShares is the end of ChooseNodes for a partial reservation. complete finds out whether the nodes offer enough.
 func (h *honour) chooseShares(blocks map[string][]*apiv1.Node, total int) ([]uint32, *apiv1.ErrorDetail) {
 	var nodes []*apiv1.Node
 	for _, name := range slices.Sorted(maps.Keys(blocks)) {

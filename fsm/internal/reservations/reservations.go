@@ -75,16 +75,12 @@ func (t *Table) Change(tx txn.Tx, c *logv1.ChangeReservation) *logv1.Result {
 	if c.Expected != nil && records.CompareRevisions(c.Expected, tx.State.Entry(state.EntryReservation.Key(name)).GetRevision()) != 0 {
 		return txn.Refused(txn.Refuse("RESERVATION_CHANGED", subject, "reservation %s was changed meanwhile; look at it again", name))
 	}
-	if request.GetCreate() != nil {
-		if old != nil {
-			return txn.Refused(txn.Refuse("RESERVATION_EXISTS", subject, "there is a reservation %s already; update it, or choose another name", name))
-		}
-		return t.setReservation(tx, request.GetCreate(), nil, c.Nodes)
-	}
-	if request.GetChange() != nil && old == nil {
-		return txn.Refused(txn.Refuse("RESERVATION_UNKNOWN", subject, "there is no reservation %s", name))
+	if refusal := checkName(request, name, old); refusal != nil {
+		return txn.Refused(refusal)
 	}
 	switch change := request.GetChange().(type) {
+	case *apiv1.ChangeReservationRequest_Create:
+		return t.setReservation(tx, change.Create, nil, c.Nodes)
 	case *apiv1.ChangeReservationRequest_Update:
 		return t.setReservation(tx, change.Update, old, c.Nodes)
 	case *apiv1.ChangeReservationRequest_Remove:
@@ -100,6 +96,24 @@ func (t *Table) Change(tx txn.Tx, c *logv1.ChangeReservation) *logv1.Result {
 		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to do with the reservation"))
 	}
 	return &logv1.Result{}
+}
+
+// checkName checks that the name of a new reservation is free, and that any other exists. old has the name now.
+func checkName(request *apiv1.ChangeReservationRequest, name string, old *apiv1.Reservation) *apiv1.ErrorDetail {
+	switch isNew := request.GetCreate() != nil; {
+	case isNew && old != nil:
+		return txn.Refuse("RESERVATION_EXISTS", "reservation "+name, "there is a reservation %s already; update it, or choose another name", name)
+	case !isNew && request.GetChange() != nil && old == nil:
+		return txn.Refuse("RESERVATION_UNKNOWN", "reservation "+name, "there is no reservation %s", name)
+	}
+	return nil
+}
+
+// Check says why Change would refuse a creation or an update.
+func Check(v *state.View, request *apiv1.ChangeReservationRequest, chosen []uint32) *apiv1.ErrorDetail {
+	r, book := cmp.Or(request.GetCreate(), request.GetUpdate()), BookOf(v)
+	_, refusal := complete(v, book, r, chosen)
+	return cmp.Or(checkName(request, r.Name, book.Named(r.Name)), refusal)
 }
 
 // during is a reservation at another time.
@@ -123,7 +137,7 @@ func copyReservation(r *apiv1.Reservation) *apiv1.Reservation {
 
 // setReservation stores a reservation that can be honoured. chosen are its nodes if it does not name them.
 func (t *Table) setReservation(tx txn.Tx, asked, old *apiv1.Reservation, chosen []uint32) *logv1.Result {
-	r, refusal := Complete(tx.View(), t.Book(tx.View()), asked, chosen)
+	r, refusal := complete(tx.View(), t.Book(tx.View()), asked, chosen)
 	if refusal != nil {
 		return txn.Refused(refusal)
 	}
@@ -134,8 +148,8 @@ func (t *Table) setReservation(tx txn.Tx, asked, old *apiv1.Reservation, chosen 
 	return &logv1.Result{}
 }
 
-// Complete returns a reservation as it would be stored, or why it cannot be honoured.
-func Complete(v *state.View, book *reserve.Book, asked *apiv1.Reservation, chosen []uint32) (*apiv1.Reservation, *apiv1.ErrorDetail) {
+// complete returns a reservation as it would be stored, or why it cannot be honoured.
+func complete(v *state.View, book *reserve.Book, asked *apiv1.Reservation, chosen []uint32) (*apiv1.Reservation, *apiv1.ErrorDetail) {
 	if asked.GetStartTime().CheckValid() != nil || asked.GetEndTime().CheckValid() != nil {
 		return nil, txn.Refuse("RESERVATION_INVALID", "reservation "+asked.Name, "reservation %s needs a begin and an end", asked.Name)
 	}
