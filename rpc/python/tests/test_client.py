@@ -52,7 +52,7 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(next(pieces), "first\n")
         Path(DIRECTORY, "requeue").touch()
         self.assertTrue(self.client.wait(job_id, PATIENCE_S).succeeded)
-        self.assertEqual("".join(pieces), "the second attempt\n")
+        self.assertRegex("".join(pieces), "^muster: attempt 2 .*\nthe second attempt\n$")
 
     def test_an_array_is_not_mistaken_for_one_of_its_elements(self) -> None:
         job_id = self.submit("a", '#SBATCH -a 1-3\n[ "$SLURM_ARRAY_TASK_ID" != 2 ]')
