@@ -266,7 +266,7 @@ func (c *calendar) computeClosed(q *query, end Time) bitset {
 			closed[w] |= word
 		}
 	}
-	if within != nil {
+	if within != nil && !q.isDisplaced() {
 		c.addSpareSlots(closed, within)
 	}
 	return closed
@@ -320,7 +320,7 @@ func (c *calendar) addSpareSlots(set bitset, of *advanceReservation) {
 
 // withoutSpares returns a set of slots less the spares of the job's advance reservation. It may return the set itself.
 func (c *calendar) withoutSpares(q *query, slots bitset) bitset {
-	if q.within == nil || q.within.Spares == 0 || q.restarting {
+	if q.within == nil || q.within.Spares == 0 || q.restarting || q.isDisplaced() {
 		return slots
 	}
 	spares := newBitset(len(c.ledger.idx.nodes))

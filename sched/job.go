@@ -35,6 +35,7 @@ type requirements struct {
 	TimeLimitS uint32
 	TimeMinS   uint32
 	Windowed   bool
+	Displaced  bool
 	Request    Request
 	Draws      []Draw
 	Windows    []string
@@ -45,7 +46,7 @@ type requirements struct {
 func requirementsOf(n *Job) *requirements {
 	return &requirements{
 		Partitions: n.Partitions, Barred: n.Barred, TimeLimitS: n.TimeLimitS, Windowed: n.Windowed, Request: n.Request,
-		Draws: n.Draws, Windows: n.Windows, Preempts: n.Preempts, Kind: n.Kind, TimeMinS: n.TimeMinS,
+		Draws: n.Draws, Windows: n.Windows, Preempts: n.Preempts, Kind: n.Kind, TimeMinS: n.TimeMinS, Displaced: n.Displaced,
 	}
 }
 
@@ -82,7 +83,7 @@ func (j *job) export() Job {
 		BeginAt: j.BeginAt, RetryAt: j.RetryAt, PreemptS: j.PreemptS,
 		Keep: j.Keep, Shown: j.Shown,
 		Partitions: j.Partitions, Barred: j.Barred, TimeLimitS: j.TimeLimitS, Windowed: j.Windowed, Request: j.Request,
-		Draws: j.Draws, Windows: j.Windows, Preempts: j.Preempts, Kind: j.Kind, TimeMinS: j.TimeMinS,
+		Draws: j.Draws, Windows: j.Windows, Preempts: j.Preempts, Kind: j.Kind, TimeMinS: j.TimeMinS, Displaced: j.Displaced,
 	}
 }
 

@@ -55,6 +55,8 @@ func (q *query) leavesWithinS() uint32 {
 	return q.job.Request.LeavesWithinS
 }
 
+func (q *query) isDisplaced() bool { return q.job != nil && q.job.Displaced }
+
 // withOpen returns the query that may take these slots.
 func (q query) withOpen(slots bitset) *query {
 	q.open = &slots

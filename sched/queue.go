@@ -164,6 +164,7 @@ func appendClassKey(b []byte, j *Job) []byte {
 		b = strconv.AppendUint(strconv.AppendQuote(strconv.AppendQuote(b, d.Quota), d.Partition), d.Units, 36)
 	}
 	b = strconv.AppendBool(strconv.AppendBool(b, j.Windowed), j.PreemptS > 0)
+	b = strconv.AppendBool(b, j.Displaced)
 	b = strconv.AppendQuote(strconv.AppendQuote(b, j.Kind), j.Barred)
 	for _, list := range [][]string{j.Windows, j.Preempts} {
 		b = append(b, '|')

@@ -90,7 +90,7 @@ func (e *explainer) describeFreeNodes(q *query, s *classShape) string {
 // ", 2 are reserved (maint, from 2026-01-01 00:00:00 UTC)".
 func (e *explainer) describeReservedNodes(q *query, s *classShape) string {
 	x, now := e.ledger.idx, e.ledger.now
-	if w := q.within; w != nil && w.Spares > 0 && !q.restarting {
+	if w := q.within; w != nil && w.Spares > 0 && !q.restarting && !q.isDisplaced() {
 		return fmt.Sprintf(", %s kept free for jobs of reservation %s that lose a node", isAre(int(w.Spares)), w.Name)
 	}
 	if x.windows == nil || q.within != nil {

@@ -135,6 +135,8 @@ type Job struct {
 	// Windows names reservations in which it may run. With Windowed it runs in one of them, tried in this order, and nowhere else.
 	Windows  []string
 	Windowed bool
+	// Displaced: it lost a node of its reservation to a failure, a drain or maintenance, and so may use the reservation's spares.
+	Displaced bool
 	// Preempts names the kinds of claims that it may preempt. PreemptS is how many GPU-seconds of work may still be
 	// lost for it; with 0 it preempts none.
 	Preempts []string

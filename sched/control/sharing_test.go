@@ -159,6 +159,26 @@ func TestReservedGPUsMoveFromAFailedNode(t *testing.T) {
 	})
 }
 
+func TestAJobThatMaintenanceDisplacesGetsASpareOfItsReservation(t *testing.T) {
+	for _, isLent := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := sharedCluster(t, 3)
+			defer r.end()
+			r.reserveForAlice(&apiv1.Reservation{NodeList: "ALL", Spares: 1, Lend: true}, 0)
+			id := r.share("A ra N2 c64 t600")
+			if isLent {
+				r.share("c64 t600")
+			}
+			at := time.Now().Add(5 * time.Minute)
+			r.reserve(making(&apiv1.Reservation{Name: "fan", StartTime: stamp(at), EndTime: stamp(at.Add(time.Hour)), NodeList: "n1", Maintenance: true, Overlap: true}))
+			r.eventually(7*time.Minute, "begins again", func() bool { return r.job(id).Status.Attempt == 2 && r.running(id)() })
+			if nodes := r.job(id).Status.NodeList; nodes != "n[2-3]" {
+				t.Errorf("lent %v: it runs on %s", isLent, nodes)
+			}
+		})
+	}
+}
+
 // findOverreach names a rule of sharing that the running jobs break, when reservation a has shares of nodes and b two licences.
 func findOverreach(v *fsm.View, areInForce bool) string {
 	a, licensesOutside := fsm.BookOf(v).Named("a"), uint32(0)

@@ -83,6 +83,8 @@ func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	job.Windowed = j.Spec.Reservation != ""
 	if job.Windowed && len(job.Windows) == 1 && j.Status.Attempt > 0 && v.Attempt(j.Id, j.Status.Attempt).GetReservation() == job.Windows[0] {
 		job.TimeLimitS = leftOf(v, c.book, j, job.TimeLimitS)
+		last := v.Attempt(j.Id, j.Status.Attempt)
+		job.Displaced = last.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE || last.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && last.PreemptedBy == 0
 	}
 	job.Kind = c.rules.Kind(j)
 	if job.Preempts = c.rules.Preempts(j); len(job.Preempts) > 0 || c.rules.Lend(job.Windows) {
