@@ -555,6 +555,11 @@ func (l *Ladder) leadsToRow(f protoreflect.FieldDescriptor) bool {
 // Max returns the highest level of the ladder.
 func (l *Ladder) Max() uint32 { return l.max }
 
+// OfField returns the level that introduced a field; 0 if it came with its message.
+func (l *Ladder) OfField(field protoreflect.FieldDescriptor) uint32 {
+	return l.fields[field.FullName()]
+}
+
 // Of returns the level that a command needs: the highest of its operation and of every field that is set in it. It returns 0
 // for a command without operation.
 func (l *Ladder) Of(cmd *logv1.Command) uint32 {

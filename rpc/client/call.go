@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/agentsocket"
 	"github.com/muster-hpc/muster/rpc/errdetail"
+	"github.com/muster-hpc/muster/rpc/internal/clientlevel"
 )
 
 // Bounds of retries.
@@ -215,6 +216,9 @@ func (a *attempts) start(t *target) {
 func (a *attempts) try(t *target) answer {
 	ctx, info := newTryContext(a.ctx)
 	a.u.inheritTrace(info.RequestHeader())
+	if clientlevel.Matters(a.u.spec.Procedure) {
+		info.RequestHeader().Set(clientlevel.Header, clientlevel.Own)
+	}
 	tokens := a.u.balancer.credentials.current(ctx)
 	authorize(info, tokens.controllers)
 	if result, sent := a.u.tryOnStream(ctx, t, info.RequestHeader()); sent {

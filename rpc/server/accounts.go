@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxPriorities keeps one answer about all waiting jobs under 20 MB.
@@ -56,12 +57,18 @@ func (s accountService) ChangeAccounts(ctx context.Context, request *apiv1.Chang
 	if err != nil {
 		return nil, err
 	}
-	command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: intake.WithoutRequestID(request)}}
+	view, err := s.core.View(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	change := proto.CloneOf(intake.WithoutRequestID(request))
+	kept := keepNewerFields(ctx, view, nil, change)
+	command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: change}}
 	result, err := s.core.Commit(ctx, command, false)
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.ChangeAccountsResponse{Revision: result.Revision}
+	response := &apiv1.ChangeAccountsResponse{Revision: result.Revision, Warnings: kept}
 	warnings := fsm.CheckUnenforcedLimits(s.replica.View().Settings(), request.Accounts, request.Qos)
 	for _, warning := range warnings[:min(len(warnings), maxConfigurationWarnings)] {
 		response.Warnings = append(response.Warnings, warning.Sentence)

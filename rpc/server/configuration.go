@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
@@ -96,6 +97,7 @@ func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command
 	if err != nil {
 		return nil, err
 	}
+	kept := keepNewerFields(ctx, view, change.Configuration, change.Accounts)
 	command.Op = &logv1.Command_Configure{Configure: change}
 	if change.Configuration == nil {
 		command.Op = &logv1.Command_ChangeAccounts{ChangeAccounts: &logv1.ChangeAccounts{Request: change.Accounts}}
@@ -107,6 +109,9 @@ func (s *Server) changeConfiguration(ctx context.Context, command *logv1.Command
 	after, refusal := fsm.Preview(view, change)
 	if refusal == nil {
 		response.Warnings = append(configurationWarnings(view, after), s.poolWarnings(ctx, change.Configuration.GetNodePools())...)
+		for _, warning := range kept {
+			response.Warnings = append(response.Warnings, &apiv1.ErrorDetail{Subject: "cluster", Sentence: warning})
+		}
 		if previewer, ok := s.control.(Previewer); ok {
 			response.Affected = previewer.AffectedJobs(view, after)
 		}
@@ -188,8 +193,16 @@ func configurationWarnings(before, after *fsm.View) []*apiv1.ErrorDetail {
 		for _, message := range messages {
 			warn("partition "+p.Name, message)
 		}
-		if p.Nodes != state.AllNodes && after.PartitionNodes(p.Name).Len() == 0 {
+		if p.Nodes != state.AllNodes && p.Nodes != "" && after.PartitionNodes(p.Name).Len() == 0 {
 			warn("partition "+p.Name, fmt.Sprintf("partition %s has no nodes: %.100q matches no known node", p.Name, p.Nodes))
+		}
+	}
+	for e := range after.Entries(state.EntryReservation) {
+		for _, entry := range e.GetReservation().Licenses {
+			name, count := notation.CutLicense(entry)
+			if !slices.ContainsFunc(settings.GetLicenses(), func(l *apiv1.License) bool { return l.Name == name && l.Count >= count }) {
+				warn("license "+name, fmt.Sprintf("reservation %s has %s, which is more than the cluster has; update its Licenses", e.GetReservation().Name, entry))
+			}
 		}
 	}
 	wasUnenforced := map[string]bool{}
