@@ -39,6 +39,7 @@ func TestReservationsOfCoresGPUsAndLicenses(t *testing.T) {
 	s.run("echo 'licenses: [{name: x, count: 3}]' | muster apply -f -")
 	s.run(create + "Users=ME Licenses=x:2 Flags=LICENSE_ONLY")
 	s.prints("scontrol show licenses", "Reserved=2")
+	s.prints("echo 'licenses: {x: 1}' | muster apply --dry-run -f -", "reservation r has x:2")
 	outside = s.submit("-t5 -L x:2")
 	s.await("muster why "+outside, "licence x that reservation r has")
 	s.run("srun --reservation=r -t1 -N3 -L x:2 true")

@@ -117,6 +117,8 @@ func TestReservations(t *testing.T) {
 	if limit := s.run(`srun --reservation=r sh -c 'squeue -h -j $SLURM_JOB_ID -o %l'`); !regexp.MustCompile(`^5[5-9]:`).MatchString(limit) {
 		t.Errorf("a job without --time has the limit %s in a reservation of an hour", limit)
 	}
+	s.run("scontrol update ReservationName=r Flags+=PURGE_COMP")
+	s.await(show, "PURGE_COMP=00:05:00")
 	s.run("scontrol update ReservationName=r Flags=PURGE_COMP=10")
 	s.await(show, "PURGE_COMP=00:10:00")
 	s.run(remove)

@@ -25,8 +25,8 @@ import (
 // longest is how long a reservation lasts that has no end, as in Slurm.
 const longest = 365 * 24 * time.Hour
 
-// defaultPurgeS is how long a reservation may stay unused if PURGE_COMP names no time, as in Slurm.
-const defaultPurgeS = 300
+// defaultPurge is how long a reservation may stay unused if PURGE_COMP names no time, as in Slurm.
+const defaultPurge = "5:00"
 
 // refusedFlags are flags of Slurm's that mean something that Muster does not do, with what to do instead; an empty text: the flag says how it is anyway.
 var refusedFlags = map[string]string{
@@ -303,12 +303,12 @@ func flags(r *apiv1.Reservation, a assignment) error {
 				r.FloatS = 1 // assign takes the distance from StartTime.
 			}
 		case flag == "PURGE_COMP":
-			seconds, err := value.TimeLimit(cmp.Or(after, "0"))
+			seconds, err := value.TimeLimit(cmp.Or(after, defaultPurge))
 			if err != nil || seconds == value.Unlimited {
 				return fmt.Errorf("Invalid Flags value: %s; write PURGE_COMP=MINUTES or PURGE_COMP=HH:MM:SS", name)
 			}
 			if r.PurgeAfterS = 0; a.sign != '-' {
-				r.PurgeAfterS = cmp.Or(seconds, defaultPurgeS)
+				r.PurgeAfterS = seconds
 			}
 		case known && why == "":
 		case known:

@@ -409,7 +409,7 @@ func TestReservations(t *testing.T) {
 	if out := c.Run(t, Run, "scontrol", "delete", "ReservationName=alice_1"); out.Code != 0 || c.Changes[3].GetRemove() != "alice_1" {
 		t.Errorf("%+v", out)
 	}
-	for _, words := range []string{"create partitionname=x", "create reservation StartTime=now Users=alice Flags=PURGE_COMP", "create reservation StartTime=now TRES=mem=4",
+	for _, words := range []string{"create partitionname=x", "create reservation StartTime=now Users=alice Flags=PURGE_COMP=x", "create reservation StartTime=now TRES=mem=4",
 		"create reservation StartTime=now Flags=NONSENSE", "create reservation StartTime=now Users=alice Flags=DAILY,WEEKLY", "create reservation Users=alice"} {
 		if out := c.Run(t, Run, append([]string{"scontrol"}, strings.Fields(words)...)...); out.Code == 0 || out.Stderr == "" || len(c.Changes) != 4 {
 			t.Errorf("%s: %+v", words, out)
