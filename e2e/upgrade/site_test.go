@@ -35,19 +35,18 @@ type site struct {
 	t   *testing.T
 	dir string
 	ca  *pki.CA
+	// nodes may be changed before start.
+	nodes []string
 }
 
-var (
-	siteControllers = []string{"c1", "c2", "c3"}
-	siteNodes       = []string{"n1", "n2", "n3"}
-)
+var siteControllers = []string{"c1", "c2", "c3"}
 
 func newSite(t *testing.T) *site {
 	dir, err := os.MkdirTemp("", "upgrade") // Short, for the agents' sockets.
 	must(t, err)
 	ca, err := pki.NewCA("lab")
 	must(t, err)
-	s := &site{t: t, dir: dir, ca: ca}
+	s := &site{t: t, dir: dir, ca: ca, nodes: []string{"n1", "n2", "n3"}}
 	t.Cleanup(s.remove)
 	s.write("stop", stopScript)
 	s.write("upgrade-host", restartScript)
@@ -65,7 +64,7 @@ func (s *site) addRelease(bin string) string {
 	return version
 }
 
-// start brings up three controllers and three nodes.
+// start brings up three controllers and the nodes.
 func (s *site) start(version string) {
 	var addresses []string
 	for _, name := range siteControllers {
@@ -77,7 +76,7 @@ func (s *site) start(version string) {
 		s.declare(name, pki.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", s.freeAddress())...)
 		s.restart("controller", name, version)
 	}
-	for _, name := range siteNodes {
+	for _, name := range s.nodes {
 		s.declare(name, pki.RoleNode, "--listen", s.freeAddress(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
 		s.restart("agent", name, version)
 	}
@@ -140,7 +139,7 @@ func (s *site) write(name, text string) {
 
 func (s *site) remove() {
 	s.write("finish", "")
-	for _, name := range slices.Concat(siteNodes, siteControllers) {
+	for _, name := range slices.Concat(s.nodes, siteControllers) {
 		if out, err := s.run("", "./stop "+name); err != nil {
 			s.t.Errorf("stop %s: %v: %s", name, err, out)
 		}
