@@ -63,7 +63,7 @@ func followUpgradePage(t *testing.T, from release.Release) {
 	versions := "{ sinfo -hN -o %v; muster cluster members | awk 'NR>1 {print $7}'; } | sort -u"
 	s.checkRefusals(old, current, upgrade)
 
-	stop := s.steadyLoad(slowestCall)
+	stop := s.steadyLoad(0)
 	for _, stage := range []struct{ command, version string }{{upgrade, current}, {rollback, old}, {upgrade, current}} {
 		t.Logf("$ %s\n%s", stage.command, s.must(current, stage.command))
 		if got := s.must(old, versions); got != stage.version {
@@ -136,9 +136,9 @@ type callLog struct {
 }
 
 // steadyLoad starts 100 calls a second, whether or not earlier ones have returned: submissions and linearizable reads
-// in turn. The returned function ends the load and checks the calls.
-func (s *site) steadyLoad(bound time.Duration) (stop func()) {
-	api, err := client.Open(context.Background(), client.Config{Socket: s.socket()})
+// in turn. The returned function ends the load and checks the calls. They may wait out an outage of the given length.
+func (s *site) steadyLoad(outage time.Duration) (stop func()) {
+	api, err := client.Open(context.Background(), client.Config{Socket: s.socket(), Patient: outage > 0})
 	must(s.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var log callLog
@@ -165,7 +165,7 @@ func (s *site) steadyLoad(bound time.Duration) (stop func()) {
 		if len(log.failures) > 0 {
 			s.t.Errorf("%d calls failed, the first with: %v", len(log.failures), log.failures[0])
 		}
-		if slowest := log.durations[calls-1]; slowest > cluster.Slack(bound) {
+		if slowest := log.durations[calls-1]; slowest > outage+cluster.Slack(slowestCall) {
 			s.t.Errorf("the slowest call took %v", slowest)
 		}
 		s.checkPendingJobs(api, log.submitted)

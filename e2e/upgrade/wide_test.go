@@ -33,7 +33,7 @@ func TestAWideJobOutlastsAnUpgradeAnOutageAndARollback(t *testing.T) {
 	s.await(old, startedOnce)
 
 	// The load goes through the agent of n1, which is among those that are replaced.
-	stop := s.steadyLoad(outage + 10*time.Second)
+	stop := s.steadyLoad(outage + 8*time.Second) // The controllers start, elect a leader and answer the waiting calls.
 	versions := map[string]string{"c1": current, "c2": current, "c3": old}
 	for _, name := range []string{"c1", "c2"} {
 		s.restart("controller", name, current)
