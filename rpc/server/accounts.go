@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/priority"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -12,7 +14,6 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 	"github.com/muster-hpc/muster/rpc/server/internal/jobview"
-	"google.golang.org/protobuf/proto"
 )
 
 // maxPriorities keeps one answer about all waiting jobs under 20 MB.
