@@ -171,7 +171,7 @@ func TestAJobThatMaintenanceDisplacesGetsASpareOfItsReservation(t *testing.T) {
 			}
 			at := time.Now().Add(5 * time.Minute)
 			r.reserve(making(&apiv1.Reservation{Name: "fan", StartTime: stamp(at), EndTime: stamp(at.Add(time.Hour)), NodeList: "n1", Maintenance: true, Overlap: true}))
-			r.eventually(7*time.Minute, "begins again", func() bool { return r.job(id).Status.Attempt == 2 && r.running(id)() })
+			r.eventually(7*time.Minute, "restarted", func() bool { return r.job(id).Status.Attempt == 2 && r.running(id)() })
 			if nodes := r.job(id).Status.NodeList; nodes != "n[2-3]" {
 				t.Errorf("lent %v: it runs on %s", isLent, nodes)
 			}
