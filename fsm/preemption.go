@@ -38,13 +38,18 @@ func (m *Machine) left(a *apiv1.Attempt) bool {
 	return n != nil && (n.WithdrawTime == nil || m.now().Seconds < n.WithdrawTime.Seconds+leavingS)
 }
 
-// Waits reports whether a job waits for nodes: others may make way for it.
+// Waits reports whether a job, or one of its replica groups, waits for nodes: others may make way for it.
 func Waits(v *View, id uint32) bool {
 	j := v.Job(id)
 	if j == nil || j.Status.Held != 0 {
 		return false
 	}
-	return j.Status.State == jobPending || beginsEarly(j, v.Attempt(id, j.Status.Attempt))
+	if j.Status.State == jobPending {
+		return true
+	}
+	a := v.Attempt(id, j.Status.Attempt)
+	hasVacancy := a.GetState() == apiv1.AttemptState_ATTEMPT_STATE_RUNNING && len(a.Membership.GetVacant()) > 0
+	return hasVacancy || beginsEarly(j, a)
 }
 
 // Enterable returns the reservations in which a job may run: those that it asks for, or else magnetic ones.

@@ -4,7 +4,8 @@ import "slices"
 
 // Extension asks for further nodes for a running job. Job.TimeLimitS is the time that the job has left.
 type Extension struct {
-	// Replacement describes the job. The nodes in Leave are replaced ahead of the queue: by spares, or else by free nodes.
+	// Replacement describes the job. The nodes in Leave are replaced ahead of the queue: by spares, by free nodes, or else by
+	// preemption, if Job.PreemptS allows it.
 	Replacement
 	// Vacated are those of Leave that hold nothing of the job any more. One that works again may replace itself.
 	Vacated []NodeID
@@ -22,12 +23,13 @@ type Extended struct {
 // SetExtensions gives the next pass the requests of running jobs.
 func (v *View) SetExtensions(extensions []Extension) { v.extensions = extensions }
 
-// extender finds nodes for running jobs. It neither preempts nor asks pools for them, and leaves quotas to Apply.
+// extender finds nodes for running jobs. It preempts only for replacements, asks no pool, and leaves quotas to Apply.
 type extender struct {
 	requests  []Extension
 	inventory *inventory
 	fitter    *fitter
 	starter   *starter
+	preemptor *preemptor
 	decisions *Decisions
 }
 
@@ -38,12 +40,13 @@ func (e *extender) replaceNodes() {
 		if len(request.Leave) == 0 {
 			continue
 		}
-		rep, shares := e.newReplacer(request, &query{restarting: true})
+		q := &query{restarting: true}
+		rep, shares := e.newReplacer(request, q)
 		if rep == nil {
 			continue
 		}
 		var replaced []NodeID
-		var replacements []Group
+		var replacements, unreplaced []Group
 		for _, gap := range gapsOf(shares, request.Leave) {
 			lost := &shares[gap]
 			g, ok := rep.replace(lost)
@@ -52,7 +55,12 @@ func (e *extender) replaceNodes() {
 			}
 			if ok {
 				replaced, replacements = append(replaced, lost.Nodes[0]), append(replacements, g)
+			} else {
+				unreplaced = append(unreplaced, *lost)
 			}
+		}
+		if len(unreplaced) > 0 && request.Job.PreemptS > 0 {
+			e.preemptor.preemptForReplacements(q, rep.shapeOfReplacements(unreplaced), q.endAt(e.preemptor.now))
 		}
 		rep.spares = nil
 		e.answer(replaced, rep.placement(replacements))

@@ -200,17 +200,19 @@ func (p *preemptor) planPreemptionIn(q *query, s *classShape, deadline Time) *ba
 	return r
 }
 
-// preemptForRestart preempts jobs to replace the lost nodes of a restarting job, if that is faster than waiting until
-// freeAt, when replacements become free anyway.
-func (p *preemptor) preemptForRestart(q *query, s *classShape, freeAt Time) {
+// preemptForReplacements preempts jobs to replace the lost nodes of a job, if they have ended before a deadline.
+func (p *preemptor) preemptForReplacements(q *query, s *classShape, deadline Time) {
 	j := q.job
 	if j.PreemptS == 0 || p.searches >= maxVictimSearches || p.victims.hasNotified(j.ID) {
 		return
 	}
 	candidates := p.victims.terminable(q, p.now)
 	start := p.now + longestGrace(candidates)
-	if len(candidates) == 0 || freeAt <= start || start >= j.Keep.Until {
+	if len(candidates) == 0 || start >= deadline {
 		return
+	}
+	if isRunning := j.Keep == nil; isRunning && q.endAt(p.now) != Never { // Its time runs on during the grace period.
+		q = q.endingBy(start, q.endAt(p.now))
 	}
 	p.searches++
 	victims, picks := p.victims.choose(q, s, start, candidates)

@@ -92,6 +92,12 @@ func (q query) assuming(victims map[JobID]bool) *query {
 	return &q
 }
 
+// endingBy returns the query with the time limit that is left between two times.
+func (q query) endingBy(start, end Time) *query {
+	q.limitS = uint32(max(1, (end-start)/1000))
+	return &q
+}
+
 // endAt returns when the job reaches its time limit if it starts at the given time.
 func (q *query) endAt(start Time) Time {
 	if start == Never {

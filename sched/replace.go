@@ -482,7 +482,8 @@ func (r *replacer) shapeOfReplacements(lost []Group) *classShape {
 		s.constraints.sets = r.sets
 	}
 	for slot, n := range r.ledger.idx.nodes {
-		if r.isRuledOut(n, r.job.Request.Exclude) {
+		suits := func(g Group) bool { return r.meetsConstraints(r.shape.of(g.Component), n, r.nodeOf(&g)) }
+		if r.isRuledOut(n, r.job.Request.Exclude) || !slices.ContainsFunc(lost, suits) {
 			s.exclude = append(s.exclude, slot)
 		}
 	}

@@ -244,7 +244,7 @@ func (r *restarter) awaitReplacements(q *query, rep *replacer, lost []Group, kep
 	} else {
 		s := rep.shapeOfReplacements(lost)
 		freeAt := r.backfill.reserveForRestart(q, s)
-		r.preemptor.preemptForRestart(q, s, freeAt)
+		r.preemptor.preemptForReplacements(q, s, min(freeAt, q.job.Keep.Until))
 		why = Reason{Resources, r.explainer.missingFor(q, s)}
 	}
 

@@ -84,7 +84,7 @@ func (r *resizer) beginPass(v *fsm.View, m *mirror.Mirror, at time.Time) {
 			missing = j.missingSpares()
 		}
 		if len(j.leaving) > 0 || missing > 0 {
-			extensions = append(extensions, j.extension(missing))
+			extensions = append(extensions, j.extension(m, missing))
 		}
 	}
 	maps.DeleteFunc(r.proposed, func(_ uint32, p resizeProposal) bool { return at.Sub(p.retryAt) > resizeRetryMost })
@@ -200,9 +200,12 @@ func (j *runningJob) missingSpares() int {
 	return 0
 }
 
-func (j *runningJob) extension(add int) sched.Extension {
+func (j *runningJob) extension(m *mirror.Mirror, add int) sched.Extension {
 	e := sched.Extension{Replacement: *mirror.Replacement(j.view, j.job, j.attempt), Add: add}
 	e.Leave, e.Vacated = j.leaving, vacatedNodes(j.attempt)
+	if fsm.Waits(j.view, j.job.Id) {
+		m.SetRightToPreempt(j.job, &e.Job)
+	}
 	if left, isLimited := j.timeLeft(); isLimited {
 		e.Job.TimeLimitS = uint32(max(1, left/time.Second))
 	}

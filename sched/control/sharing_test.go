@@ -179,6 +179,30 @@ func TestAJobThatMaintenanceDisplacesGetsASpareOfItsReservation(t *testing.T) {
 	}
 }
 
+func TestAReplicaGroupTakesBackALentSpare(t *testing.T) {
+	for _, limitS := range []uint32{3600, fsm.Unlimited} {
+		synctest.Test(t, func(t *testing.T) {
+			r := sharedCluster(t, 5)
+			defer r.end()
+			r.reserveForAlice(&apiv1.Reservation{NodeList: "ALL", Spares: 2, Lend: true}, 0)
+			s := spec(3)
+			s.Resources = &apiv1.ResourceRequest{NodesMin: 3, CpusPerTask: 64}
+			s.Reservation, s.TimeLimitS, s.TimeMinS = "a", limitS, 60
+			s.Requeue, s.AutomaticRecovery, s.Recovery = true, true, &apiv1.RecoveryPolicy{GroupSize: 1}
+			id := r.submitAs("alice", 1000, s)
+			r.eventually(time.Minute, "started", r.running(id))
+			r.share("c64 t600")
+			r.share("c64 t600")
+			down := &apiv1.UpdateNodesRequest{Names: []string{"n2"}, Change: &apiv1.UpdateNodesRequest_Down{Down: true}, Reason: "a fan"}
+			r.must(&logv1.Command{Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: down}}})
+			r.eventually(30*time.Second, "replaced", func() bool { return r.job(id).Status.Replacements == 1 && !fsm.Waits(r.log.View(), id) })
+			if time.Sleep(time.Minute); r.standing(3) != "R1 R1 P1" || len(r.refusals()) > 0 {
+				t.Errorf("limit %d: %s; refused: %v", limitS, r.standing(3), r.refusals())
+			}
+		})
+	}
+}
+
 // findOverreach names a rule of sharing that the running jobs break, when reservation a has shares of nodes and b two licences.
 func findOverreach(v *fsm.View, areInForce bool) string {
 	a, licensesOutside := fsm.BookOf(v).Named("a"), uint32(0)

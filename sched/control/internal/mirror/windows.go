@@ -86,6 +86,12 @@ func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 		last := v.Attempt(j.Id, j.Status.Attempt)
 		job.Displaced = last.Failure == apiv1.FailureClass_FAILURE_CLASS_HARDWARE || last.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && last.PreemptedBy == 0
 	}
+	m.SetRightToPreempt(j, job)
+}
+
+// SetRightToPreempt says who makes way for a job whose reservations are set.
+func (m *Mirror) SetRightToPreempt(j *apiv1.Job, job *sched.Job) {
+	c := &m.customs
 	job.Kind = c.rules.Kind(j)
 	if job.Preempts = c.rules.Preempts(j); len(job.Preempts) > 0 || c.rules.Lend(job.Windows) {
 		job.PreemptS = c.rules.Left(j)
