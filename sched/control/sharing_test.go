@@ -147,6 +147,17 @@ func TestABorrowerHasTheLeadOfItsSignalToLeave(t *testing.T) {
 	})
 }
 
+func TestAJobTooLongForAFloatingReservationIsPromisedNoStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := sharedCluster(t, 1)
+		defer r.end()
+		r.reserveForAlice(&apiv1.Reservation{NodeList: "n1", FloatS: 3600}, time.Hour)
+		long := r.share("c64 t120")
+		r.eventually(time.Minute, "started", r.running(r.share("c64 t59")))
+		r.eventually(time.Minute, "explained", func() bool { return strings.Contains(r.job(long).Status.Sentence, "shorter time limit") })
+	})
+}
+
 func TestReservedGPUsMoveFromAFailedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := sharedCluster(t, 3)

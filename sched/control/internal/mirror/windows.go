@@ -67,6 +67,10 @@ func Window(r *apiv1.Reservation) sched.Window {
 	for _, s := range reserve.Spans(r, reserve.Span{Begin: first.Begin, End: first.Begin + windowAheadS}) {
 		w.Spans = append(w.Spans, sched.Span{Start: sched.Time(s.Begin) * 1000, End: sched.Time(s.End) * 1000})
 	}
+	if r.FloatS > 0 && len(w.Spans) == 1 { // It moves on, so a longer job fits after it no more than before it.
+		next := w.Spans[0].End + sched.Time(r.FloatS)*1000
+		w.Recurs, w.Spans = true, append(w.Spans, sched.Span{Start: next, End: next + 1})
+	}
 	for _, n := range r.Nodes {
 		w.Nodes = append(w.Nodes, sched.NodeID(n))
 	}
