@@ -472,7 +472,7 @@ type WebhookJob struct {
 	Restarts uint32 `protobuf:"varint,10,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	// Nodes of the current or last attempt, as a host list.
 	NodeList string `protobuf:"bytes,11,opt,name=node_list,json=nodeList,proto3" json:"node_list,omitempty"`
-	// Exit code; set in "job.ended" only.
+	// Exit code; set once the job has ended.
 	ExitCode *uint32 `protobuf:"varint,12,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
 	// Signal that ended the job; 0 if none did.
 	ExitSignal uint32 `protobuf:"varint,13,opt,name=exit_signal,json=exitSignal,proto3" json:"exit_signal,omitempty"`
