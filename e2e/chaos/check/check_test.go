@@ -95,6 +95,10 @@ func preemptedBy(id uint32) mutation {
 	}
 }
 
+func resizedUpTo(nodes int) mutation {
+	return both(preemptedBy(0), func(r *history.Record) { r.Jobs[0].ElasticUpTo, r.Jobs[0].Attempts[0].Notice = nodes, history.Resize })
+}
+
 func failedAsUserCode(r *history.Record) { r.Jobs[0].Attempts[0].Failure = history.UserCode }
 
 func withoutFirstAttemptsLog(r *history.Record) {
@@ -212,6 +216,8 @@ func TestCheckersReportViolationsAndNothingElse(t *testing.T) {
 		{RestartsCaused, "one controller and a silent peer", withFaults(fault("kill-host", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), "no fault explains"},
 		{RestartsCaused, "slow controller and a silent peer", withFaults(fault("slow-disk", 90, 130, "c1"), fault("kill-host", 90, 130, "n3")), ""},
 		{RestartsCaused, "preemption by an urgent job", preemptedBy(4), ""},
+		{RestartsCaused, "growth", resizedUpTo(2), ""},
+		{RestartsCaused, "growth at the largest size", resizedUpTo(1), "job 0, which may not preempt"},
 		{RestartsCaused, "preemption by an equal", preemptedBy(2), "job 2, which may not preempt"},
 		{RestartsCaused, "program that fails", both(programFails, withFaults()), ""},
 

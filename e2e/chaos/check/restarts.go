@@ -18,22 +18,25 @@ const (
 	briefReturn = 10 * time.Second
 )
 
-// checkRestartsCaused checks G3: an attempt fails only by itself, by a rightful preemption, or if a fault explains it.
+// checkRestartsCaused checks G3: an attempt fails only by itself, by a rightful preemption or resize, or if a fault explains it.
 func checkRestartsCaused(r history.Record) Result {
-	result := Result{Property: RestartsCaused, Unit: "attempts"}
-	events := eventsByJob(r)
+	result := Result{Property: RestartsCaused}
+	events, resizes := eventsByJob(r), 0
 	for _, job := range r.Jobs {
 		if job.Role == replicasRole { // The other group may stop without an end of the attempt.
 			events[job.ID] = slices.DeleteFunc(events[job.ID], func(e history.Event) bool { return e.Rank != 0 })
 		}
 		for i, attempt := range job.Attempts {
 			result.Checked++
+			if i > 0 && len(attempt.Nodes) != len(job.Attempts[i-1].Nodes) {
+				resizes++
+			}
 			isLast := i == len(job.Attempts)-1
 			if isLast && attempt.Failure == "" {
 				continue
 			}
 			if attempt.Failure == history.Preemption {
-				if !mayPreempt(r, attempt.PreemptedBy) {
+				if !mayPreempt(r, attempt.PreemptedBy) && !mayMove(job, attempt) {
 					result.addViolation("attempt %d of job %d was preempted for job %d, which may not preempt", attempt.Number, job.ID, attempt.PreemptedBy)
 				}
 				continue
@@ -52,7 +55,14 @@ func checkRestartsCaused(r history.Record) Result {
 			}
 		}
 	}
+	result.Unit = fmt.Sprintf("attempts, %d of them at a new size", resizes)
 	return result
+}
+
+// mayMove reports whether an elastic job stopped in order to grow, or to leave a drained node.
+func mayMove(job history.Job, attempt history.Attempt) bool {
+	canGrow := len(attempt.Nodes) < job.ElasticUpTo
+	return attempt.Notice == history.Resize && canGrow || attempt.Notice == history.Drain && job.ElasticUpTo > 0
 }
 
 // findRecentFaults returns the faults that can have had an effect in a period.

@@ -124,12 +124,20 @@ type Constraints struct {
 	After uint32 `json:",omitempty"`
 	// ReservedNode is the only node of the job's reservation.
 	ReservedNode string `json:",omitempty"`
+	// ElasticUpTo is the largest size of an elastic job; 0 for other jobs.
+	ElasticUpTo int `json:",omitempty"`
 }
 
 // The failure classes that the checkers treat specially.
 const (
 	Preemption = "PREEMPTION"
 	UserCode   = "USER_CODE"
+)
+
+// The causes of notices that an elastic job gets for its own sake.
+const (
+	Resize = "RESIZE"
+	Drain  = "DRAIN"
 )
 
 // Attempt is an attempt that Muster has started.
@@ -141,6 +149,8 @@ type Attempt struct {
 	// Failure is the failure class, or empty. Message explains it.
 	Failure, Message string
 	PreemptedBy      uint32
+	// Notice is the cause of the attempt's notice, or empty.
+	Notice string `json:",omitempty"`
 }
 
 // Digest is one controller's digest of its state at a revision.

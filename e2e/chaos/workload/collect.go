@@ -161,6 +161,9 @@ func startedAttempts(attempts []*apiv1.Attempt, nodeNames map[uint32]string) []h
 		if a.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION && a.Notice.GetWithdrawTime() != nil {
 			attempt.PreemptedBy = a.Notice.ForJob // The victim was already leaving. Only its notice names the preemptor.
 		}
+		if a.Notice != nil {
+			attempt.Notice = strings.TrimPrefix(a.Notice.Cause.String(), "NOTICE_CAUSE_")
+		}
 		if a.EndTime != nil {
 			attempt.End = a.EndTime.AsTime()
 		}

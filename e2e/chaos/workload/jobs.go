@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"strconv"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -23,6 +24,8 @@ const (
 	stageCount      = 3
 	// shortSteps is the length of every job but the trainers, in steps of half a second.
 	shortSteps = "3"
+	// defaultGraceS is the cluster's preempt_grace_s. A signal with that lead ends a job as soon as it has notice.
+	defaultGraceS = 120
 )
 
 // newJob returns a job that runs rank.sh with the arguments on one CPU of each node, as `sbatch --requeue` would submit it.
@@ -89,18 +92,17 @@ func (w *Workload) submit(ctx context.Context, owner *connection, job *apiv1.Job
 // submitTrainers starts three trainers. The first is often killed while it saves, and also saves locally. The second often has no recent
 // checkpoint. The third saves only when retention has caught up, so no newer checkpoint hides a deletion too many.
 func (w *Workload) submitTrainers(ctx context.Context) (err error) {
-	if _, err := w.submitTrainer(ctx, w.userAPI, "fast", 2, "every", "4"); err != nil {
+	if _, err := w.submitTrainer(ctx, w.userAPI, w.newJob(history.Trainer, "fast", 2, "train", "every", "4")); err != nil {
 		return err
 	}
-	if _, err := w.submitTrainer(ctx, w.api, "slow", 2, "every", "50"); err != nil {
+	if _, err := w.submitTrainer(ctx, w.api, w.newJob(history.Trainer, "slow", 2, "train", "every", "50")); err != nil {
 		return err
 	}
-	w.pacedTrainer, err = w.submitTrainer(ctx, w.api, "paced", 1, "paced", strconv.Itoa(keptCheckpoints))
+	w.pacedTrainer, err = w.submitTrainer(ctx, w.api, w.newJob(history.Trainer, "paced", 1, "train", "paced", strconv.Itoa(keptCheckpoints)))
 	return err
 }
 
-func (w *Workload) submitTrainer(ctx context.Context, owner *connection, name string, nodes uint32, saves ...string) (uint32, error) {
-	job := w.newJob(history.Trainer, name, nodes, append([]string{"train"}, saves...)...)
+func (w *Workload) submitTrainer(ctx context.Context, owner *connection, job *apiv1.JobSubmission) (uint32, error) {
 	dir := filepath.Join(w.dir, "checkpoints", job.Spec.Name)
 	if err := makeSharedDir(dir); err != nil {
 		return 0, err
@@ -109,15 +111,36 @@ func (w *Workload) submitTrainer(ctx context.Context, owner *connection, name st
 	if owner == w.userAPI && w.featureLevel(ctx) >= level.LocalCheckpoints {
 		job.Spec.Checkpoint.LocalDirMb = 1
 	}
-	return w.submit(ctx, owner, job, history.Constraints{Keep: keptCheckpoints})
+	return w.submit(ctx, owner, job, history.Constraints{Keep: keptCheckpoints, ElasticUpTo: int(job.Spec.Resources.NodesMax)})
+}
+
+// awaitLevel reports whether the cluster reached a feature level before the workload wound down.
+func (w *Workload) awaitLevel(ctx context.Context, least uint32) bool {
+	for w.featureLevel(ctx) < least {
+		if !wake.Sleep(w.active, 5*time.Second) {
+			return false
+		}
+	}
+	return true
+}
+
+// runElastic submits a trainer that shrinks for failures and urgent jobs, and soon grows again.
+func (w *Workload) runElastic(ctx context.Context, _ *rand.Rand) {
+	if !w.awaitLevel(ctx, level.Resizing) {
+		return
+	}
+	job := w.newJob(history.Trainer, "elastic", 1, "train", "every", "8")
+	job.Spec.Resources.NodesMax, job.Spec.Recovery.Elastic = uint32(len(w.config.Nodes)), &apiv1.Elasticity{GrowIntervalS: 15}
+	job.Spec.WarnSignal = &apiv1.WarnSignal{Signal: uint32(syscall.SIGTERM), LeadS: defaultGraceS}
+	if _, err := w.submitTrainer(ctx, w.userAPI, job); err != nil {
+		w.noteProblem("%v", err)
+	}
 }
 
 // runReplicas submits a job with two replica groups as soon as the feature level allows. The third node is its replacement.
 func (w *Workload) runReplicas(ctx context.Context, _ *rand.Rand) {
-	for w.featureLevel(ctx) < level.ReplicaGroups {
-		if !wake.Sleep(w.active, 5*time.Second) {
-			return
-		}
+	if !w.awaitLevel(ctx, level.ReplicaGroups) {
+		return
 	}
 	job := w.newJob("replicas", "1", 2, "replica")
 	job.Spec.Recovery.GroupSize = 1
