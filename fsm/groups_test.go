@@ -86,6 +86,31 @@ func TestASlotsNewHolderStartsOnlyAfterTheCleanupOfTheOld(t *testing.T) {
 	}
 }
 
+func TestOthersMakeWayForAJobWithGroupsOnlyWhileASlotIsVacant(t *testing.T) {
+	g := startGroups(t)
+	c := testConfiguration()
+	c.Partitions[0].PriorityTier = 2
+	c.Partitions = append(c.Partitions, &apiv1.Partition{Name: "low", Nodes: "ALL", PreemptMode: requeueMode})
+	g.must(root, &logv1.Configure{Configuration: c})
+	spec := runSpec()
+	spec.Partitions = []string{"low"}
+	victim := g.submit(bob, spec)
+	g.must(member, &logv1.Place{JobId: victim, Attempt: 1, PlacementNumber: 1, Placement: g.placement(1, 0xf, 4), Partition: "low"})
+	fence := g.m.s.Attempt(victim, 1).Fence
+	g.must(member, &logv1.StartAttempt{JobId: victim, Fence: fence, Prepared: prepared(g.placement(1, 0xf, 4))})
+	if refusal := reasonOf(g.do(member, preempting(victim, fence, g.job, 0)).Refusal); refusal != "PREEMPTION_OVER" {
+		t.Errorf("a notice for a complete job: %q", refusal)
+	}
+	g.lose(2)
+	g.must(member, preempting(victim, fence, g.job, 0))
+	g.replace(2, 5)
+	if refusal := reasonOf(g.do(member, makingWay(victim, fence, g.job)).Refusal); refusal != "PREEMPTION_OVER" {
+		t.Errorf("the victim's end after another node took the slot: %q", refusal)
+	}
+	g.lose(3)
+	g.must(member, makingWay(victim, fence, g.job))
+}
+
 func TestANodeThatReturnsToItsSlotIsNotEndedByReportsUnderItsOldToken(t *testing.T) {
 	g := startGroups(t)
 	g.lose(2)
