@@ -219,6 +219,7 @@ func record(t *testing.T, dir string) {
 	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Signal: 10, BatchOnly: true})
 	r.customs()
 	r.suspensions()
+	r.largeRuns()
 	uneven := runSpec()
 	uneven.Resources = &apiv1.ResourceRequest{NodesMin: 2, Ntasks: 2, GpusTotal: 3}
 	r.submit(alice, uneven)
