@@ -165,6 +165,9 @@ func (o *obstacles) shut(n *node) (*advanceReservation, Time) {
 		if !w.excludes(n.slot, &query{job: o.job, within: o.in}) {
 			continue
 		}
+		if w.recursDuring(o.now, o.end) {
+			return w, Never
+		}
 		for _, s := range w.Spans {
 			if s.Start < o.end && s.End > o.now {
 				return w, s.End

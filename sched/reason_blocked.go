@@ -195,7 +195,7 @@ func (e *explainer) tooLongForGaps(q *query, shapes []classShape) Reason {
 	if !check.tooLong {
 		return Reason{}
 	}
-	message := fmt.Sprintf("asks for %s; reservation %s recurs after at most %s on nodes that it needs: give it a shorter time limit",
+	message := fmt.Sprintf("asks for %s; reservation %s begins or recurs after at most %s on nodes that it needs: give it a shorter time limit",
 		duration(q.limitS), first.Name, duration(uint32(first.gap/1000)))
 	e.obstacles[message] = obstacle.Obstacle{IsReservation: true}
 	return Reason{NodeNotAvail, message}

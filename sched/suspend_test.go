@@ -141,8 +141,12 @@ func TestAJobThatNeverFitsBetweenReservationsIsToldSoAndBlocksNobody(t *testing.
 	v.SetJob(gang(2, 2, 8, 23*3600))
 	v.SetJob(gang(3, 1, 8, 24*3600))
 	d := v.Plan(0, DefaultLimits())
-	if r := d.Reason(1); r.Code != NodeNotAvail || !strings.Contains(r.Sentence, "daily recurs after at most 23h") {
+	if r := d.Reason(1); r.Code != NodeNotAvail || !strings.Contains(r.Sentence, "daily begins or recurs after at most 23h") {
 		t.Errorf("%+v", r)
+	}
+	obstacles := v.Obstacles(0, 1, nil)
+	if i := slices.IndexFunc(obstacles, func(o Obstacle) bool { return strings.Contains(o.Sentence, "daily") }); i < 0 || obstacles[i].Free != Never {
+		t.Errorf("its node never becomes free for long enough: %+v", obstacles)
 	}
 	if r := d.Reservations; len(r) != 2 || r[0].Job != 2 || r[0].Start != 6*hour || r[1].Start != 29*hour || r[1].Nodes[0] != 2 {
 		t.Errorf("%+v", r)
