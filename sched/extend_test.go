@@ -39,6 +39,26 @@ func TestAReplacementGoesAheadOfTheQueue(t *testing.T) {
 	}
 }
 
+func TestARunningJobPreemptsOnceForEachLostNodeUntilItsReservationEnds(t *testing.T) {
+	v, job := cluster(5, 8), high(1, 3, 3600)
+	own := placementOf(v, job)
+	start(v, *own, hour)
+	v.SetWindows([]Window{{Name: "r", Nodes: []NodeID{1, 2, 3, 4, 5}, Spans: []Span{{0, hour}}}})
+	runs(v, 2, Never, Yield{GraceS: 300, For: 1}, 4)
+	runs(v, 3, Never, Yield{GraceS: 30}, 5)
+	job.Windows, job.Windowed, job.TimeLimitS = []string{"r"}, true, 3599
+	victimsFor := func(lost ...NodeID) (victims []JobID) {
+		v.SetExtensions([]Extension{{Replacement: Replacement{Job: job, Partition: "gpu", Groups: own.Groups, Leave: lost}}})
+		for _, p := range v.Plan(1000, DefaultLimits()).Preemptions {
+			victims = append(victims, p.Victims...)
+		}
+		return victims
+	}
+	if one, two := victimsFor(2), victimsFor(2, 3); one != nil || !slices.Equal(two, []JobID{3}) {
+		t.Errorf("beside job 2, which has notice, one lost node costs %v, and two cost %v", one, two)
+	}
+}
+
 func TestARestartGrowsAnElasticJobOntoNodesThatNoOtherJobAwaits(t *testing.T) {
 	for _, c := range []struct {
 		waitingNodes uint32

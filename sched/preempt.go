@@ -203,7 +203,7 @@ func (p *preemptor) planPreemptionIn(q *query, s *classShape, deadline Time) *ba
 // preemptForReplacements preempts jobs to replace the lost nodes of a job, if they have ended before a deadline.
 func (p *preemptor) preemptForReplacements(q *query, s *classShape, deadline Time) {
 	j := q.job
-	if j.PreemptS == 0 || p.searches >= maxVictimSearches || p.victims.hasNotified(j.ID) {
+	if j.PreemptS == 0 || p.searches >= maxVictimSearches {
 		return
 	}
 	candidates := p.victims.terminable(q, p.now)
@@ -215,6 +215,7 @@ func (p *preemptor) preemptForReplacements(q *query, s *classShape, deadline Tim
 		q = q.endingBy(start, q.endAt(p.now))
 	}
 	p.searches++
+	q = q.evicting(p.victims.notifiedFor(j.ID)) // Nodes are lost one by one, and no loss waits for the victims of another.
 	victims, picks := p.victims.choose(q, s, start, candidates)
 	if len(victims) == 0 || totalCost(victims) > j.PreemptS {
 		return

@@ -25,7 +25,7 @@ type query struct {
 	within *advanceReservation
 	// victims are running jobs assumed to be preempted now: ended, or suspended where their mode says so.
 	victims map[JobID]bool
-	// evicted are running jobs that were already chosen to end for earlier elements of the same array.
+	// evicted are running jobs that were already chosen to end for this job, or for earlier elements of its array.
 	evicted map[JobID]bool
 	// open has the slots that the job may take, if cold nodes are among them; nil stands for index.takes. It is a
 	// pointer because every turn allocates queries, and a slice would put them into a larger size class.
@@ -89,6 +89,12 @@ func (q query) asPreemptor() *query {
 // assuming returns the query under the assumption that the victims are preempted now.
 func (q query) assuming(victims map[JobID]bool) *query {
 	q.victims = victims
+	return &q
+}
+
+// evicting returns the query under the assumption that some jobs have ended.
+func (q query) evicting(jobs map[JobID]bool) *query {
+	q.evicted = jobs
 	return &q
 }
 

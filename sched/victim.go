@@ -177,14 +177,15 @@ func (vs *victimSearch) take(victims []victim) (ids []JobID) {
 	return ids
 }
 
-// hasNotified reports whether victims are already being preempted for a job.
-func (vs *victimSearch) hasNotified(forJob JobID) bool {
-	for _, notice := range vs.state.notices {
-		if notice.forJob == forJob {
-			return true
+// notifiedFor returns the victims that are already being preempted for a job.
+func (vs *victimSearch) notifiedFor(job JobID) map[JobID]bool {
+	victims := map[JobID]bool{}
+	for id, notice := range vs.state.notices {
+		if notice.forJob == job {
+			victims[id] = true
 		}
 	}
-	return false
+	return victims
 }
 
 // anyPreemptibleBy reports whether the query's job could ever preempt one of the running jobs.

@@ -49,7 +49,7 @@ func Warnings(attempt *apiv1.Attempt) (warnings []string) {
 		warnings = append(warnings, "all GPUs have been idle since "+since.AsTime().Format("2006-01-02 15:04 UTC"))
 	}
 	if vacant := len(attempt.Membership.GetVacant()); vacant > 0 && attempt.EndTime == nil {
-		warnings = append(warnings, fmt.Sprintf("%d nodes have left; their replica groups are stopped until free nodes replace them", vacant))
+		warnings = append(warnings, fmt.Sprintf("replica groups are stopped until they have replacements; nodes missing: %d", vacant))
 	}
 	for _, report := range attempt.Membership.GetReported() {
 		if attempt.EndTime == nil {

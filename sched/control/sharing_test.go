@@ -190,25 +190,30 @@ func TestAJobThatMaintenanceDisplacesGetsASpareOfItsReservation(t *testing.T) {
 	}
 }
 
-func TestAReplicaGroupTakesBackALentSpare(t *testing.T) {
+func TestReplicaGroupsTakeBackLentSpares(t *testing.T) {
 	for _, limitS := range []uint32{3600, fsm.Unlimited} {
 		synctest.Test(t, func(t *testing.T) {
-			r := sharedCluster(t, 5)
+			r := sharedCluster(t, 6)
 			defer r.end()
-			r.reserveForAlice(&apiv1.Reservation{NodeList: "ALL", Spares: 2, Lend: true}, 0)
+			r.reserveForAlice(&apiv1.Reservation{NodeList: "ALL", Spares: 3, Lend: true}, 0)
 			s := spec(3)
 			s.Resources = &apiv1.ResourceRequest{NodesMin: 3, CpusPerTask: 64}
 			s.Reservation, s.TimeLimitS, s.TimeMinS = "a", limitS, 60
 			s.Requeue, s.AutomaticRecovery, s.Recovery = true, true, &apiv1.RecoveryPolicy{GroupSize: 1}
 			id := r.submitAs("alice", 1000, s)
 			r.eventually(time.Minute, "started", r.running(id))
-			r.share("c64 t600")
-			r.share("c64 t600")
-			down := &apiv1.UpdateNodesRequest{Names: []string{"n2"}, Change: &apiv1.UpdateNodesRequest_Down{Down: true}, Reason: "a fan"}
-			r.must(&logv1.Command{Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: down}}})
-			r.eventually(30*time.Second, "replaced", func() bool { return r.job(id).Status.Replacements == 1 && !fsm.Waits(r.log.View(), id) })
-			if time.Sleep(time.Minute); r.standing(3) != "R1 R1 P1" || len(r.refusals()) > 0 {
-				t.Errorf("limit %d: %s; refused: %v", limitS, r.standing(3), r.refusals())
+			for range 3 {
+				r.share("c64 t600")
+			}
+			for _, node := range []string{"n2", "n3"} {
+				down := &apiv1.UpdateNodesRequest{Names: []string{node}, Change: &apiv1.UpdateNodesRequest_Down{Down: true}, Reason: "a fan"}
+				r.must(&logv1.Command{Op: &logv1.Command_UpdateNodes{UpdateNodes: &logv1.UpdateNodes{Request: down}}})
+				time.Sleep(time.Second)
+			}
+			// Two grace periods in a row would take 10 s.
+			r.eventually(6*time.Second, "replaced", func() bool { return r.job(id).Status.Replacements == 2 && !fsm.Waits(r.log.View(), id) })
+			if time.Sleep(time.Minute); r.standing(4) != "R1 R1 P1 P1" || len(r.refusals()) > 0 {
+				t.Errorf("limit %d: %s; refused: %v", limitS, r.standing(4), r.refusals())
 			}
 		})
 	}
