@@ -96,7 +96,7 @@ func preemptedBy(id uint32) mutation {
 }
 
 func resizedUpTo(nodes int) mutation {
-	return both(preemptedBy(0), func(r *history.Record) { r.Jobs[0].ElasticUpTo, r.Jobs[0].Attempts[0].Notice = nodes, history.Resize })
+	return both(preemptedBy(0), func(r *history.Record) { r.Jobs[0].ElasticUpTo, r.Jobs[0].Attempts[0].Notice = nodes, resizeNotice })
 }
 
 func failedAsUserCode(r *history.Record) { r.Jobs[0].Attempts[0].Failure = history.UserCode }

@@ -16,6 +16,8 @@ const (
 	heartbeatGap = 5 * time.Second
 	// briefReturn is the time in which controllers boot, elect a leader and give every node a lease.
 	briefReturn = 10 * time.Second
+	// The causes of the notices that an elastic job gets for its own sake.
+	resizeNotice, drainNotice = "RESIZE", "DRAIN"
 )
 
 // checkRestartsCaused checks G3: an attempt fails only by itself, by a rightful preemption or resize, or if a fault explains it.
@@ -62,7 +64,7 @@ func checkRestartsCaused(r history.Record) Result {
 // mayMove reports whether an elastic job stopped in order to grow, or to leave a drained node.
 func mayMove(job history.Job, attempt history.Attempt) bool {
 	canGrow := len(attempt.Nodes) < job.ElasticUpTo
-	return attempt.Notice == history.Resize && canGrow || attempt.Notice == history.Drain && job.ElasticUpTo > 0
+	return attempt.Notice == resizeNotice && canGrow || attempt.Notice == drainNotice && job.ElasticUpTo > 0
 }
 
 // findRecentFaults returns the faults that can have had an effect in a period.

@@ -134,12 +134,6 @@ const (
 	UserCode   = "USER_CODE"
 )
 
-// The causes of notices that an elastic job gets for its own sake.
-const (
-	Resize = "RESIZE"
-	Drain  = "DRAIN"
-)
-
 // Attempt is an attempt that Muster has started.
 type Attempt struct {
 	Number int
