@@ -38,7 +38,7 @@ func (m *Machine) left(a *apiv1.Attempt) bool {
 	return n != nil && (n.WithdrawTime == nil || m.now().Seconds < n.WithdrawTime.Seconds+leavingS)
 }
 
-// Waits reports whether a job, or one of its replica groups, waits for nodes: others may make way for it.
+// Waits reports whether a job, or one of its replica groups, waits for nodes, and so may preempt.
 func Waits(v *View, id uint32) bool {
 	j := v.Job(id)
 	if j == nil || j.Status.Held != 0 {

@@ -93,7 +93,7 @@ func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	m.SetRightToPreempt(j, job)
 }
 
-// SetRightToPreempt says who makes way for a job whose reservations are set.
+// SetRightToPreempt fills in whom a job may preempt, and its budget. Set job.Windows first.
 func (m *Mirror) SetRightToPreempt(j *apiv1.Job, job *sched.Job) {
 	c := &m.customs
 	job.Kind = c.rules.Kind(j)
