@@ -46,6 +46,11 @@ func (c *consoleRun) compareSubmissions(ctx context.Context) error {
 	c.tell("submit_cpu_without_consoles", "CPU us", cpuWithout...)
 	c.tell("submit_cpu_with_consoles", "CPU us", cpuWith...)
 	c.tell("refreshes", "1/s", refreshRates...)
+	unanswered := 0
+	for _, tab := range c.tabs {
+		unanswered += tab.unanswered
+	}
+	c.tell("refreshes_unanswered", "in all", float64(unanswered))
 	return nil
 }
 

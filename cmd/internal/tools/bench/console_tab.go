@@ -22,10 +22,11 @@ import (
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// The console's script pauses longer after a slow answer. These are its PAUSE_PER_ANSWER_MS and MAX_PAUSE_MS.
+// The console's script pauses longer after a slow answer. These are its PAUSE_PER_ANSWER_MS, MAX_PAUSE_MS and RETRY_MS.
 const (
 	pausePerAnswer = 9
 	maxSlowPause   = 10 * time.Second
+	retryPause     = 2 * time.Second
 )
 
 var livePattern = regexp.MustCompile(`data-live="(\d+)"`)
@@ -41,6 +42,8 @@ type consoleTab struct {
 	entityTag string
 	// pacedPause is the pause that the controller last asked for.
 	pacedPause time.Duration
+	// unanswered counts the refreshes that the cluster could not answer.
+	unanswered int
 }
 
 // logIn opens a tab for each user. The tabs are spread over the controllers and over the pages that update live.
@@ -99,7 +102,10 @@ func (c *consoleRun) openTab(ctx context.Context, user *client.Client, origin st
 	return nil, fmt.Errorf("log in at %s: %s without a cookie", origin, response.Status)
 }
 
-var errForbidden = errors.New("the user may not see the page")
+var (
+	errForbidden   = errors.New("the user may not see the page")
+	errUnavailable = errors.New("the cluster has no leader or did not answer in time")
+)
 
 func (t *consoleTab) get(ctx context.Context, header http.Header) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, t.origin+t.path, nil)
@@ -121,6 +127,8 @@ func (t *consoleTab) get(ctx context.Context, header http.Header) ([]byte, error
 	case http.StatusNotModified:
 	case http.StatusForbidden:
 		return nil, fmt.Errorf("get %s: %w", t.path, errForbidden)
+	case http.StatusServiceUnavailable:
+		return nil, fmt.Errorf("get %s: %w", t.path, errUnavailable)
 	default:
 		return nil, fmt.Errorf("get %s: %s", t.path, response.Status)
 	}
@@ -154,7 +162,13 @@ func (t *consoleTab) poll(ctx context.Context, phase float64, measured interval)
 			return refreshes, err
 		}
 		began := time.Now()
-		if _, err := t.get(ctx, http.Header{"Muster-Refresh": {"1"}, "Accept-Encoding": {"gzip"}, "If-None-Match": {t.entityTag}}); err != nil {
+		_, err := t.get(ctx, http.Header{"Muster-Refresh": {"1"}, "Accept-Encoding": {"gzip"}, "If-None-Match": {t.entityTag}})
+		if errors.Is(err, errUnavailable) {
+			t.unanswered++
+			pause = retryPause
+			continue
+		}
+		if err != nil {
 			return refreshes, err
 		}
 		if began.After(measured.begin) {
