@@ -24,7 +24,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 28184bdfcfc0f7a9250cc66259e674ea98ec8e84
+RELEASE := 1e825c340e175e02060f7352160fef37d5be38a0
 
 .DEFAULT_GOAL := help
 
