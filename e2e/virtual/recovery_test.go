@@ -356,10 +356,11 @@ func (s *sim) observeNode(v *fsm.View, n *apiv1.Node) {
 }
 
 // listed tells whether a silent node that may go on, or the one that was just lost, would ask another one whether it has a lease.
+// A node with witnesses asks no peer of its book.
 func (s *sim) listed(v *fsm.View, lost, other *apiv1.Node) bool {
 	return slices.ContainsFunc(s.machines, func(m *machine) bool {
 		n := v.NodeByName(m.name)
-		return n != nil && s.now-m.heard > s.lease() && (n == lost || n.State == apiv1.NodeState_NODE_STATE_UP) &&
+		return n != nil && !m.hasWitnesses() && s.now-m.heard > s.lease() && (n == lost || n.State == apiv1.NodeState_NODE_STATE_UP) &&
 			slices.ContainsFunc(m.book.GetPeers(), func(p *nodev1.Peer) bool { return p.Name == other.Spec.Name })
 	})
 }
