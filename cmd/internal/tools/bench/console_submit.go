@@ -50,7 +50,7 @@ func (c *consoleRun) compareSubmissions(ctx context.Context) error {
 	for _, tab := range c.tabs {
 		unanswered += tab.unanswered
 	}
-	c.tell("refreshes_unanswered", "in all", float64(unanswered))
+	c.tell("refreshes_unanswered", "", float64(unanswered))
 	return nil
 }
 
