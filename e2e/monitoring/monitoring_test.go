@@ -161,7 +161,7 @@ func testReference(t *testing.T, s *site) {
 	}
 	slices.Sort(exported)
 	requireSameSet(t, "the reference", documented, slices.Compact(exported))
-	requireSameSet(t, "the OTLP export", s.receiver.received(), names)
+	requireSameSet(t, "the OTLP export", s.receiver.awaitNames(names), names)
 }
 
 func testTokens(t *testing.T, s *site, serviceToken string) {

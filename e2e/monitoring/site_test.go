@@ -124,6 +124,17 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	}
 }
 
+// awaitNames returns the received names once they include the wanted ones, or after a timeout. Exports are periodic, so they lag a scrape.
+func (r *receiver) awaitNames(wanted []string) []string {
+	for deadline := time.Now().Add(cluster.Slack(20 * time.Second)); ; time.Sleep(100 * time.Millisecond) {
+		names := r.received()
+		isMissing := func(name string) bool { return !slices.Contains(names, name) }
+		if !slices.ContainsFunc(wanted, isMissing) || time.Now().After(deadline) {
+			return names
+		}
+	}
+}
+
 func (r *receiver) received() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
