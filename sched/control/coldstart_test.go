@@ -6,6 +6,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 )
 
 // restartCold begins a term as the first leader after a start of the controllers.
@@ -84,4 +85,41 @@ func TestOnlyANodeThatReportedAfterAColdStartIsChargedAFailure(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first leader after an outage may lose the lead before it commits anything. The next one has then been leaderless for a moment only.
+func TestATermIsColdIfNoLeaderHasCommittedForALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		agents := r.cluster(1)
+		s := spec(1)
+		s.AutomaticRecovery = true
+		job := r.submit(s)
+		r.eventually(time.Second, "the job runs", r.running(job))
+		agents[0].stop()
+		r.depose()
+		lease := liveness.TimingOf(r.log.View()).Lease
+		time.Sleep(lease)
+
+		r.control.cfg.Leaderless = func() time.Duration { return time.Second / 2 }
+		began := time.Now()
+		r.lead()
+		if err := r.control.AwaitHistory(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if waited := time.Since(began); waited < lease {
+			t.Errorf("job ids were given out after %v, although no node was heard", waited)
+		}
+		time.Sleep(time.Until(began.Add(lease))) // Until then the node's name is kept for its former agent.
+		if _, err := r.join("n1", "next boot", "x"); err != nil {
+			t.Fatal(err)
+		}
+		if attempt := r.log.View().Attempt(job, 1); attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_HARDWARE {
+			t.Errorf("the attempt is %v", attempt)
+		}
+		if faults := r.log.View().Node(1).Faults; len(faults) > 0 {
+			t.Errorf("the node was charged for the outage: %v", faults)
+		}
+	})
 }

@@ -138,6 +138,8 @@ type leaderTerm struct {
 	group *errgroup.Group
 	// abandon ends ctx while the member still leads; see guardLiveness.
 	abandon func()
+	// isCold is what wasLeaderless said before this term's first entry.
+	isCold bool
 	// surveyPause is the time before the first survey of the nodes.
 	surveyPause time.Duration
 	setAside    setAside
@@ -198,7 +200,9 @@ func (c *Control) runLoops(ctx context.Context, term uint64, surveyPause time.Du
 		suspects: wake.NewSignal(), ready: wake.NewSignal(), found: wake.NewSignal(), alarms: map[string]string{}, joining: map[string]chan struct{}{}, failed: map[workKey]*failedStep{},
 		asking: make(chan struct{}, 1), remember: make(chan chan *sched.Memory),
 	}
-	r.trackNodes(c.cfg.Replica.View())
+	v := c.cfg.Replica.View()
+	r.isCold = r.wasLeaderless(v)
+	r.trackNodes(v)
 	r.commits.wake = wake.NewSignal()
 	r.rollbackCheck.confirmed, r.rollbackCheck.checking = make(chan struct{}), make(chan struct{}, 1)
 	c.mu.Lock()

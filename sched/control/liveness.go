@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/clustertime"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -259,15 +260,17 @@ func (r *leaderTerm) unavailableNodes() map[uint32]bool {
 }
 
 // wasLeaderless reports whether this term follows a start of the controllers, or more time without a leader than a failover takes.
-func (r *leaderTerm) wasLeaderless() bool {
-	return r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter
+// Leaders that committed nothing do not count: each renewal of a lease needs an entry, so a state that is a lease old shows an outage.
+func (r *leaderTerm) wasLeaderless(v *fsm.View) bool {
+	isStale := v.Level() >= level.ControlPlaneFailures && r.began.Sub(clustertime.ToLocal(v.StateTime())) >= liveness.TimingOf(v).Lease
+	return isStale || r.cfg.Leaderless != nil && r.cfg.Leaderless() >= coldAfter
 }
 
 // trackNodes begins the term's knowledge of nodes. Leadership may move while nodes still return from an outage, so that counts as cold too.
 func (r *leaderTerm) trackNodes(v *fsm.View) {
 	r.nodes = liveness.New(r.began, clustertime.ToLocal(v.StateTime()))
 	followsOutage := v.Outage() != nil && r.began.Sub(clustertime.ToLocal(v.Outage().EndTime.AsTime())) < liveness.TimingOf(v).Deadline()
-	if r.wasLeaderless() || followsOutage {
+	if r.isCold || followsOutage {
 		r.nodes.BeginCold(v)
 	}
 }

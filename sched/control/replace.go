@@ -10,6 +10,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
+	"github.com/muster-hpc/muster/sched/control/internal/liveness"
 	"github.com/muster-hpc/muster/sched/control/internal/mirror"
 )
 
@@ -57,6 +58,10 @@ func (g *launchBarrier) replaceFailedNodes(v *fsm.View, key workKey, w *waiting,
 	}
 	if cmd := g.replace(v, key, w, len(nodes), leave, place); cmd != nil {
 		return cmd, 0
+	}
+	reportsDue := g.r.began.Add(liveness.TimingOf(v).Lease)
+	if g.r.isCold && at.Before(reportsDue) && len(g.r.unavailableNodes()) > 0 {
+		return nil, replaceSettle // A free node may not have reported since the outage.
 	}
 	sentence := failed[0].Sentence
 	if more := len(failed) - 1; more > 0 {

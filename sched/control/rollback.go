@@ -188,7 +188,7 @@ func (r *leaderTerm) watchRollbacks(ctx context.Context) error {
 
 // planWhenConfirmed plans once the state is known to be the newest one, or a rollback or restore has been cleaned up.
 func (r *leaderTerm) planWhenConfirmed(ctx context.Context) error {
-	if r.wasLeaderless() || fsm.OpenRestore(r.cfg.Replica.View()) != nil {
+	if r.isCold || fsm.OpenRestore(r.cfg.Replica.View()) != nil {
 		r.awaitNodes(ctx, r.began.Add(liveness.TimingOf(r.cfg.Replica.View()).Lease), func(up, heard, _ int) bool { return up == 0 || 2*heard > up })
 	}
 	if ctx.Err() != nil {
