@@ -13,6 +13,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/sched/control"
 )
 
 // This file has days on which jobs change their nodes: replica groups, elastic jobs, shrinking, reported nodes, and local checkpoints.
@@ -84,7 +85,13 @@ func (u *user) changeMembers() {
 	if s.chance(4000) {
 		update.Change = &apiv1.UpdateJobRequest_Resize{Resize: &apiv1.JobResize{Nodes: 2 + 2*s.rng.Uint32N(3)}}
 	}
-	u.ask(&request{job: job.Id, done: func(*logv1.Result) {}, cmd: &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: &logv1.UpdateJobs{Request: update}}}})
+	// Apply relies on the server to refuse a change after which the job could never run.
+	change := fsm.JobChange{View: s.canon, Job: job, Request: update, Caller: u.principal}
+	if spec := change.Resubmission(); spec != nil && new(control.Control).CheckFit(s.canon, spec, change.Owner()) != nil {
+		return
+	}
+	reviewed := &logv1.UpdateJobs{Request: update, HookSaw: s.canon.Revision()}
+	u.ask(&request{job: job.Id, done: func(*logv1.Result) {}, cmd: &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: reviewed}}})
 }
 
 func (u *user) submitChanging() {
