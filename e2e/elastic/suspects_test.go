@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
@@ -70,6 +72,25 @@ func TestReportedNodesLeaveAJobWithGroupsOneGroupAtATime(t *testing.T) {
 	s.awaitStarts(id, 1, 2, 2, 2)
 	s.awaitShown("postmortem "+id, "did not fail", "was reported: hangs; replaced by n8, and its group restarted after")
 	s.awaitShown("goodput "+id, "replacing")
+}
+
+func TestSimultaneousReportsAreAcceptedAsFarAsTheJobStillFits(t *testing.T) {
+	s := startSite(t, "8") // Jobs exclude n1.
+	id := s.submit("srun "+s.Script("member", member), "-N4", "--group-size=1")
+	var accepted atomic.Int32
+	var reports sync.WaitGroup
+	for _, start := range s.awaitStarts(id, 1, 1, 1, 1) {
+		reports.Go(func() {
+			if answer := s.Run(s.Dir, "muster", "replace", "--job", id, start.node, "--reason", "slow"); answer.Code == 0 {
+				accepted.Add(1)
+			} else if !strings.Contains(answer.Stderr, "needs 4 whole nodes") {
+				t.Errorf("%s: %+v", start.node, answer)
+			}
+		})
+	}
+	if reports.Wait(); accepted.Load() != 3 {
+		t.Errorf("%d reports were accepted; the job can do without 3 nodes", accepted.Load())
+	}
 }
 
 func TestAReportMovesOnlyOneElementOfAnArray(t *testing.T) {

@@ -133,12 +133,16 @@ func (r *holdingReplica) Propose(_ context.Context, command *logv1.Command) (*lo
 	return &logv1.Result{}, nil
 }
 
+func (r *fitRig) holdingServer() (*holdingReplica, *Server) {
+	held := &holdingReplica{fakeReplica: r.leader}
+	return held, New(Config{Replica: held, Self: held.self(), Peers: NewPeers(client.OpenDirect(client.Direct{}), held, nil), Control: r.server.control})
+}
+
 func TestUpdatesThatFitOnlyApartAreNotCombined(t *testing.T) {
 	r := newFitRig(t, fsm.MaxLevel, mainPartition(), &apiv1.Partition{Name: "first", Nodes: "n1"})
 	r.registerGPUNodes(2)
 	job := []uint32{r.submit(runJob(&resources{}))[0].JobId}
-	held := &holdingReplica{fakeReplica: r.leader}
-	server := New(Config{Replica: held, Self: held.self(), Peers: NewPeers(client.OpenDirect(client.Direct{}), held, nil), Control: r.server.control})
+	held, server := r.holdingServer()
 	for _, update := range []*apiv1.UpdateJobRequest{
 		{JobIds: job, Change: &apiv1.UpdateJobRequest_Partition{Partition: "first"}},
 		{JobIds: job, Change: &apiv1.UpdateJobRequest_Resources{Resources: &resources{NodesMin: 2}}},
@@ -153,6 +157,52 @@ func TestUpdatesThatFitOnlyApartAreNotCombined(t *testing.T) {
 	refusals := r.apply(fitUser, &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: reviewed[1]}}).Refusals
 	if len(refusals) != 1 || refusals[0].Reason != "JOB_CHANGED" {
 		t.Errorf("the second update: %v", refusals)
+	}
+}
+
+func TestReportsLeaveARunningJobItsNodesAndSpares(t *testing.T) {
+	report := func(node string) *apiv1.UpdateJobRequest {
+		return &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Replace{Replace: &apiv1.NodeReport{Nodes: []string{node}, Reason: "slow"}}}
+	}
+	for name, second := range map[string]*apiv1.UpdateJobRequest{
+		"another report":   report("n2"),
+		"a higher minimum": {Change: &apiv1.UpdateJobRequest_Resize{Resize: &apiv1.JobResize{Nodes: 3, NodesMin: 3}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFitRig(t, fsm.MaxLevel, &apiv1.Partition{Name: "gpu", Nodes: "ALL", IsDefault: true})
+			r.registerGPUNodes(4)
+			spec := runJob(&resources{NodesMin: 2, NodesMax: 3, MemoryPerNodeMb: 16})
+			spec.Requeue, spec.AutomaticRecovery = true, true
+			spec.Recovery = &apiv1.RecoveryPolicy{Spares: 1, Elastic: &apiv1.Elasticity{}}
+			submitted := r.submit(spec)[0]
+			r.checkRefusal("the job", submitted.Refusal, "")
+			r.apply(memberPrincipal, &logv1.Command{Op: &logv1.Command_StartAttempt{StartAttempt: &logv1.StartAttempt{
+				JobId: submitted.JobId, Fence: r.place(submitted.JobId, 1, 2),
+				Prepared: []*apiv1.PreparedNode{{Node: 1, Address: "n1", Port: 1000}, {Node: 2, Address: "n2"}}}}})
+			send := func(server *Server, update *apiv1.UpdateJobRequest) []*apiv1.ErrorDetail {
+				update.RequestId, update.JobIds = client.NewRequestID(), []uint32{submitted.JobId}
+				response, err := server.changes.UpdateJob(r.ctx, update)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return response.Refusals
+			}
+
+			held, holding := r.holdingServer()
+			if refusals := send(holding, second); len(refusals) > 0 {
+				t.Fatalf("alone: %v", refusals)
+			}
+			if refusals := send(r.server, report("n1")); len(refusals) > 0 {
+				t.Fatalf("the first report: %v", refusals)
+			}
+			refusals := r.apply(fitUser, &logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: held.updates[0]}}).Refusals
+			if len(refusals) != 1 || refusals[0].Reason != "JOB_CHANGED" {
+				t.Fatalf("checked before the first report: %v", refusals)
+			}
+			if refusals = send(r.server, second); len(refusals) != 1 || !strings.Contains(refusals[0].Sentence, "1 of them spare") {
+				t.Errorf("checked after the first report: %v", refusals)
+			}
+		})
 	}
 }
 

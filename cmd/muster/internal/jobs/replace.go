@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -55,8 +56,8 @@ func sendReport(ctx context.Context, a *cli.App, api *client.Client, job uint32,
 	if report.Immediately && attempt != 0 {
 		ctx = recovery.OutlastOwnEnd(ctx)
 	}
-	answer, err := api.Jobs().UpdateJob(ctx, &apiv1.UpdateJobRequest{
-		RequestId: client.NewRequestID(), JobIds: []uint32{job}, Attempt: attempt, Change: &apiv1.UpdateJobRequest_Replace{Replace: report},
+	answer, err := updateInTurn(ctx, api.Jobs(), &apiv1.UpdateJobRequest{
+		JobIds: []uint32{job}, Attempt: attempt, Change: &apiv1.UpdateJobRequest_Replace{Replace: report},
 	})
 	if err != nil {
 		return err
@@ -69,4 +70,15 @@ func sendReport(ctx context.Context, a *cli.App, api *client.Client, job uint32,
 			fmt.Fprintf(a.Out, "Job %d leaves %s %s\n", job, notation.Fold(report.Nodes), when)
 		}
 	})
+}
+
+// updateInTurn repeats an update of one job for as long as others overtake it, as when several ranks report their nodes at once.
+func updateInTurn(ctx context.Context, jobs apiv1connect.JobServiceClient, request *apiv1.UpdateJobRequest) (*apiv1.UpdateJobResponse, error) {
+	for {
+		request.RequestId = client.NewRequestID()
+		answer, err := jobs.UpdateJob(ctx, request)
+		if err != nil || len(answer.Refusals) != 1 || answer.Refusals[0].Reason != "JOB_CHANGED" {
+			return answer, err
+		}
+	}
 }

@@ -74,7 +74,8 @@ func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequ
 // changesFit reports whether a request changes which nodes a job needs or may use.
 func changesFit(request *apiv1.UpdateJobRequest) bool {
 	switch request.Change.(type) {
-	case *apiv1.UpdateJobRequest_Resources, *apiv1.UpdateJobRequest_Partition, *apiv1.UpdateJobRequest_Reservation:
+	case *apiv1.UpdateJobRequest_Resources, *apiv1.UpdateJobRequest_Partition, *apiv1.UpdateJobRequest_Reservation,
+		*apiv1.UpdateJobRequest_Resize, *apiv1.UpdateJobRequest_Replace:
 		return true
 	default:
 		return false
