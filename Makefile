@@ -24,7 +24,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := b4c54804078a62552f5c382888a405a93aeea650
+RELEASE := 63704f130dcfc7bd9f3b3e82fa0bdfb9acf4dceb
 
 .DEFAULT_GOAL := help
 
