@@ -3,7 +3,6 @@ package monitoring
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
+	"github.com/muster-hpc/muster/e2e/internal/loopback"
 )
 
 // prometheus is a running Prometheus server.
@@ -53,7 +53,7 @@ func startPrometheus(t *testing.T, s *site, token string) *prometheus {
 	log, err := os.Create(filepath.Join(dir, "log"))
 	must(t, err)
 	defer log.Close()
-	p := &prometheus{address: freeAddress(t)}
+	p := &prometheus{address: loopback.Address(t).String()}
 	server := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address="+p.address)
 	server.Dir, server.Stderr = dir, log
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -63,13 +63,6 @@ func startPrometheus(t *testing.T, s *site, token string) *prometheus {
 		_ = server.Wait() // reports the kill
 	})
 	return p
-}
-
-func freeAddress(t *testing.T) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 // get calls Prometheus's HTTP API.

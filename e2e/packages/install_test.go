@@ -6,7 +6,6 @@ import (
 	"debug/buildinfo"
 	"debug/elf"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/e2e/internal/loopback"
 )
 
 // portFlags gives `muster init` ports that are free.
@@ -21,12 +22,7 @@ func portFlags(t *testing.T) string {
 	t.Helper()
 	var flags string
 	for _, name := range []string{"api", "raft", "agent", "keeper"} {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer listener.Close()
-		flags += fmt.Sprintf(" --%s-port %d", name, listener.Addr().(*net.TCPAddr).Port)
+		flags += fmt.Sprintf(" --%s-port %d", name, loopback.Port(t))
 	}
 	return flags
 }

@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/e2e/internal/loopback"
 	"github.com/muster-hpc/muster/ops/pki"
 )
 
@@ -68,16 +68,16 @@ func (s *site) addRelease(bin string) string {
 func (s *site) start(version string) {
 	var addresses []string
 	for _, name := range siteControllers {
-		addresses = append(addresses, s.freeAddress())
+		addresses = append(addresses, loopback.Address(s.t).String())
 		enter := []string{"--join", addresses[0]}
 		if len(addresses) == 1 {
 			enter = []string{"--bootstrap", filepath.Join(s.dir, "cluster.json")}
 		}
-		s.declare(name, pki.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", s.freeAddress())...)
+		s.declare(name, pki.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", loopback.Address(s.t).String())...)
 		s.restart("controller", name, version)
 	}
 	for _, name := range s.nodes {
-		s.declare(name, pki.RoleNode, "--listen", s.freeAddress(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
+		s.declare(name, pki.RoleNode, "--listen", loopback.Address(s.t).String(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
 		s.restart("agent", name, version)
 	}
 }
@@ -88,16 +88,6 @@ func (s *site) declare(name string, role pki.Role, flags ...string) {
 	dir := filepath.Join(s.dir, name)
 	must(s.t, identity.Save(filepath.Join(dir, "data", "tls")))
 	s.write(name+"/flags", strings.Join(append(flags, "--dir", filepath.Join(dir, "data"), "--name", name), "\n"))
-}
-
-// freeAddress returns a free port on a loopback address of this process alone. Outgoing connections come from
-// 127.0.0.1, so none can take the port while its daemon restarts.
-func (s *site) freeAddress() string {
-	pid := os.Getpid()
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 64+pid>>16, pid>>8&255, pid&255))
-	must(s.t, err)
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 func (s *site) restart(daemon, name, version string) {

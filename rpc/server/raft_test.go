@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -67,9 +68,10 @@ type raftCluster struct {
 	nodes []*raftNode
 }
 
+// freeAddress avoids 127.0.0.1, where another test could take the port while its controller is down.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.1:0", 128+rand.N(100), rand.N(256)))
 	if err != nil {
 		t.Fatal(err)
 	}

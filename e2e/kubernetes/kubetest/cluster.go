@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
+	"github.com/muster-hpc/muster/e2e/internal/loopback"
 )
 
 // waitLimit bounds every wait. An API server needs 5 seconds of a processor to start, and shares it with other tests.
@@ -57,7 +57,7 @@ func Start(t testing.TB, options Options) *Cluster {
 		Kubeconfig: filepath.Join(dir, "kubeconfig"),
 		AdminToken: rand.Text(),
 	}
-	addresses := freeAddresses(t, 3)
+	addresses := []netip.AddrPort{loopback.Address(t), loopback.Address(t), loopback.Address(t)}
 	if !c.Address.IsValid() {
 		c.Address = addresses[2]
 	}
@@ -204,23 +204,6 @@ func makeDir(t testing.TB) string {
 		}
 	})
 	return dir
-}
-
-// freeAddresses returns unused ports on a random loopback address. Outgoing connections come from 127.0.0.1, so none of them
-// can take a port before its server has started.
-func freeAddresses(t testing.TB, count int) []netip.AddrPort {
-	t.Helper()
-	var random [2]byte
-	rand.Read(random[:])
-	host := netip.AddrFrom4([4]byte{127, 96, random[0], 1 + random[1]%254})
-	var addresses []netip.AddrPort
-	for range count {
-		listener, err := net.Listen("tcp", host.String()+":0")
-		fatal.On(t, err)
-		defer listener.Close()
-		addresses = append(addresses, netip.MustParseAddrPort(listener.Addr().String()))
-	}
-	return addresses
 }
 
 func newSigningKey(t testing.TB) string {

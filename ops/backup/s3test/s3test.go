@@ -31,7 +31,7 @@ const (
 
 // Server is a running S3 server with one empty bucket.
 type Server struct {
-	// Endpoint is "http://127.0.0.1:PORT".
+	// Endpoint is "http://HOST:PORT", on loopback.
 	Endpoint  string
 	Bucket    string
 	AccessKey string
@@ -106,9 +106,11 @@ func findProgram(t testing.TB) string {
 	return ""
 }
 
+// findFreeAddress avoids 127.0.0.1, where another test could take the port before MinIO does.
 func findFreeAddress(t testing.TB) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	pid := os.Getpid()
+	listener, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 64+pid>>16, pid>>8&255, pid&255))
 	must(t, err)
 	defer listener.Close()
 	return listener.Addr().String()
