@@ -63,6 +63,8 @@ type Cluster struct {
 	RefuseJob func(id uint32) *apiv1.ErrorDetail
 	// RefuseStep decides what becomes of a new step; nil accepts.
 	RefuseStep func(*apiv1.CreateStepRequest) *apiv1.ErrorDetail
+	// HoldStepQuery, if set, is called before GetStep answers, without the cluster's lock.
+	HoldStepQuery func(context.Context, *apiv1.GetStepRequest)
 	// Nodes answers for agents, by address.
 	Nodes map[string]nodev1connect.NodeServiceHandler
 	// OnSubmit is called with each new job, which it may change.

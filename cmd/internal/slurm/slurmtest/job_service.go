@@ -303,8 +303,11 @@ func (c *Cluster) CreateStep(_ context.Context, r *apiv1.CreateStepRequest) (*ap
 	return &apiv1.CreateStepResponse{Step: step, Shares: shares}, nil
 }
 
-// GetStep returns a step; it never holds the question.
-func (c *Cluster) GetStep(_ context.Context, r *apiv1.GetStepRequest) (*apiv1.GetStepResponse, error) {
+// GetStep returns a step; only HoldStepQuery holds the question.
+func (c *Cluster) GetStep(ctx context.Context, r *apiv1.GetStepRequest) (*apiv1.GetStepResponse, error) {
+	if c.HoldStepQuery != nil {
+		c.HoldStepQuery(ctx, r)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, step := range c.StepList {

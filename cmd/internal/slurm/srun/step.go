@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/job/noanswer"
@@ -250,7 +251,27 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 	if errors.Is(err, launch.ErrOutput) || errors.Is(err, launch.ErrInput) {
 		control.end(context.WithoutCancel(ctx))
 	}
+	if err == nil && !whole && !isClosed(leaving) {
+		awaitRelease(ctx, cluster, outcome.Step)
+	}
 	return outcome, control.left(err)
+}
+
+// releasePatience bounds awaitRelease, so that a step can end during an outage of the controllers.
+const releasePatience = 2 * time.Second
+
+// awaitRelease waits until the controllers have recorded the end of a step whose tasks have exited. The agents tell srun first,
+// so the script's next step could otherwise find the CPUs taken.
+func awaitRelease(ctx context.Context, cluster session.Cluster, step *apiv1.Step) {
+	if step.GetState() > apiv1.StepState_STEP_STATE_RUNNING {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, releasePatience)
+	defer cancel()
+	_, _ = cluster.Jobs().GetStep(ctx, &apiv1.GetStepRequest{ // The exit code is known, and the next step waits if it must.
+		JobId: step.GetJobId(), Attempt: step.GetAttempt(), StepId: step.GetId(), WaitEndMs: uint32(releasePatience.Milliseconds()),
+		Read: &apiv1.ReadOptions{AtLeast: step.GetRevision()},
+	})
 }
 
 // describeStep names the job, the step and their nodes in the form from which wrappers read them.

@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -57,6 +58,48 @@ func TestABusyStepWaitsForAnotherToEnd(t *testing.T) {
 		// Once at first, once because the other may have ended before the watch began, and once when it had.
 		if len(c.Created) != 3 || !c.Created[0].GetSpec().GetResources().GetExact() {
 			t.Errorf("%d tries, asked %v", len(c.Created), c.Created[0].GetSpec().GetResources())
+		}
+	})
+}
+
+func TestAStepsCPUsAreFreeWhenItsSrunReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quick(t)
+		c.StepList = nil
+		c.RefuseStep = func(*apiv1.CreateStepRequest) *apiv1.ErrorDetail {
+			if len(c.StepList) > 0 && c.StepList[0].State == apiv1.StepState_STEP_STATE_RUNNING {
+				return &apiv1.ErrorDetail{Reason: "STEP_BUSY"}
+			}
+			return nil
+		}
+		recorded := make(chan struct{})
+		time.AfterFunc(time.Second, func() { // The agents' reports are late.
+			c.ChangeStep(6, 0, func(step *apiv1.Step) { step.State = apiv1.StepState_STEP_STATE_COMPLETED })
+			close(recorded)
+		})
+		c.HoldStepQuery = func(ctx context.Context, query *apiv1.GetStepRequest) {
+			select {
+			case <-recorded:
+			case <-time.After(time.Duration(query.WaitEndMs) * time.Millisecond):
+			case <-ctx.Done():
+			}
+		}
+		for step := range 2 {
+			if got := try(t, c, inside, "-I0", "x"); got.Code != 0 || got.Stderr != "" {
+				t.Errorf("step %d: %+v", step, got)
+			}
+		}
+		<-recorded
+	})
+}
+
+func TestSrunReturnsAlthoughNoControllerRecordsTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quick(t)
+		c.HoldStepQuery = func(ctx context.Context, _ *apiv1.GetStepRequest) { <-ctx.Done() }
+		begun := time.Now()
+		if got := try(t, c, inside, "x"); got.Code != 0 || got.Stderr != "" || time.Since(begun) > 2*time.Second {
+			t.Errorf("%+v after %v", got, time.Since(begun))
 		}
 	})
 }
