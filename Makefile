@@ -24,7 +24,7 @@ export CGO_LDFLAGS ?= -O2 -g -Wl,-z,lazy
 SLURM   := $(shell cat cmd/internal/slurm/slurmnames/names.txt)
 PKGS    := ./checkpoint/... ./cmd/... ./fsm/... ./rpc/... ./proto/... ./node/... ./sched/... ./ops/... ./examples/...
 # The newest release; the exported Go names and the protos stay compatible with it.
-RELEASE := 63704f130dcfc7bd9f3b3e82fa0bdfb9acf4dceb
+RELEASE := 0bfeabf68f763bc3d7d70c57f8923bdead7dd9ed
 
 .DEFAULT_GOAL := help
 
