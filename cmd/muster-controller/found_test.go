@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake/waketest"
 )
 
@@ -156,7 +157,7 @@ func newEmptySite(t *testing.T, controllers int) *site {
 	err = os.WriteFile(s.configuration(), []byte(`{"clusterName":"test","partitions":[{"name":"gpu","nodes":"ALL","isDefault":true}]}`), 0o644)
 	for i := 1; i <= controllers && err == nil; i++ {
 		name := fmt.Sprint("c", i)
-		p := &process{name: name, dir: filepath.Join(s.dir, name), listen: free(t), raft: free(t)}
+		p := &process{name: name, dir: filepath.Join(s.dir, name), listen: subprocess.MustFreeAddress(t).String(), raft: subprocess.MustFreeAddress(t).String()}
 		s.processes = append(s.processes, p)
 		var identity *pki.Identity
 		if identity, err = ca.Issue(name, pki.RoleController, "127.0.0.1"); err == nil {

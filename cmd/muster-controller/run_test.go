@@ -16,9 +16,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -52,15 +52,6 @@ type site struct {
 	processes []*process
 }
 
-func free(t *testing.T) string {
-	t.Helper()
-	addresses, err := localcluster.FreeAddresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addresses[0]
-}
-
 // newSite starts three controllers and waits until all of them vote.
 func newSite(t *testing.T) *site {
 	t.Helper()
@@ -75,7 +66,7 @@ func newSite(t *testing.T) *site {
 	}
 	for i := range 3 {
 		name := fmt.Sprintf("c%d", i+1)
-		p := &process{name: name, dir: filepath.Join(s.dir, name), listen: free(t), raft: free(t)}
+		p := &process{name: name, dir: filepath.Join(s.dir, name), listen: subprocess.MustFreeAddress(t).String(), raft: subprocess.MustFreeAddress(t).String()}
 		identity, err := ca.Issue(name, pki.RoleController, "127.0.0.1")
 		if err != nil {
 			t.Fatal(err)

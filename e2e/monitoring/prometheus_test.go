@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/cluster"
-	"github.com/muster-hpc/muster/e2e/internal/loopback"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // prometheus is a running Prometheus server.
@@ -53,7 +53,7 @@ func startPrometheus(t *testing.T, s *site, token string) *prometheus {
 	log, err := os.Create(filepath.Join(dir, "log"))
 	must(t, err)
 	defer log.Close()
-	p := &prometheus{address: loopback.Address(t).String()}
+	p := &prometheus{address: subprocess.MustFreeAddress(t).String()}
 	server := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address="+p.address)
 	server.Dir, server.Stderr = dir, log
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/e2e/internal/loopback"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // portFlags gives `muster init` ports that are free.
@@ -22,7 +22,7 @@ func portFlags(t *testing.T) string {
 	t.Helper()
 	var flags string
 	for _, name := range []string{"api", "raft", "agent", "keeper"} {
-		flags += fmt.Sprintf(" --%s-port %d", name, loopback.Port(t))
+		flags += fmt.Sprintf(" --%s-port %d", name, subprocess.MustFreeAddress(t).Port())
 	}
 	return flags
 }

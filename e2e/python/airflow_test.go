@@ -2,7 +2,6 @@ package python
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/e2e/cluster"
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // startAirflow installs the package with pip, and runs Airflow's API server and scheduler on loopback.
@@ -21,10 +21,7 @@ func startAirflow(t *testing.T, python, home string, environment []string) (airf
 	source := filepath.Join(home, "source") // pip builds in the directory that it is given.
 	fatal.On(t, os.CopyFS(source, os.DirFS("../../rpc/python")))
 	run(t, environment, python, "-m", "pip", "install", "--no-index", "--no-build-isolation", "--target", home+"/site", source)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	fatal.On(t, err)
-	address := listener.Addr().(*net.TCPAddr)
-	fatal.On(t, listener.Close())
+	address := subprocess.MustFreeAddress(t)
 	environment = append(environment, "AIRFLOW_HOME="+home, "PYTHONPATH="+home+"/site", "AIRFLOW__CORE__DAGS_FOLDER="+source+"/tests",
 		"AIRFLOW__CORE__LOAD_EXAMPLES=False", "AIRFLOW__CORE__PARALLELISM=2", fmt.Sprintf("AIRFLOW__API__BASE_URL=http://%s", address),
 		"AIRFLOW__SCHEDULER__TASK_INSTANCE_HEARTBEAT_TIMEOUT=30")
@@ -32,7 +29,7 @@ func startAirflow(t *testing.T, python, home string, environment []string) (airf
 	airflow = func(args ...string) { run(t, environment, program, args...) }
 	airflow("db", "migrate")
 	airflow("dags", "reserialize")
-	for _, args := range [][]string{{"api-server", "--host", "127.0.0.1", "--port", strconv.Itoa(address.Port)}, {"scheduler", "--skip-serve-logs"}} {
+	for _, args := range [][]string{{"api-server", "--host", "127.0.0.1", "--port", strconv.Itoa(int(address.Port()))}, {"scheduler", "--skip-serve-logs"}} {
 		log, err := os.Create(filepath.Join(home, args[0]+".log"))
 		fatal.On(t, err)
 		daemon := exec.Command(program, args...)

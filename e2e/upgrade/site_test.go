@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/e2e/internal/loopback"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // stopScript and restartScript stand for a site's service manager. Each daemon has a directory with its flags and pid.
@@ -68,16 +68,16 @@ func (s *site) addRelease(bin string) string {
 func (s *site) start(version string) {
 	var addresses []string
 	for _, name := range siteControllers {
-		addresses = append(addresses, loopback.Address(s.t).String())
+		addresses = append(addresses, subprocess.MustFreeAddress(s.t).String())
 		enter := []string{"--join", addresses[0]}
 		if len(addresses) == 1 {
 			enter = []string{"--bootstrap", filepath.Join(s.dir, "cluster.json")}
 		}
-		s.declare(name, pki.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", loopback.Address(s.t).String())...)
+		s.declare(name, pki.RoleController, append(enter, "--listen", addresses[len(addresses)-1], "--raft", subprocess.MustFreeAddress(s.t).String())...)
 		s.restart("controller", name, version)
 	}
 	for _, name := range s.nodes {
-		s.declare(name, pki.RoleNode, "--listen", loopback.Address(s.t).String(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
+		s.declare(name, pki.RoleNode, "--listen", subprocess.MustFreeAddress(s.t).String(), "--controllers", strings.Join(addresses, ","), "--cpus", "4", "--memory", "8G")
 		s.restart("agent", name, version)
 	}
 }

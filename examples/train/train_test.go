@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // together runs the program as several processes would, each in a goroutine, and returns rank 0's output.
@@ -28,12 +29,7 @@ func together(t *testing.T, world int, args ...string) (string, error) {
 // togetherIn is together in an environment with further variables.
 func togetherIn(t *testing.T, more map[string]string, world int, args ...string) (string, error) {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, port, _ := net.SplitHostPort(listener.Addr().String())
-	listener.Close()
+	port := strconv.Itoa(int(subprocess.MustFreeAddress(t).Port()))
 	outputs := make([]bytes.Buffer, world)
 	failures := make([]error, world)
 	var group sync.WaitGroup
@@ -158,13 +154,8 @@ func TestItBeginsWhereItIsToldAndLeavesWhenTheEndIsNear(t *testing.T) {
 }
 
 func TestASilentPeerIsAnErrorNotAHang(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := listener.Addr().String()
-	listener.Close()
-	_, err = joinRing(group{rank: 0, world: 2, master: address, run: "x"}, 300*time.Millisecond)
+	address := subprocess.MustFreeAddress(t).String()
+	_, err := joinRing(group{rank: 0, world: 2, master: address, run: "x"}, 300*time.Millisecond)
 	if err == nil || !strings.Contains(err.Error(), "1 of 2 processes came") {
 		t.Errorf("rank 0 alone: %v", err)
 	}
@@ -175,12 +166,7 @@ func TestASilentPeerIsAnErrorNotAHang(t *testing.T) {
 }
 
 func TestAStrangerIsTurnedAwayAndTheGroupStillMeets(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := listener.Addr().String()
-	listener.Close()
+	address := subprocess.MustFreeAddress(t).String()
 	rings := make([]*ring, 2)
 	failures := make([]error, 3)
 	var wait sync.WaitGroup

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -24,7 +25,7 @@ func TestTheRealStateMachineIsEqualOnAllMembersAlsoThroughSnapshotsAndRestarts(t
 		t.Cleanup(func() { _ = r.Close() })
 		return r
 	}
-	rs := []*Replica{open(1, "127.0.0.1:0"), open(2, "127.0.0.1:0")}
+	rs := []*Replica{open(1, subprocess.MustFreeAddress(t).String()), open(2, subprocess.MustFreeAddress(t).String())}
 	lead := rs[0]
 	err := lead.Bootstrap(&logv1.Bootstrap{Incarnation: 1, ClusterId: "00000000-0000-4000-8000-000000000001", Configuration: realConfiguration()})
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -116,7 +117,7 @@ func patient() Timing {
 }
 
 func testConfig(t testing.TB, dir string) Config {
-	return Config{Dir: dir, Name: filepath.Base(dir), RaftListen: "127.0.0.1:0", Profile: patient(), Log: testLog(t),
+	return Config{Dir: dir, Name: filepath.Base(dir), RaftListen: subprocess.MustFreeAddress(t).String(), Profile: patient(), Log: testLog(t),
 		BallastBytes: 1 << 20, LowSpaceBytes: 1 << 20, LevelOf: levelOne}
 }
 

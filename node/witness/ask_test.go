@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -121,14 +122,7 @@ func supervisorOf(t *testing.T, line string) string {
 }
 
 func TestANodeIsThereIfAnybodyAnswers(t *testing.T) {
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	refuses := closed.Addr().String()
-	if err := closed.Close(); err != nil {
-		t.Fatal(err)
-	}
+	refuses := subprocess.MustFreeAddress(t).String()
 	alive, stopped := supervisorOf(t, "alive 7.2.0\n"), supervisorOf(t, "")
 	for _, c := range []struct {
 		what                string

@@ -4,11 +4,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 const (
@@ -50,14 +52,18 @@ func writeFiles(config Config) (p ports, err error) {
 		return os.WriteFile(filepath.Join(dir, name), []byte(content), mode)
 	}
 	lastPort := firstFixedPort - 1
-	choosePort := func(address string) (int, error) {
-		if !config.OwnNetwork {
-			return findFreePort(address)
+	choosePort := func() (int, error) {
+		if config.OwnNetwork {
+			lastPort++
+			return lastPort, nil
 		}
-		lastPort++
-		return lastPort, nil
+		addresses, err := subprocess.FreeAddresses(1)
+		if err != nil {
+			return 0, err
+		}
+		return int(netip.MustParseAddrPort(addresses[0]).Port()), nil
 	}
-	if p.controller, err = choosePort(controllerAddress); err != nil {
+	if p.controller, err = choosePort(); err != nil {
 		return p, err
 	}
 	conf := fmt.Sprintf(slurmConf, dir, controllerHost, controllerAddress, p.controller)
@@ -67,7 +73,7 @@ func writeFiles(config Config) (p ports, err error) {
 	hosts := fmt.Sprintf("127.0.0.1 localhost\n%s %s\n%s %s\n", controllerAddress, controllerHost, accountingAddress, accountingHost)
 	for node := 1; node <= config.Nodes; node++ {
 		address := fmt.Sprintf("127.0.1.%d", node)
-		port, err := choosePort(address)
+		port, err := choosePort()
 		if err != nil {
 			return p, err
 		}
@@ -76,7 +82,7 @@ func writeFiles(config Config) (p ports, err error) {
 			nodeName(node), address, port, config.CPUs, config.MemoryMB, config.GPUs)
 	}
 	if config.Accounting {
-		if p.accounting, err = choosePort(accountingAddress); err != nil {
+		if p.accounting, err = choosePort(); err != nil {
 			return p, err
 		}
 		conf += fmt.Sprintf(accountingSettings, dir, accountingAddress, p.accounting)
@@ -96,13 +102,4 @@ func writeFiles(config Config) (p ports, err error) {
 		write("hosts", hosts, 0o644),
 		write("munge.key", rand.Text()+rand.Text(), 0o600),
 	)
-}
-
-func findFreePort(address string) (int, error) {
-	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(address)})
-	if err != nil {
-		return 0, err
-	}
-	defer listener.Close()
-	return listener.Addr().(*net.TCPAddr).Port, nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -66,17 +66,6 @@ type raftCluster struct {
 	t     *testing.T
 	ca    *pki.CA
 	nodes []*raftNode
-}
-
-// freeAddress avoids 127.0.0.1, where another test could take the port while its controller is down.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.1:0", 128+rand.N(100), rand.N(256)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // start opens a controller and serves it; stop ends it without any farewell.
@@ -138,7 +127,8 @@ func newRaftCluster(t *testing.T) *raftCluster {
 	c := &raftCluster{t: t, ca: ca}
 	for i := range 3 {
 		name := fmt.Sprintf("c%d", i+1)
-		n := &raftNode{name: name, dir: filepath.Join(t.TempDir(), name), address: freeAddress(t), raft: freeAddress(t)}
+		n := &raftNode{name: name, dir: filepath.Join(t.TempDir(), name),
+			address: subprocess.MustFreeAddress(t).String(), raft: subprocess.MustFreeAddress(t).String()}
 		c.nodes = append(c.nodes, n)
 		if i == 0 {
 			c.start(n)

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/e2e/internal/fatal"
-	"github.com/muster-hpc/muster/e2e/internal/loopback"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // waitLimit bounds every wait. An API server needs 5 seconds of a processor to start, and shares it with other tests.
@@ -57,7 +57,7 @@ func Start(t testing.TB, options Options) *Cluster {
 		Kubeconfig: filepath.Join(dir, "kubeconfig"),
 		AdminToken: rand.Text(),
 	}
-	addresses := []netip.AddrPort{loopback.Address(t), loopback.Address(t), loopback.Address(t)}
+	addresses := []netip.AddrPort{subprocess.MustFreeAddress(t), subprocess.MustFreeAddress(t), subprocess.MustFreeAddress(t)}
 	if !c.Address.IsValid() {
 		c.Address = addresses[2]
 	}

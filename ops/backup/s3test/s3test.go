@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/muster-hpc/muster/ops/backup/store"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
 )
 
@@ -45,7 +45,7 @@ func Start(t testing.TB) *Server {
 	t.Helper()
 	program := findProgram(t)
 	dir := t.TempDir()
-	address := findFreeAddress(t)
+	address := subprocess.MustFreeAddress(t).String()
 	s := &Server{
 		Endpoint:        "http://" + address,
 		Bucket:          "backups",
@@ -104,16 +104,6 @@ func findProgram(t testing.TB) string {
 	}
 	t.Skipf("needs the S3 server minio on the PATH or in $%s; .ci/install-s3 installs it", ProgramVariable)
 	return ""
-}
-
-// findFreeAddress avoids 127.0.0.1, where another test could take the port before MinIO does.
-func findFreeAddress(t testing.TB) string {
-	t.Helper()
-	pid := os.Getpid()
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 64+pid>>16, pid>>8&255, pid&255))
-	must(t, err)
-	defer listener.Close()
-	return listener.Addr().String()
 }
 
 // createBucket tries until the server is ready.

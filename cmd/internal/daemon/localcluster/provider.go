@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/enroll"
 	"github.com/muster-hpc/muster/ops/pool/provider"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	"github.com/muster-hpc/muster/ops/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -96,7 +97,7 @@ func (l *localProvider) addMachine(s *State, machine provider.Machine) error {
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s is in the way: give the pool's nodes other names", dir)
 	}
-	addresses, err := FreeAddresses(1)
+	addresses, err := subprocess.FreeAddresses(1)
 	if err != nil {
 		return fmt.Errorf("%w: %w", provider.ErrNoCapacity, err)
 	}

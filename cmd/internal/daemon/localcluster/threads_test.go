@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/ops/procstat"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // A process by this name listens, says where, and then ends its first thread only.
@@ -30,7 +31,7 @@ func init() {
 		return
 	}
 	runtime.LockOSThread() // the first thread of the process: init runs on it
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	l := must(net.Listen("tcp", must(subprocess.FreeAddresses(1))[0]))
 	go func() {
 		must(os.Stdout.WriteString(l.Addr().String() + "\n"))
 		select {}

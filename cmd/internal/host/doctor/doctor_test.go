@@ -3,7 +3,6 @@ package doctor
 import (
 	"crypto/x509"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -72,11 +72,9 @@ func TestProbesTellClosedForeignAndMisdirectedPortsAndWrongClocks(t *testing.T) 
 		{host: "n3", address: serveAs(t, "n9", 15*time.Second)},
 		{host: "n4", address: foreign.Listener.Addr().String()},
 	}
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	must(t, closed.Close())
+	closed := subprocess.MustFreeAddress(t).String()
 	for _, name := range []string{"n5", "n6"} {
-		endpoints = append(endpoints, &endpoint{host: name, address: closed.Addr().String(), kind: agentPort})
+		endpoints = append(endpoints, &endpoint{host: name, address: closed, kind: agentPort})
 	}
 	probeAll(t.Context(), endpoints)
 	each := func(examine func(*endpoint, *check)) func(*check) string {

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/ops/backup"
 	"github.com/muster-hpc/muster/ops/backup/store"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -185,11 +185,11 @@ func (b *backupRun) measureRestores(ctx context.Context) error {
 // until that controller has answered a linearizable read.
 func (b *backupRun) restoreAndStart(ctx context.Context, dir string) (time.Duration, error) {
 	began := time.Now()
-	raftAddress, raftErr := findFreeAddress()
-	apiAddress, apiErr := findFreeAddress()
-	if err := errors.Join(raftErr, apiErr); err != nil {
+	addresses, err := subprocess.FreeAddresses(2)
+	if err != nil {
 		return 0, err
 	}
+	raftAddress, apiAddress := addresses[0], addresses[1]
 	member := &apiv1.Member{Name: "c1", RaftAddress: raftAddress, ApiAddress: apiAddress}
 	jobs, err := b.restore(dir, member)
 	if err != nil {
@@ -274,13 +274,4 @@ func (b *backupRun) restore(dir string, member *apiv1.Member) (int, error) {
 	}
 	_, err = replica.Restore(contents.Machine, replica.Restoration{Dir: dir, Member: member, Source: b.file})
 	return contents.Manifest.Counts.Jobs, err
-}
-
-func findFreeAddress() (string, error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	defer listener.Close()
-	return listener.Addr().String(), nil
 }

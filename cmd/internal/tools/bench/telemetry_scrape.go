@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/replica"
+	"github.com/muster-hpc/muster/ops/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -105,12 +106,11 @@ func scrapeState(ctx context.Context, r *run, name string, state *planned) (mean
 
 // serveState starts a controller on a state, and returns the address of its metrics.
 func serveState(ctx context.Context, r *run, dir string, state *planned) (address string, stop func(), err error) {
-	raftAddress, raftErr := findFreeAddress()
-	apiAddress, apiErr := findFreeAddress()
-	address, err = findFreeAddress()
-	if err := errors.Join(state.err, raftErr, apiErr, err); err != nil {
+	addresses, err := subprocess.FreeAddresses(3)
+	if err := errors.Join(state.err, err); err != nil {
 		return "", nil, err
 	}
+	raftAddress, apiAddress, address := addresses[0], addresses[1], addresses[2]
 	member := &apiv1.Member{Name: "c1", RaftAddress: raftAddress, ApiAddress: apiAddress}
 	if _, err := replica.Restore(state.machine, replica.Restoration{Dir: dir, Member: member, Source: "a synthetic state"}); err != nil {
 		return "", nil, err

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/daemon/localcluster"
 	"github.com/muster-hpc/muster/ops/atomicfile"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/ops/subprocess"
 )
 
 // Cluster is a local cluster, running or not. It keeps nothing open: every method reads dev.json, and those that change
@@ -86,7 +87,7 @@ func (c *Cluster) plan(o Options) (*localcluster.State, error) {
 	if o.Metrics {
 		ports += o.Controllers + processes
 	}
-	addresses, err := localcluster.FreeAddresses(ports)
+	addresses, err := subprocess.FreeAddresses(ports)
 	if err != nil {
 		return nil, fmt.Errorf("choose addresses: %w", err)
 	}

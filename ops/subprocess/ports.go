@@ -1,10 +1,11 @@
-package localcluster
+package subprocess
 
 import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"syscall"
@@ -17,7 +18,22 @@ const (
 	highestPort = 32000
 )
 
-// FreeAddresses finds loopback addresses on which nobody listens.
+// Fataler is the part of testing.TB that MustFreeAddress needs.
+type Fataler interface {
+	Fatalf(format string, args ...any)
+}
+
+// MustFreeAddress is FreeAddresses for a test that needs one address.
+func MustFreeAddress(t Fataler) netip.AddrPort {
+	addresses, err := FreeAddresses(1)
+	if err != nil {
+		t.Fatalf("find a free port: %v", err)
+	}
+	return netip.MustParseAddrPort(addresses[0])
+}
+
+// FreeAddresses finds loopback addresses for servers that start later, or restart. Neither the kernel nor one of this user's next
+// calls, in any process, hands them out again. A server that binds once and keeps its listener can use port 0 instead.
 func FreeAddresses(count int) ([]string, error) {
 	if count > (highestPort-lowestPort)/2 {
 		return nil, fmt.Errorf("%d ports are needed; a local cluster may use %d", count, (highestPort-lowestPort)/2)
