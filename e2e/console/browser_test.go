@@ -52,9 +52,9 @@ func startCluster(t *testing.T, flags ...string) *cluster.Cluster {
 	return cluster.Up(t, flags...)
 }
 
-// loginLink returns the link that `muster console` prints with these flags.
-func loginLink(c *cluster.Cluster, flags ...string) string {
-	return c.Must(c.Dir, "muster", append([]string{"console"}, flags...)...)
+// loginLink returns a source of the links that `muster console` prints with these flags.
+func loginLink(c *cluster.Cluster, flags ...string) func() string {
+	return func() string { return c.Must(c.Dir, "muster", append([]string{"console"}, flags...)...) }
 }
 
 func findChromium(t *testing.T) string {
@@ -164,15 +164,24 @@ func (b *browser) visit(address string) {
 	b.waitFor(`location.href !== "about:blank"`)
 }
 
-// logIn follows a login link to the overview.
-func (b *browser) logIn(link string) {
+// logIn follows a login link to the overview. While the cluster does not answer, as on a stalled disk, it tries again with a new link,
+// because the failed login may have used the old one.
+func (b *browser) logIn(newLink func() string) {
 	b.t.Helper()
-	target, err := url.Parse(link)
-	if err != nil {
-		b.t.Fatalf("login link %q: %v", link, err)
+	const unavailable = `performance.getEntriesByType("navigation")[0].responseStatus === 503`
+	for deadline := time.Now().Add(cluster.Slack(patience)); time.Now().Before(deadline); {
+		link := newLink()
+		target, err := url.Parse(link)
+		if err != nil {
+			b.t.Fatalf("login link %q: %v", link, err)
+		}
+		b.origin = target.Scheme + "://" + target.Host
+		b.visit(link)
+		b.waitFor(`document.querySelector("#logout") || ` + unavailable)
+		if refused, _ := run(b, chromedp.Evaluate[bool](unavailable)); !refused {
+			break
+		}
 	}
-	b.origin = target.Scheme + "://" + target.Host
-	b.visit(link)
 	b.waitText("#logout", "Log out")
 }
 

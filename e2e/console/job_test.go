@@ -160,15 +160,17 @@ func submitJobForm(b *browser, path, requestID string) string {
 		.then(async answer => answer.status + " " + (await answer.text()).split("<main").pop())`, strconv.Quote("/jobs/"+path), strconv.Quote(requestID)))
 }
 
-// loginLinkOfUser makes a link with a service token of another user of this machine.
-func loginLinkOfUser(t *testing.T, c *cluster.Cluster, user string) string {
+// loginLinkOfUser makes links with a service token of another user of this machine.
+func loginLinkOfUser(t *testing.T, c *cluster.Cluster, user string) func() string {
 	t.Helper()
 	exports := c.Must(c.Dir, "muster", "token", "create", "console-test", "--env", "--user", user)
-	command := exec.Command("sh", "-ec", exports+"\n"+filepath.Join(cluster.Bin(t), "muster")+" console")
-	command.Env, command.Stderr = c.Env, t.Output()
-	link, err := command.Output()
-	if err != nil {
-		t.Fatalf("muster console as %s: %v", user, err)
+	return func() string {
+		command := exec.Command("sh", "-ec", exports+"\n"+filepath.Join(cluster.Bin(t), "muster")+" console")
+		command.Env, command.Stderr = c.Env, t.Output()
+		link, err := command.Output()
+		if err != nil {
+			t.Fatalf("muster console as %s: %v", user, err)
+		}
+		return strings.TrimSpace(string(link))
 	}
-	return strings.TrimSpace(string(link))
 }
