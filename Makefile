@@ -10,8 +10,10 @@ ifeq ($(origin PGO),undefined)
 PGO := off
 install package image bench-slurm: PGO := $(PROFILE)
 endif
-# Builds, tests, the lint and its tools share these flags, and with them every compiled package.
-export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# Builds, tests, the lint and its tools share these flags, and with them every compiled package. The linker would discard the debug
+# data. The compiler gets a larger heap and yields to running tests; a GOGC in the environment would also reach the programs under test.
+SHARED_FLAGS       := -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400 GOMEMLIMIT=2GiB nice'
+export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell $(GO) env GOFLAGS)) $(SHARED_FLAGS)
 export CGO_ENABLED := 0
 BUILD    = $(GO) build -pgo='$(PGO)' -ldflags '$(LDFLAGS)'
 TOOL    := $(GO) tool -modfile=tools.mod
@@ -82,13 +84,17 @@ image: build ## build the container image as bin/muster-image.tar; BASE= names a
 demo: build-cluster ## kill controllers and a node under a training job on a local cluster
 	bin/muster dev demo
 
-# Tests that run `make package` or `make install` compile without the profile too.
-TEST = PGO=off $(GO) test
+# Tests that run `make package` or `make install` compile without the profile too. `make lint` runs vet.
+TEST = PGO=off $(GO) test -vet=off $(TEST_FLAGS)
 # Most tests wait for processes and clocks, so two packages run for each processor. The longest come first.
 SIDE := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 # The suites of e2e that `make test` runs. `make test-integration` runs all others, so a new suite is never left out.
 QUICK_SUITES := $(wildcard ./e2e/manual ./e2e/api ./e2e/ettr ./e2e/house) ./e2e/chaos/check ./e2e/chaos/history ./e2e/chaos/planted
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) ./e2e/cluster ./e2e/internal ./e2e/outage,$(patsubst %/,%,$(wildcard ./e2e/*/)))
+LONG_SUITES  := $(addprefix ./e2e/,recovery failover launch virtual upgrade elastic pytorch frameworks)
+# These tests assert tight bounds of time, so nothing else runs beside them.
+TIMED_SUITES := ./e2e/recovery ./e2e/failover
+TIMED_TESTS  := ^Test(AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost)
 # Packages outside e2e with tests that need other programs.
 TAGGED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^//go:build integration' $(PKGS:/...=))))
 
@@ -97,11 +103,22 @@ test: build ## unit tests and quick cluster tests; needs only Go, runs as any us
 	$(TEST) -p $(SIDE) ./sched/control ./node ./fsm/replica ./node/run/supervise $(QUICK_SUITES) $(PKGS)
 	CGO_ENABLED=$(CC_FOUND) $(GO) test ./cmd/muster-gpu
 
+.PHONY: check
+check: build ## lint, and test the packages that differ from SINCE (the upstream branch, or HEAD) and their dependants
+	@GO='$(GO)' MAKE='$(MAKE)' TEST='$(TEST) -p $(SIDE)' .ci/check '$(SINCE)' $(QUICK_SUITES) $(PKGS)
+
 .PHONY: test-integration
 test-integration: build ## slow cluster tests, and tests that need root or other programs (.ci/run installs them)
-	$(TEST) -tags integration -p 2 -timeout 45m ./e2e/recovery ./e2e/failover ./e2e/launch $(SLOW_SUITES) $(TAGGED)
+	@for part in test-parallel test-alone test-planted; do $(MAKE) --no-print-directory $$part || exit; done
+
+.PHONY: test-parallel
+test-parallel: ## the tests that mostly wait, side by side (part of test-integration)
+	$(TEST) -tags integration -p $(SIDE) -parallel 3 -timeout 45m -skip '$(TIMED_TESTS)' $(LONG_SUITES) $(SLOW_SUITES) $(TAGGED)
+
+.PHONY: test-alone
+test-alone: ## the tests with tight bounds of time, and the outages, one at a time (part of test-integration)
+	$(TEST) -tags integration -p 1 -timeout 45m -run '$(TIMED_TESTS)' $(TIMED_SUITES)
 	$(TEST) -tags integration -timeout 45m ./e2e/outage
-	@$(MAKE) --no-print-directory test-planted
 
 .PHONY: test-planted
 test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)
@@ -161,7 +178,7 @@ fuzz: ## fuzz Apply and the parsers for a DURATION (15m) in total; RUN=Apply sel
 
 .PHONY: campaign
 campaign: build ## every test at full length: 50 leader kills, 2,000 simulated days, upgrades from every release (hours)
-	MUSTER_CAMPAIGN=1 $(TEST) -tags integration -p 1 -timeout 3h -count 1 -v ./...
+	MUSTER_CAMPAIGN=1 $(TEST) -tags integration -p 1 -parallel 1 -timeout 3h -count 1 -v ./...
 
 .PHONY: bench
 bench: build ## measure the figures of docs/benchmarks.md
@@ -181,13 +198,15 @@ GENERATE = $(TOOL) buf generate && proto/internal/lazyproto/rewrite.sh proto/mus
 generate: ## regenerate the protobuf and Connect code, and the copies of stored records
 	$(GENERATE)
 
+LINTED := ./...
+
 .PHONY: lint
 lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibility
 	@git rev-parse HEAD >/dev/null 2>&1 || { echo "make lint needs a git clone: gofmt, apidiff and buf breaking read its files and history"; exit 1; }
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "gofmt would change:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
-	$(GO) vet -tags integration,planted ./...
+	$(GO) vet -tags integration,planted $(LINTED)
 	CGO_ENABLED=$(CC_FOUND) $(GO) vet $(WITH_CGO)
-	@echo staticcheck; $(TOOL) staticcheck -tags integration,planted $$($(GO) list -tags integration,planted ./... | grep -vF $(WITH_CGO:.%=-e %))
+	@echo staticcheck; $(TOOL) staticcheck -tags integration,planted $$($(GO) list -tags integration,planted $(LINTED) | grep -vF $(WITH_CGO:.%=-e %))
 	staticcheck=$$($(TOOL) -n staticcheck) && CGO_ENABLED=$(CC_FOUND) $$staticcheck $(WITH_CGO)
 	$(TOOL) buf lint
 	$(GENERATE)

@@ -65,6 +65,7 @@ func (s *site) membership(id uint32) *apiv1.NodeMembership {
 }
 
 func TestOnlyTheGroupOfAFailedNodeRestarts(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "8")
 	id := s.submit("srun -K -l "+s.Script("member", member)+"; echo srun returned $?", "-N6", "--group-size=2", "--spares=1", "--time=60")
 	first := s.awaitStarts(id, 1, 1, 1, 1, 1, 1)
@@ -114,6 +115,7 @@ func TestOnlyTheGroupOfAFailedNodeRestarts(t *testing.T) {
 }
 
 func TestAReplacementOutlivesTheLeaderAtEveryStage(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "9")
 	id := s.submit("srun "+s.Script("member", member), "-N3", "--group-size=1", "--on-failure=hardware:replace", "--stalled-tries=9")
 	now := s.awaitStarts(id, 1, 1, 1)
@@ -145,6 +147,7 @@ func TestAReplacementOutlivesTheLeaderAtEveryStage(t *testing.T) {
 }
 
 func TestTheFallbacksOfAJobWithGroups(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "7")
 	script := `echo "attempt $MUSTER_ATTEMPT"; srun -K ` + s.Script("member", member)
 

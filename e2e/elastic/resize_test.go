@@ -11,6 +11,7 @@ import (
 const tellSize = `echo "attempt $MUSTER_ATTEMPT: $(srun printenv SLURMD_NODENAME | sort | xargs)."; srun sleep 600`
 
 func TestARunningJobShrinksAndItsScriptGoesOn(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "5")
 	id := s.submit(`echo began; srun sleep 600
 		echo "then $(srun printenv SLURMD_NODENAME | sort | xargs)."
@@ -36,6 +37,7 @@ func TestARunningJobShrinksAndItsScriptGoesOn(t *testing.T) {
 }
 
 func TestANoKillStepOutlivesAShrinkAndItsJobIsReportedAtEachSize(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "5")
 	id := s.submit(`srun -k -K sh -c 'sleep 3; echo up; until [ -e go ]; do sleep 0.1; done; echo "$SLURMD_NODENAME is through"'`, "-N4")
 	s.awaitOutput(id, "up")
@@ -50,6 +52,7 @@ func TestANoKillStepOutlivesAShrinkAndItsJobIsReportedAtEachSize(t *testing.T) {
 }
 
 func TestLaterStepsOfANoKillJobRunOnTheNodesThatAreLeft(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "4")
 	id := s.submit(`srun sh -c 'echo up $SLURM_NODEID; until [ -e go ]; do sleep 0.1; done'
 		echo "then $(srun printenv SLURMD_NODENAME | sort | xargs)."`, "-N3", "--ntasks-per-node=2", "--no-kill")
@@ -60,6 +63,7 @@ func TestLaterStepsOfANoKillJobRunOnTheNodesThatAreLeft(t *testing.T) {
 }
 
 func TestAnElasticJobFollowsFailuresPreemptionDrainsAndItsOwner(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "5")
 	s.configure(func(c *apiv1.Configuration) {
 		c.Partitions = append(c.Partitions, &apiv1.Partition{Name: "urgent", Nodes: "ALL", PriorityTier: 9})
@@ -96,6 +100,7 @@ func TestAnElasticJobFollowsFailuresPreemptionDrainsAndItsOwner(t *testing.T) {
 }
 
 func TestADrainedJobHoldsItsReplacementAgainstTheQueue(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "4")
 	id := s.submit(`trap '' TERM; echo "attempt $MUSTER_ATTEMPT: $SLURM_JOB_NODELIST."; until [ -e leave.$MUSTER_ATTEMPT ]; do sleep 0.1; done; exit 1`, "-N2", "--requeue")
 	s.awaitOutput(id, "attempt 1: n[2-3].")

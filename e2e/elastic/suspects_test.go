@@ -24,6 +24,7 @@ func (s *site) awaitShown(command string, texts ...string) {
 }
 
 func TestAStragglerIsShownAndItsJobMovesOffItWhenAReplacementIsFree(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "5")
 	check := s.Script("check", "#!/bin/sh\necho $MUSTER_NODE >> "+filepath.Join(s.Dir, "checked")+"\n")
 	s.configure(func(c *apiv1.Configuration) {
@@ -58,6 +59,7 @@ for step in 1 2 3 4 5; do muster heartbeat --step $step --busy $busy; done; exec
 }
 
 func TestReportedNodesLeaveAJobWithGroupsOneGroupAtATime(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "8")
 	s.configure(func(c *apiv1.Configuration) { c.Settings.ProgressAfterS = 2 })
 	id := s.submit("srun "+s.Script("member", member), "-N4", "--group-size=1")
@@ -75,6 +77,7 @@ func TestReportedNodesLeaveAJobWithGroupsOneGroupAtATime(t *testing.T) {
 }
 
 func TestSimultaneousReportsAreAcceptedAsFarAsTheJobStillFits(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "8") // Jobs exclude n1.
 	id := s.submit("srun "+s.Script("member", member), "-N4", "--group-size=1")
 	var accepted atomic.Int32
@@ -94,6 +97,7 @@ func TestSimultaneousReportsAreAcceptedAsFarAsTheJobStillFits(t *testing.T) {
 }
 
 func TestAReportMovesOnlyOneElementOfAnArray(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "3")
 	id := s.Must(s.Dir, "sbatch", "--parsable", "-a1-2", "-xn1", "--mem=1G", "--requeue", "--wrap", "sleep 600")
 	await := func(want string) {
@@ -105,6 +109,7 @@ func TestAReportMovesOnlyOneElementOfAnArray(t *testing.T) {
 }
 
 func TestPairChecksBlameOnlyTheNodeThatIsSlowWithAGoodPartnerToo(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, "8")
 	s.Script("pair", `#!/bin/sh
 [ -n "$MASTER_ADDR" ] && [ "$SLURM_GPUS_ON_NODE" = 8 ] || exit 9

@@ -15,6 +15,7 @@ import (
 // TestALimitHoldsAndUseIsKeptWhenTheLeaderDies lets a job wait for its account's limit, kills the leader, and looks whether the job says why it waits,
 // runs when there is room, and whether what both used was charged once.
 func TestALimitHoldsAndUseIsKeptWhenTheLeaderDies(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	me, err := user.Current()
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 // TestABatchScriptsStepsWaitForItsNodesAgent: each srun asks the agent of its node who it is, and that one is away when
 // the second begins.
 func TestABatchScriptsStepsWaitForItsNodesAgent(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	script := c.Script("steps.sh", "#!/bin/sh\nset -e\nsrun -n1 true\ntouch first\nwhile [ ! -e away ]; do sleep 0.02; done\n"+
 		"for i in 1 2 3; do srun -n1 true; done\n")
@@ -35,6 +36,7 @@ func TestABatchScriptsStepsWaitForItsNodesAgent(t *testing.T) {
 }
 
 func TestAScriptWithoutTheUsersEnvironmentFindsTheCommands(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	script := c.Script("bare.sh", "#!/bin/sh\nsrun -n1 echo found\n")
 	id := c.Must(c.Dir, "sbatch", "--parsable", "--export=NONE", script)

@@ -15,6 +15,7 @@ import (
 // TestAnArrayOutlivesTheLeader runs a throttled array, and another one whose elements follow those of the first, and kills the leader meanwhile: every
 // element runs once, no more at a time than may, and none before the one that it follows.
 func TestAnArrayOutlivesTheLeader(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	script := c.Script("element", `#!/bin/sh
 date +"begin $SLURM_ARRAY_JOB_ID $SLURM_ARRAY_TASK_ID %s.%N" >> log

@@ -62,6 +62,7 @@ func (c clockCluster) runStepsDuring(faults func()) {
 }
 
 func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
+	t.Parallel()
 	c := upWithClocks(t, "--nodes", "3", "--controllers", "3")
 	c.Must(c.Dir, "muster", "certs", "import-key", "ca/ca-key.pem")
 	c.runStepsDuring(func() {
@@ -86,6 +87,7 @@ func TestOnlyAMajorityOfControllersStepsTheClustersTime(t *testing.T) {
 }
 
 func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
+	t.Parallel()
 	c := upWithClocks(t, "--nodes", "3", "--controllers", "1")
 	c.runStepsDuring(func() {
 		c.shift(time.Hour, "n1") // as if on the controller's host
@@ -116,6 +118,7 @@ func TestTheOnlyControllerFollowsAStepThatTheNodesConfirm(t *testing.T) {
 }
 
 func TestCommandsWorkOnALoginHostWithAWrongClock(t *testing.T) {
+	t.Parallel()
 	c := upWithClocks(t, "--nodes", "0", "--pool", "1", "--controllers", "1")
 	c.await("the agent has published the time", func() bool {
 		_, err := os.Stat(filepath.Join(filepath.Dir(c.Process("login").Sockets[0]), "clock"))

@@ -94,6 +94,7 @@ func killLeaders(t *testing.T, rounds int) []time.Duration {
 }
 
 func TestFiveControllersOutlastTheLossOfTwo(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "5")
 	job := watch(c, 4)
 	load := submitters(c, 4)

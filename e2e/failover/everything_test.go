@@ -12,6 +12,7 @@ import (
 )
 
 func TestAJobOutlivesAllControllersAndAgents(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t)
 	job := watch(c, 4)
 	// A second job ends with exit code 7 while nobody is there to hear it.
@@ -45,6 +46,7 @@ func TestAJobOutlivesAllControllersAndAgents(t *testing.T) {
 }
 
 func TestAnAgentIsKilledAndItsTasksDoNotNotice(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t)
 	job := watch(c, 4)
 	for _, node := range []string{"n1", "n2", "n3"} {
@@ -58,6 +60,7 @@ func TestAnAgentIsKilledAndItsTasksDoNotNotice(t *testing.T) {
 }
 
 func TestASecondAgentWithTheSameNameIsRefused(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	job := watch(c, 2)
 	real := c.Process("n1")
@@ -98,6 +101,7 @@ func TestASecondAgentWithTheSameNameIsRefused(t *testing.T) {
 }
 
 func TestAGangIsLaunchedWholeOrNotAtAll(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	script := c.Script("gang.sh", "#!/bin/sh\nsrun sh -c 'echo $SLURM_PROCID > started.$SLURM_JOB_ID.$SLURM_PROCID; sleep 1'\n")
 	for range 5 {

@@ -66,6 +66,7 @@ const (
 )
 
 func TestASoleControllerOnAnOldCopyOfItsDisk(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--gpus", "2")
 	survivor := submitScript(c, "until [ -e go1 ]; do sleep 0.1; done; srun echo lost; touch did1; until [ -e go2 ]; do sleep 0.1; done; srun touch did2", "-w", "n2")
 	finished := submitScript(c, "until [ -e did1 ]; do sleep 0.1; done; exit 3", "-w", "n1")
@@ -99,6 +100,7 @@ func TestASoleControllerOnAnOldCopyOfItsDisk(t *testing.T) {
 }
 
 func TestAJobThatWasEndedInTheLostHistoryIsRequeued(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	// A restart leaves the file NAME.1. Saving and exiting with 0 must not count as completion.
 	const script = "trap 'exit 0' TERM; touch $SLURM_JOB_NAME.$SLURM_RESTART_COUNT; srun --overlap sh -c 'trap \"exit 0\" TERM; touch $0.step; sleep 600 & wait' $SLURM_JOB_NAME"
@@ -123,6 +125,7 @@ func TestAJobThatWasEndedInTheLostHistoryIsRequeued(t *testing.T) {
 }
 
 func TestARollbackIsFoundAfterTheLogHasPassedWhatTheNodeSaw(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--gpus", "2")
 	rerun := submitScript(c, holdGPUs, "-w", "n2", "--gpus=2", "--hold")
 	c.Dev("kill", "c1")
@@ -149,6 +152,7 @@ func TestARollbackIsFoundAfterTheLogHasPassedWhatTheNodeSaw(t *testing.T) {
 }
 
 func TestAMajorityOnOldStateGivesNoJobIDOutTwice(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1", "--gpus", "2")
 	c.Dev("stop", "c2")
 	restore := copyDisk(t, c, "c2")
@@ -177,6 +181,7 @@ func agentOf(t *testing.T, c *cluster.Cluster, controllers string) *exec.Cmd {
 }
 
 func TestAnAgentUsesTheCurrentControllersForEveryCallAndAfterARestart(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	only := c.Process("c3").Address
 	c.Dev("kill", "n1")
@@ -203,6 +208,7 @@ func TestAnAgentUsesTheCurrentControllersForEveryCallAndAfterARestart(t *testing
 }
 
 func TestANodeRefusesAnotherClusterUntilItLeavesItsOwn(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	args, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", c.Process("c1").Pid))
 	if err != nil {

@@ -26,6 +26,7 @@ srun -n1 sh -c 'echo "step attempt=$MUSTER_OUTPUT_ATTEMPT"; cat $MUSTER_OUTPUTS'
 // What a job published reaches the next stage exactly as the attempt that ended well did it, though an attempt before it published too, and though
 // the leader is killed at the moment of success.
 func TestTheNextStageGetsWhatTheSuccessfulAttemptPublished(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	first, next := c.Script("producer.sh", producer), c.Script("consumer.sh", consumer)
 	published := func(id string, attempt int) {

@@ -13,6 +13,7 @@ import (
 // TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait kills one of three controllers and stops another, then ends all of them, and starts
 // them again.
 func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	id := c.Must(c.Dir, "sbatch", "--parsable", "-H", "-J", "before", "--wrap", "true")
 	names := map[string]bool{"c1": true, "c2": true, "c3": true}
@@ -97,6 +98,7 @@ func TestWithoutAQuorumPicturesAreOldAndSaySoAndWritesWait(t *testing.T) {
 
 // TestSbatchDuringAnElectionSubmitsExactlyOnce: many processes of sbatch are started while the leader is killed.
 func TestSbatchDuringAnElectionSubmitsExactlyOnce(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	const rounds, submitters, each = 3, 16, 3
 	type result struct {

@@ -14,6 +14,7 @@ import (
 // An agent that is stopped, and has no lease keeper, for longer than a node may be silent ends nothing that did not opt into recovery: its processes go on, and the
 // exit code is the true one, also of a job that ended during the silence.
 func TestAnAgentsSilenceEndsOnlyWhatOptedIn(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2", "--lost-after", "4s", "--lease", "2s", "--fence-window", "1s")
 	stays := c.Script("stays.sh", "#!/bin/sh\necho $$ >> pid.$SLURM_JOB_ID\nwhile [ ! -e $1 ]; do sleep 0.05; done\nexit 7\n")
 	// Every process of the one that opted in holds a lock: two attempts at once would show.

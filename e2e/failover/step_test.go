@@ -11,6 +11,7 @@ import (
 )
 
 func TestAScriptsSrunOutlastsAnOutageOfAllControllers(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	script := c.Script("job.sh", `#!/bin/sh
 touch started

@@ -17,6 +17,7 @@ import (
 
 // TestAStoppedAgentIsShownAsNotRespondingAndItsWorkGoesOn: without a lease keeper every command marks the node, and nothing that runs there ends.
 func TestAStoppedAgentIsShownAsNotRespondingAndItsWorkGoesOn(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--lease", "2s")
 	counts := c.Script("counts.sh", "#!/bin/sh\necho $$ >> pids\ni=0; while [ ! -e stop ]; do i=$((i+1)); echo $i > count.0; sleep 0.05; done\nexit 3\n")
 	w := watched{c: c, id: c.Must(c.Dir, "sbatch", "--parsable", "-w", "n2", counts)}
@@ -60,6 +61,7 @@ func TestAStoppedAgentIsShownAsNotRespondingAndItsWorkGoesOn(t *testing.T) {
 // TestANodeThatStopsWhileItPreparesIsReplacedBeforeAnythingRan: a gang of three, one of whose agents stands still, gets the spare node;
 // the failure is the node's, not the job's.
 func TestANodeThatStopsWhileItPreparesIsReplacedBeforeAnythingRan(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "4", "--prepare-timeout", "3s", "--lease", "20s")
 	api := c.Client()
 	script := c.Script("gang.sh", "#!/bin/sh\necho $SLURM_JOB_NODELIST >> begun\nsrun sh -c 'echo $SLURM_PROCID >> ran.$SLURMD_NODENAME'\n")

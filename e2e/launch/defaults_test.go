@@ -25,6 +25,7 @@ func awaitLine(c *cluster.Cluster, name string) string {
 }
 
 func TestUmaskIsSafeUnlessTheSubmitterSetsOne(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	jobs := c.Client().Jobs()
 	for i, test := range []struct {
@@ -59,6 +60,7 @@ func TestUmaskIsSafeUnlessTheSubmitterSetsOne(t *testing.T) {
 }
 
 func TestJobDoesNotInheritTheBindingOfItsSubmitter(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	script := c.Script("bind.sh", "#!/bin/sh\n"+
 		"srun sh -c '[ $SLURM_PROCID != 0 ] || echo \"$0 $SLURM_CPU_BIND $SLURM_GPU_BIND$SLURM_OVERCOMMIT\"' \"[$SLURM_CPU_BIND]\" > $1\n")
@@ -78,6 +80,7 @@ func TestJobDoesNotInheritTheBindingOfItsSubmitter(t *testing.T) {
 }
 
 func TestHugeNumbersAreRefusedInOneLine(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	c.Script("programs", "* true\n")
 	c.Script("trace.csv", "submit,run,gpus\n0,10,1\n")

@@ -81,6 +81,7 @@ func processes(are func(args []string) bool) []int {
 // Whatever is killed or stopped, and whenever: the step's end is the true one, or an explicit failure; srun and the job come to an end; no task
 // runs twice in an attempt, none is left.
 func TestAFaultAnywhereInAStepsLifeLosesNoOutcome(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	for _, fault := range faults {
 		if fault.campaign && !cluster.Campaign() {

@@ -21,6 +21,7 @@ import (
 )
 
 func TestWhatTasksWriteReachesTheUser(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	for _, test := range []struct {
 		property string

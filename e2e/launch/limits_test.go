@@ -40,6 +40,7 @@ func limited(t *testing.T) *cluster.Cluster {
 }
 
 func TestNoWayLeadsAroundALimit(t *testing.T) {
+	t.Parallel()
 	c := limited(t)
 	// want is part of a refusal, or the partition, nodes, time limit and reason of each job.
 	for _, test := range []struct{ words, update, want string }{
@@ -91,6 +92,7 @@ func TestNoWayLeadsAroundALimit(t *testing.T) {
 }
 
 func TestCancellingByPlaceSparesJobsThatAreElsewhere(t *testing.T) {
+	t.Parallel()
 	c := limited(t)
 	id := c.Must(c.Dir, "sbatch", "--parsable", "-t5", "-p", "one,brief", "--wrap=sleep 600")
 	c.WaitState(30*time.Second, id, "RUNNING")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestMusterSubmitAndRunHonourTheOptionsOfSbatch(t *testing.T) {
+	t.Parallel()
 	config := filepath.Join(t.TempDir(), "config.json")
 	text := `{"cluster_name": "dev", "partitions": [{"name": "main", "nodes": "ALL", "is_default": true}],
 		"settings": {"licenses": [{"name": "matlab", "count": 2}]}}`

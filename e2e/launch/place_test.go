@@ -13,6 +13,7 @@ import (
 
 // Nodes n1 and n2 are block b1, n3 and n4 block b2, each at a switch of its own; the names are features.
 func TestJobsRunOnTheNodesThatTheyAskFor(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "4", "--topology", "2x1")
 	on := func(want string, words ...string) {
 		t.Helper()
@@ -59,6 +60,7 @@ func TestJobsRunOnTheNodesThatTheyAskFor(t *testing.T) {
 }
 
 func TestSeveralProgramsEndTheirJobThoughSrunIsKilled(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	prolog := c.Script("prolog", "#!/bin/sh\necho $PPID > srun.pid\n")
 	if out := c.Run(c.Dir, "srun", "--prolog", prolog, "-n1", "true", ":", "-n1", "sh", "-c", "kill -KILL $(cat srun.pid); exit 3"); out.Code == 3 {
@@ -72,6 +74,7 @@ func TestSeveralProgramsEndTheirJobThoughSrunIsKilled(t *testing.T) {
 
 // What is taken runs on an idle cluster; the rest is refused with the reason.
 func TestNoJobIsTakenThatCanNeverStart(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "4", "--topology", "2x1")
 	try := func(cases map[string]string) {
 		for words, refusal := range cases {
@@ -95,6 +98,7 @@ func TestNoJobIsTakenThatCanNeverStart(t *testing.T) {
 }
 
 func TestCPUsAreCoresForWhoUsesOneThreadOfEach(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--cpus", "16", "--threads-per-core", "2")
 	say := " " + c.Script("say", "#!/bin/sh\n[ $SLURM_PROCID != 0 ] || echo $SLURM_CPUS_PER_TASK $SLURM_CPUS_ON_NODE $SLURM_CPU_BIND_LIST\n")
 	run := func(line string) cluster.Outcome {

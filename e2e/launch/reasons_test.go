@@ -7,6 +7,7 @@ import (
 )
 
 func TestPendingReasonsNameTheLimitOrTheNodes(t *testing.T) {
+	t.Parallel()
 	c := limited(t)
 	submit := func(options string) string {
 		return c.Must(c.Dir, "sbatch", append(strings.Fields(options), "--parsable", "--wrap=sleep 600")...)
@@ -31,6 +32,7 @@ func TestPendingReasonsNameTheLimitOrTheNodes(t *testing.T) {
 }
 
 func TestAnEndedHeterogeneousJobKeepsARecordForEachComponent(t *testing.T) {
+	t.Parallel()
 	c := limited(t)
 	c.Must(c.Dir, "srun", "-J", "parts", "-w", "n2", "true", ":", "-w", "n4", "-n2", "true")
 	const want = "1+0|n2|1\n1+1|n4|2"

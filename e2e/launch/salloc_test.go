@@ -11,6 +11,7 @@ import (
 )
 
 func TestAllocationsHoldTheirNodesWhateverIsKilled(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	for _, test := range []struct {
 		property string

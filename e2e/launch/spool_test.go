@@ -27,6 +27,7 @@ func diskUsage(dir string) (total int64) {
 
 // The task writes 150 MB while srun is stopped. All of that waits on the node, and arrives; afterwards only its end is kept, for sattach.
 func TestDeliveredOutputIsCappedAndUndeliveredOutputIsKept(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	patience, steps := cluster.Slack(60*time.Second), filepath.Join(filepath.Dir(c.Socket()), "steps")
 	awaitFile := func(name string) {

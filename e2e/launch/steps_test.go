@@ -23,6 +23,7 @@ import (
 )
 
 func TestStepsShareAnAllocation(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2", "--cpus", "80", "--gpus", "2")
 	for _, test := range []struct {
 		property string

@@ -29,6 +29,7 @@ func withProlog(t *testing.T, line string) *cluster.Cluster {
 }
 
 func TestANodeWhosePrologFailsIsReplacedBeforeAnythingRuns(t *testing.T) {
+	t.Parallel()
 	const task = `read word; echo $SLURMD_NODENAME:$word`
 	for name, c := range map[string]struct {
 		prolog string
@@ -51,6 +52,7 @@ func TestANodeWhosePrologFailsIsReplacedBeforeAnythingRuns(t *testing.T) {
 }
 
 func TestNoByteOfOutputOrEnvironmentIsLost(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	out := c.RunWith(cluster.Command{Dir: c.Dir, Name: "srun", Env: []string{"X=\xff"}, Args: []string{"sh", "-c", `echo first; echo "$X" >/dev/stdout; echo 3`}})
 	if out.Stdout != "first\n\xff\n3\n" || out.Code != 0 {
@@ -60,6 +62,7 @@ func TestNoByteOfOutputOrEnvironmentIsLost(t *testing.T) {
 
 // The last element has the id of its array, and its srun ends its own step by that id.
 func TestTheEndOfAnElementLeavesTheStepsOfOthersAlone(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	c.Must(c.Dir, "sbatch", "-W", "-a", "1-2", "--wrap", `
 srun sh -c "touch runs.$SLURM_JOB_ID; until [ -e over ]; do sleep 0.1; done" &
@@ -78,6 +81,7 @@ until [ -e ended ]; do sleep 0.1; done`)
 }
 
 func TestAStalledReaderDoesNotFillTheDiskOfItsNode(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	steps := filepath.Join(filepath.Dir(c.Socket()), "steps")
 	if err := syscall.Mount("tmpfs", steps, "tmpfs", 0, "size=80m"); err != nil {
@@ -117,6 +121,7 @@ func TestJobsDoNotWaitForANodeThatFellSilentBeforeTheirStart(t *testing.T) {
 }
 
 func TestFilesOfSrunMayBeNamedPipes(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	text := batch(t, c, "-n1 -t1", `mkfifo in out
 echo sent >in & srun -i in cat
@@ -128,6 +133,7 @@ kill $!; wait $!; echo $?; srun -Q echo free`)
 }
 
 func TestElementsAreNamedByTheirIndex(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	c.Must(c.Dir, "sbatch", "-W", "-a", "4-6", "--wrap", "echo I am $SLURM_ARRAY_TASK_ID")
 	for name, want := range map[string]string{"1_4": "I am 4\n", "1_5.batch": "I am 5\n", "1_6": "I am 6\n", "1_7": ""} {
@@ -143,6 +149,7 @@ func TestElementsAreNamedByTheirIndex(t *testing.T) {
 }
 
 func TestWhatAPrologBeganEndsWithItsAgent(t *testing.T) {
+	t.Parallel()
 	mark := fmt.Sprintf("60.%d", os.Getpid())
 	c := withProlog(t, "sleep 0.5; sleep "+mark+"; true")
 	runs := func() bool {
@@ -157,6 +164,7 @@ func TestWhatAPrologBeganEndsWithItsAgent(t *testing.T) {
 }
 
 func TestUnbufferedOutputIsATerminalThatChangesNothing(t *testing.T) {
+	t.Parallel()
 	pty(t)
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	batch(t, c, "-n1", `set -e; head -c 3000000 /dev/urandom >data
@@ -165,6 +173,7 @@ srun test ! -t 1`)
 }
 
 func TestTheEpilogOfATaskThatEndsItsStepRunsToItsEnd(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	epilog := c.Script("epilog", "#!/bin/sh\nsleep 0.5 && echo after $SLURM_PROCID\n")
 	if out := c.Run(c.Dir, "srun", "-K", "-N2", "--task-epilog", epilog, "sh", "-c", "[ $SLURM_PROCID = 1 ] && sleep 60"); !strings.Contains(out.Stdout, "after 0") {

@@ -55,6 +55,7 @@ func sbatch(c *cluster.Cluster, name, script string, options ...string) {
 }
 
 func TestAKilledSupervisorIsNotBlamedOnTheJobOrTheNode(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	// A task's parent is its supervisor. Rank 0 completes.
 	task := c.Script("task", "#!/bin/sh\nif [ $SLURM_PROCID.$MUSTER_ATTEMPT = 1.1 ]; then sleep 1; kill -9 $PPID; sleep 600; fi\n")
@@ -78,6 +79,7 @@ func TestAKilledSupervisorIsNotBlamedOnTheJobOrTheNode(t *testing.T) {
 }
 
 func TestAStepThatIsNotPreparedInTimeRestartsItsJob(t *testing.T) {
+	t.Parallel()
 	timeout := cluster.Slack(2 * time.Second)
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--lease", (20 * timeout).String(), "--lost-after", "1h", "--prepare-timeout", timeout.String())
 	sbatch(c, "late", "touch runs; until [ -e silent ]; do sleep 0.1; done; srun true", "--requeue")
@@ -93,6 +95,7 @@ func TestAStepThatIsNotPreparedInTimeRestartsItsJob(t *testing.T) {
 }
 
 func TestOnlyACommandThatMetAnOutageExcusesItsJob(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2", "--lease", "4s")
 	commands := map[string]string{"srun": "srun -N1 -n1 true", "squeue": "squeue", "muster": "muster show job 1", "own": "false"}
 	for name, command := range commands {
@@ -116,6 +119,7 @@ func TestOnlyACommandThatMetAnOutageExcusesItsJob(t *testing.T) {
 }
 
 func TestAnAgentsRestartExcusesNoFailure(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	sbatch(c, "own", "touch runs; until [ -e back ]; do sleep 0.1; done; exit 3", "--requeue")
 	awaitFiles(c, "runs")
@@ -131,6 +135,7 @@ func TestAnAgentsRestartExcusesNoFailure(t *testing.T) {
 }
 
 func TestAHealedOrRefusingPartitionIsNotBlamedOnTheJob(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("iptables"); err != nil {
 		t.Skip("needs the program iptables to refuse connections")
 	}
@@ -170,6 +175,7 @@ func TestAHealedOrRefusingPartitionIsNotBlamedOnTheJob(t *testing.T) {
 
 // To the node, a killed srun looks like one behind a partition.
 func TestAJobWhoseInputWasClosedEarlyDoesNotComplete(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	for name, input := range map[string]string{"part": "echo one; sleep 40", "whole": "echo one"} {
 		line := fmt.Sprintf(`(%s) 2> /dev/null | srun -J %s --mem=100 sh -c 'read line; touch %[2]s; cat; sleep 3' > /dev/null 2>&1 &
@@ -184,6 +190,7 @@ func TestAJobWhoseInputWasClosedEarlyDoesNotComplete(t *testing.T) {
 }
 
 func TestACommandThatCannotReadItsInputDoesNotCompleteItsJob(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "1")
 	for name, command := range map[string]string{"srun": "srun -J srun", "run": "muster run --name=run"} {
 		if output, err := runShell(t, c, command+" wc -c < ."); err == nil {

@@ -14,6 +14,7 @@ import (
 // TestAJobTellsOfItselfAndItsUserIsToldWhy runs a job whose checkpoints have a layout of its own: it says itself when one is complete and how far it
 // is, and fails once. Its user asks what happened, and looks after the checkpoints.
 func TestAJobTellsOfItselfAndItsUserIsToldWhy(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	script := c.Script("model", `#!/bin/sh
 echo "arguments: $*"
@@ -94,6 +95,7 @@ srun sh -c 'echo loss is nan >&2; exit 3'
 
 // TestADeclaredDirectoryIsNotTakenForACheckpoint: its name looks like one of step 1 or higher, and what is in it like the parts of one.
 func TestADeclaredDirectoryIsNotTakenForACheckpoint(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	script := c.Script("model", `#!/bin/sh
 echo "arguments: $*"

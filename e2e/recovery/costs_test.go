@@ -12,6 +12,7 @@ import (
 // TestWhatAFailureCosts measures the constants with which failures are simulated (sched/simulate.Measured, e2e/ettr): two trainings over three nodes each
 // lose one, under the bounds that a cluster has if nobody sets any. One keeps its nodes, the other gives them back and queues again.
 func TestWhatAFailureCosts(t *testing.T) {
+	t.Parallel()
 	if !cluster.Campaign() {
 		t.Skip("it takes a minute and measures; MUSTER_CAMPAIGN=1 runs it")
 	}

@@ -164,6 +164,7 @@ func (g *watched) job() *apiv1.Job {
 // TestWithoutAnyControllerNoJobStops: also not those that stop themselves, because nobody has a lease then. 30 leases long. One agent stands still
 // meanwhile, without a lease keeper: the supervisors of its node ask the others by themselves.
 func TestWithoutAnyControllerNoJobStops(t *testing.T) {
+	t.Parallel()
 	short := 500 * time.Millisecond
 	c := cluster.Up(t, "--nodes", "4", "--lease", short.String(), "--fence-window", "3s")
 	rank := c.Script("rank.sh", ranker)
@@ -199,6 +200,7 @@ func TestWithoutAnyControllerNoJobStops(t *testing.T) {
 // TestAnAgentStandsStillAndItsRanksEndBeforeTheyBeginElsewhere: without a lease keeper the supervisors hear nothing, ask the other nodes, which have leases, and stop the
 // ranks at the deadline.
 func TestAnAgentStandsStillAndItsRanksEndBeforeTheyBeginElsewhere(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "4", "--lease", lease.String(), "--fence-window", window.String(), "--lost-after", "5s")
 	g := start(t, c, c.Script("rank.sh", ranker), 2, "--requeue", "--exclude=n1") // commands speak with the agent of n1
 	silent := g.lives(1)[0]
@@ -220,6 +222,7 @@ func TestAnAgentStandsStillAndItsRanksEndBeforeTheyBeginElsewhere(t *testing.T) 
 // TestAnAgentComesBackWhenItsRanksHaveStopped: before the node is lost. That its ranks were stopped is no error of the job, though all that the script
 // on the other node could see is that its srun failed.
 func TestAnAgentComesBackWhenItsRanksHaveStopped(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "4", "--lease", lease.String(), "--fence-window", window.String())
 	g := start(t, c, "-N1 -n1 -r1 "+c.Script("rank.sh", ranker), 1, "-N2", "--requeue", "--exclude=n1")
 	silent := g.lives(0)[0]
@@ -232,6 +235,7 @@ func TestAnAgentComesBackWhenItsRanksHaveStopped(t *testing.T) {
 
 // TestANodeCutOffFromEverythingEndsItsRanksAndIsNotHeard: the gang's other node says that it is gone, so the job does not wait until it is lost.
 func TestANodeCutOffFromEverythingEndsItsRanksAndIsNotHeard(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
@@ -270,6 +274,7 @@ func TestANodeCutOffFromEverythingEndsItsRanksAndIsNotHeard(t *testing.T) {
 // TestARackOfTwoFifthsIsCutOffAndNobodyIsReplaced: so many nodes are more than may be lost. They find each other without a lease and go on, and
 // the leader gives their work to nobody.
 func TestARackOfTwoFifthsIsCutOffAndNobodyIsReplaced(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
@@ -394,6 +399,7 @@ func stepTogether() error {
 // TestRanksGoOnWhileTheManagementNetworkIsCut: for one node, which reaches the controllers through the others, and for all nodes, none of which
 // is replaced then. The ranks speak with each other over the training network all the time.
 func TestRanksGoOnWhileTheManagementNetworkIsCut(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}

@@ -57,6 +57,7 @@ func lastReplicated(c *cluster.Cluster, attempt int) (last int) {
 
 // Each slot loses its node once. The job avoids n1, whose agent authenticates the test's commands.
 func TestEveryRestartResumesFromOneWholeLocalCheckpoint(t *testing.T) {
+	t.Parallel()
 	const slots = 3
 	c := cluster.Up(t, "--nodes", "7")
 	id := c.Must(c.Dir, "sbatch", "--parsable", "--requeue", "-N3", "--exclude=n1", "--local-dir=1M", "--wrap", "srun "+c.Script("saver", localSaver))
@@ -95,6 +96,7 @@ func TestEveryRestartResumesFromOneWholeLocalCheckpoint(t *testing.T) {
 }
 
 func TestALocalCommitThatCannotSucceedSaysWhy(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	script := c.Script("commits", `#!/bin/sh
 cd "$MUSTER_LOCAL_DIR"
@@ -122,6 +124,7 @@ wait
 }
 
 func TestALocalCommitDoesNotWaitForAnAgentThatHangs(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--controllers", "1", "--nodes", "2")
 	c.Must(c.Dir, "sbatch", "-w", "n2", "--local-dir=1M", "-o", "hang.out", c.Script("hang", `#!/bin/sh
 mkdir "$MUSTER_LOCAL_DIR/1" && echo ready

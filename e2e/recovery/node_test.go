@@ -262,6 +262,7 @@ func TestAGangRunsAgainWithinSeconds(t *testing.T) {
 
 // TestNothingIsLostWhenManyNodesVanishAtOnce stops two agents of five for longer than a node may be silent.
 func TestNothingIsLostWhenManyNodesVanishAtOnce(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "5", "--lease", "2s", "--fence-window", "1s", "--lost-after", "4s")
 	// Whoever is in doubt stops itself, if it asked for that; see "Leases and fencing" in docs/architecture.md.
 	recovers := begin(t, c, "recovers", 3, 0)

@@ -142,6 +142,7 @@ func killKeeper(t *testing.T, c *cluster.Cluster, node string) {
 // The batch node's agent is stopped, its first keeper is killed and the installed programs are broken; another agent hangs, and a third
 // is in a crash loop on a node where its job has no step.
 func TestJobsSurviveEveryKindOfAgentOutage(t *testing.T) {
+	t.Parallel()
 	bin := copyPrograms(t)
 	c := cluster.Up(t, outageFlags("--nodes", "4", "--bin", bin)...)
 	rank := c.Script("rank.sh", ranker)
@@ -185,6 +186,7 @@ func TestJobsSurviveEveryKindOfAgentOutage(t *testing.T) {
 }
 
 func TestALeaseKeeperCarriesOutOrders(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, outageFlags("--nodes", "2", "--prepare-timeout", cluster.Slack(4*time.Second).String())...)
 	api := c.Client()
 	urgentTier(t, api, apiv1.PreemptMode_PREEMPT_MODE_REQUEUE)
@@ -254,6 +256,7 @@ func setTimeLimit(t *testing.T, api *client.Client, job string, seconds uint32) 
 
 // The keepers find each other without a lease at the addresses that their agents announced.
 func TestJobsSurviveWithoutAnyAgentOrController(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, outageFlags("--nodes", "3")...)
 	g := start(t, c, c.Script("rank.sh", ranker), 2, "--requeue", "-w", "n2,n3")
 	c.Dev("kill", "c1")
@@ -273,6 +276,7 @@ func TestJobsSurviveWithoutAnyAgentOrController(t *testing.T) {
 }
 
 func TestANodeThatIsCutOffDuringAnAgentOutageIsReplaced(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
@@ -291,6 +295,7 @@ func TestANodeThatIsCutOffDuringAnAgentOutageIsReplaced(t *testing.T) {
 
 // All agents of six nodes are stopped, and one node dies meanwhile. The campaign has the default bounds and an outage of five minutes.
 func TestOnlyTheJobOfADeadNodeRestartsWhileAllAgentsAreAway(t *testing.T) {
+	t.Parallel()
 	flags, half := outageFlags("--nodes", "6"), outlast
 	if cluster.Campaign() {
 		flags, half = []string{"--nodes", "6"}, func() { time.Sleep(150 * time.Second) }

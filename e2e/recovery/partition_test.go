@@ -13,6 +13,7 @@ import (
 
 // Two nodes lose each other and keep their leases. That is never the fault of a job.
 func TestAPartitionBetweenTheNodesOfAJobIsNotBlamedOnItsCode(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}
@@ -58,6 +59,7 @@ func TestAPartitionBetweenTheNodesOfAJobIsNotBlamedOnItsCode(t *testing.T) {
 
 // The first node is cut off, and saves the job's first checkpoint after the restart has scanned for one.
 func TestAJobResumesFromAFirstCheckpointThatACutOffNodeSaved(t *testing.T) {
+	t.Parallel()
 	if !cluster.OwnNetwork(t) {
 		return
 	}

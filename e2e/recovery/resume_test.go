@@ -181,6 +181,7 @@ func lost(t *testing.T, c *cluster.Cluster) *training {
 }
 
 func TestAJobQueuesItselfAgain(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	script := c.Script("again", `#!/bin/sh
 echo "restart ${SLURM_RESTART_COUNT:-none}, $MUSTER_RESTART_REASON"
@@ -204,6 +205,7 @@ sleep 600
 
 // A script that queues itself again when it is told to end can neither undo its cancellation nor a --no-requeue.
 func TestAJobThatMustNotBeginAgainCannotQueueItself(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	script := c.Script("stubborn", `#!/bin/sh
 trap 'scontrol requeue $SLURM_JOB_ID; echo "told to end: $?"; exit' TERM

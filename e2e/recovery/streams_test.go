@@ -23,6 +23,7 @@ func runShell(t *testing.T, c *cluster.Cluster, line string) (output string, err
 }
 
 func TestARestartedCommandReadsItsInputAgain(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	count := c.Script("count", `#!/bin/sh
 lines=$(wc -l)
@@ -53,6 +54,7 @@ lines=$(wc -l)
 }
 
 func TestACommandReportsAStreamThatFails(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	for _, command := range []string{"srun", "muster run"} {
 		for redirected, want := range map[string]string{" wc -c < .": "is a directory", " echo text > /dev/full": "no space left on device"} {
@@ -67,6 +69,7 @@ func TestACommandReportsAStreamThatFails(t *testing.T) {
 }
 
 func TestOnlyAnExplicitTruncateDropsTheOutputOfEarlierAttempts(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	c.Script("task", "#!/bin/sh\necho $MUSTER_ATTEMPT\n[ $MUSTER_ATTEMPT = 2 ]\n")
 	const restart = " --on-failure=user-code:requeue:1 "

@@ -19,6 +19,7 @@ import (
 // TestAJobMakesWayAndResumes: a job of a higher tier needs the only node. The one that runs there is told, saves, says so and is ended at once, long before
 // its time is over; when the node is free again it resumes from what it saved. Then a reservation keeps others out until it is gone.
 func TestAJobMakesWayAndResumes(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "1")
 	api := c.Client()
 	urgentTier(t, api, apiv1.PreemptMode_PREEMPT_MODE_REQUEUE)
@@ -93,6 +94,7 @@ func urgentTier(t *testing.T, api *client.Client, mode apiv1.PreemptMode) {
 // TestAJobIsSuspendedAndGoesOn: its processes stand still on all nodes, for longer than its time limit, while the leader and an agent are killed. Then the
 // same processes go on, and a later step has the rest of the time.
 func TestAJobIsSuspendedAndGoesOn(t *testing.T) {
+	t.Parallel()
 	c := cluster.Up(t, "--nodes", "2")
 	api, patience := c.Client(), cluster.Slack(20*time.Second)
 	urgentTier(t, api, apiv1.PreemptMode_PREEMPT_MODE_SUSPEND)

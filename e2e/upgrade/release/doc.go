@@ -1,6 +1,6 @@
 // Package release builds Muster's earlier releases for tests.
 //
-// The file e2e/upgrade/releases lists them. A release is built from git history into e2e/upgrade/.cache. Callers are suites that
+// The file e2e/upgrade/releases lists them. A release is built from git history into ~/.cache/muster/releases. Callers are suites that
 // run in a directory directly below e2e.
 //
 // Its exported names are kept only for compatibility; it is not meant for other programs.

@@ -2,7 +2,9 @@ package release
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,7 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 )
 
-// suiteDir has the list and the cache.
+// suiteDir has the list.
 const suiteDir = "../upgrade"
 
 // Release is a line of the list.
@@ -54,17 +56,20 @@ func Previous(t testing.TB) Release {
 // because nothing can be said about it; a commit that does not build is a failure.
 func (r Release) Build(t testing.TB) string {
 	t.Helper()
-	cache, err := filepath.Abs(filepath.Join(suiteDir, ".cache", r.Commit))
+	cache, err := os.UserCacheDir()
 	fatal.On(t, err)
-	bin := filepath.Join(cache, "bin")
+	cache = filepath.Join(cache, "muster", "releases")
+	bin := filepath.Join(cache, r.Commit)
 	if _, err := os.Stat(filepath.Join(bin, "muster-slurm")); err == nil {
 		return bin
 	}
 	if err := exec.Command("git", "cat-file", "-e", r.Commit+"^{commit}").Run(); err != nil {
 		t.Skipf("this checkout does not have commit %s of release %s: fetch the whole history to test upgrades from it", r.Commit, r.Name)
 	}
-	source := filepath.Join(cache, "source")
-	fatal.On(t, os.MkdirAll(source, 0o755))
+	fatal.On(t, os.MkdirAll(cache, 0o755))
+	source, err := os.MkdirTemp(cache, "source-")
+	fatal.On(t, err)
+	defer os.RemoveAll(source)
 	archive := exec.Command("git", "archive", "--format=tar", r.Commit)
 	archive.Dir = "../.."
 	var tar, stderr bytes.Buffer
@@ -82,7 +87,9 @@ func (r Release) Build(t testing.TB) string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("release %s does not build any more: %v\n%s", r.Name, err, out)
 	}
-	fatal.On(t, os.Rename(filepath.Join(source, "bin"), bin))
-	fatal.On(t, os.RemoveAll(source))
+	// Another test may have built the release meanwhile.
+	if err := os.Rename(filepath.Join(source, "bin"), bin); !errors.Is(err, fs.ErrExist) {
+		fatal.On(t, err)
+	}
 	return bin
 }
